@@ -1,4 +1,4 @@
-"""Reads deleted znodes from the history, as they last were."""
+"""Reads the last state of deleted znodes from the history."""
 
 from __future__ import annotations
 
@@ -28,26 +28,26 @@ from znoded.cli.subtree.tree_reader import (
 )
 from znoded.cli.suggestions import similar_name
 
-#: A page of a subtree's changes may have to search the whole history.
+#: The timeout for one page of a subtree's changes, for which the server may have to search its whole history.
 SUBTREE_TIMEOUT_S = 120.0
 PAGE_CHANGES = 1_000
 
 
 class Deletions:
-    """The deletions after one revision and up to another. Its methods raise ClickException.
+    """Reads the znodes deleted in the revision range (`after`, `until`]. Its methods raise ClickException.
 
-    It leaves out ephemerals, and znodes that one transaction both created and deleted: no client could read those.
+    It skips ephemerals, and znodes that no client ever saw because one transaction both created and deleted them.
     """
 
     def __init__(self, connection: Connection, admin: AdminClient, after: int, until: int) -> None:
         self._connection = connection
         self._admin = admin
         self._after, self._until = after, until
-        #: Whether ACLs have hidden any.
+        #: Whether ACLs hid any changes, which may have been deletions.
         self.has_hidden = False
 
     def of_subtree(self, root: str) -> dict[str, Znode]:
-        """The last znode that was deleted at each path."""
+        """Return the most recently deleted znode for each path within `root`."""
         found: dict[str, Znode] = {}
         with count_progress("reading", None) as advance:
             for path, change in self._newest_first(root):
@@ -57,7 +57,7 @@ class Deletions:
         return found
 
     def of_ancestors(self, paths: set[str]) -> Iterator[Znode]:
-        """Yield the last znode that was deleted at each of these ancestors of one znode, if it may be read."""
+        """Yield the most recently deleted znode, if readable, for each of `paths`: a chain of ancestors."""
         left = set(paths)
         for path, change in self._newest_first(min(paths)) if paths else ():
             if path in left:
@@ -67,7 +67,7 @@ class Deletions:
                 return
 
     def _newest_first(self, root: str) -> Iterator[tuple[str, Any]]:
-        """Each path with its change. znoded 0.5 ignores `deleted_after`, and sends all changes."""
+        """Yield (path, change) per deletion, newest first. Filters here too, as znoded 0.5 ignores `deleted_after`."""
         connection, cursor = self._connection, ""
         while cursor is not None:
             route = _route(connection, root, deleted_after=self._after, cursor=cursor)
@@ -94,7 +94,7 @@ class Deletions:
 
 
 def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> str:
-    """As `path_hint` for the present, but it also tries the names that were last deleted beside `path`."""
+    """Return a "did you mean" suffix for a missing path, from existing znodes or recently deleted siblings, or ""."""
     if hint := path_hint(PastTree(connection, admin, None), path):
         return hint
     parent = parent_path(path)

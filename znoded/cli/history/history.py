@@ -1,4 +1,4 @@
-"""`znoded history`: the changes of a znode or a subtree that a member has kept."""
+"""`znoded history`: lists the past changes of a znode or a subtree."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from znoded.cli.subtree.tree_reader import PastTree, is_missing, server_path, st
 from znoded.common.units import counted
 
 _COLOURS = {"created": "green", "deleted": "red"}
-#: What made a change, where that was no request of a client.
+#: Labels for the causes of a change other than a client request.
 _CAUSES = {
     "close": "close of session",
     "expiry": "expiry of session",
@@ -41,9 +41,9 @@ _CAUSES = {
     "zookeeper": "ZooKeeper",
     "server": "the cluster",
 }
-#: By `all_existed` of a mass deletion, which znoded 0.5 does not tell.
+#: The wording for a mass deletion, by its `all_existed` field. znoded 0.5 omits the field.
 _EXISTED = {True: "all there at", False: "some created after", None: "deleted after"}
-#: Of a subtree, so that the newest do not scroll out of a terminal.
+#: The default number of a subtree's changes to show on a terminal, so that the newest do not scroll away.
 TERMINAL_CHANGES = 40
 
 
@@ -109,7 +109,7 @@ def history(
 
 
 class _Pages:
-    """The changes, fetched as they are needed."""
+    """Fetches history changes lazily, page by page, and keeps totals for the final warnings."""
 
     def __init__(self, admin: AdminClient, connection: Connection, path: str, limit: int) -> None:
         self.admin = admin
@@ -117,7 +117,7 @@ class _Pages:
         self._query: dict[str, object] = {"path": server_path(connection, path), "limit": limit}
         self.shown = self.hidden = self.omitted = self.oldest = 0
         self.hides_authors = self.has_more = self.had_children = False
-        #: The revision before the latest mass deletion that is not known to have all of its znodes.
+        #: The revision before the latest mass deletion that may include znodes created after that revision.
         self.incomplete_at: int | None = None
 
     def of_znode(self) -> Iterator[Any]:
@@ -161,7 +161,7 @@ def _fields(version: Any) -> dict[str, object] | None:
 
 
 def _author_text(author: Any) -> str | None:
-    """None for a client whom this viewer may not know."""
+    """Describe who or what made a change. Return None if the user may not see which client it was."""
     if author is None:
         return "unknown"
     parts = [_CAUSES.get(author["cause"]), author.get("session")]

@@ -50,7 +50,7 @@ from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
 
-#: Of the paths in one request for counters. The admin listener takes a body of 64 KiB.
+#: The maximum size of the paths in one request for counters. The admin listener accepts a body of 64 KiB.
 PATHS_BYTES = 60_000
 COUNTERS_ROUTE = "/znode/counters"
 ALLOW_REUSE = "--allow-sequence-reuse"
@@ -160,7 +160,7 @@ def revert(
                 _ask(connection)
                 with _before_the_first_write(history):
                     present = present_revision(connection, client)
-                    if not (deleted_only or only):  # for those, it is enough that each write checks its own znode
+                    if not (deleted_only or only):  # with these options, the per-write checks suffice
                         _require_unchanged(now, _read_again(past(present), live, path))
             has_begun = True
             footprint = Footprint.of(difference, rights, connection, present)
@@ -197,6 +197,7 @@ def revert(
 
 @contextmanager
 def _lost_member(connection: Connection, has_begun: Callable[[], bool]) -> Iterator[None]:
+    """Add to a failed request's message that nothing was changed, if so, and advice for a member that is down."""
     try:
         yield
     except RequestFailed as failed:
@@ -210,6 +211,7 @@ def _lost_member(connection: Connection, has_begun: Callable[[], bool]) -> Itera
 
 @contextmanager
 def _before_the_first_write(history: AdminClient) -> Iterator[None]:
+    """Convert any CLI error into a Refusal, which tells the user that nothing was changed."""
     try:
         yield
     except Refusal:
@@ -225,7 +227,7 @@ def _before_the_first_write(history: AdminClient) -> Iterator[None]:
 
 
 def _read_again(present: PastTree, live: LiveTree, root: str) -> State:
-    """The member at `--admin` may have gone down during the question. The others can finish the job."""
+    """Re-read the subtree after the prompt. Use the client port if the member at `--admin` has gone down meanwhile."""
     try:
         return read_subtree(present, root)
     except AdminError as error:
@@ -241,7 +243,7 @@ def _readable(tree: TreeReader, path: str) -> Iterator[Znode]:
 def _states(
     target: TreeReader, deletions: Deletions | None, present: PastTree, path: str, skip_denied: bool
 ) -> tuple[State, State]:
-    """Read the old znodes, from `deletions` if given, and the present ones. Missing parents are among the old."""
+    """Return a subtree's (old, current) states. The old includes missing parents, and uses `deletions` if given."""
     if deletions is None:
         then = read_subtree(target, path)
     else:
@@ -268,13 +270,13 @@ def _states(
 def _undo_states(
     only: Footprint, target: TreeReader, present: PastTree, live: LiveTree, root: str
 ) -> tuple[State, State]:
-    """Read the znodes of a footprint and their ancestors, as they were and as they are."""
+    """Return the (old, current) states of the znodes that `--only` lists, and of their ancestors."""
     old = read_paths(target, root, with_ancestors([root, *only.paths.difference(only.created)]))
     if only.deletes_all:
         return old | read_subtree(target, root), read_paths(present, root, list(old)) | read_subtree(present, root)
     existing = live.read(
         with_ancestors([*old, *only.paths_to_read])
-    )  # the history takes a request for each missing znode
+    )  # skip missing znodes, which would cost one history request each
     return old, read_paths(present, root, [each.path for each in existing])
 
 
@@ -300,12 +302,15 @@ class _Counters:
         self.options += [ALLOW_REUSE] if may_reuse else []
 
     def plan(self, difference: Difference, revision: int, *, is_backup: bool) -> None:
-        """A backup may be of another cluster, so for it the whole history counts."""
+        """Add the needed sequence counter advances to `difference`.
+
+        For a backup, which may come from another cluster, the whole history is searched for deleted znodes' counters.
+        """
         replaced = difference.replaced
         highest, oldest = self._highest(replaced, 0 if is_backup else revision)
         difference.keep_counters(highest, self._steps_most)
         behind = Counter({path: wanted - reached for path, (reached, wanted) in difference.counters.items()})
-        for path, count in behind.most_common():  # the advice for the farthest is enough for all
+        for path, count in behind.most_common():  # largest first: its suggested limit covers the rest
             if count > self._steps_most:
                 advice = f"--max-sequence-steps {count} advances it, with two writes for each step"
                 self._give_up(f"{path}: its sequence counter would be {count} behind", advice)
@@ -316,7 +321,7 @@ class _Counters:
             warn(f"sequence numbers given out between the backup and revision {oldest} are unknown, and may repeat")
 
     def _highest(self, paths: Sequence[str], after: int) -> tuple[dict[str, int], int | None]:
-        """The counters of deleted znodes, and the revision since which they are known."""
+        """Fetch deleted znodes' highest sequence counters, and the history's oldest revision (None on znoded 0.4)."""
         connection, found, oldest = self._connection, dict[str, int](), 0
         for part in _parts([server_path(connection, path) for path in paths]):
             body = {"paths": part, "after": after}
@@ -380,7 +385,7 @@ def _outcome(difference: Difference, path: str, name: str, deleted_only: bool, i
 
 
 def _cluster_name(connection: Connection) -> str:
-    """The id and the hosts, and the profile unless flags name other addresses."""
+    """Describe the cluster for the user: its id, its hosts, and the profile unless flags override its addresses."""
     cluster_id, hosts = connection.cluster.cluster_id, connection.hosts or connection.admin.url
     has_profile = connection.profile and not given_flags().keys() & {"hosts", "admin_urls"}
     profile = f" (profile {connection.profile})" if has_profile else ""
@@ -400,7 +405,7 @@ def _ask(connection: Connection) -> None:
 
 
 def _require_unchanged(shown: State, now: State) -> None:
-    """Ephemerals may come and go."""
+    """Raise Refusal if a persistent znode has changed since the difference was shown."""
     first, second = (
         {
             (path, stat.czxid, stat.mzxid, stat.aversion)
@@ -423,9 +428,9 @@ def _write(
     again: Callable[[], str | None],
     has_copy: bool,
 ) -> None:
-    """Make the writes. Those that take back a move are one transaction, if they fit.
+    """Execute the revert's writes. The undo of a move is a single transaction, if it fits.
 
-    If they stop, `again` gives the command for the rest, or None if its source is gone.
+    On failure, print `resume_command()`, which returns None if the history no longer has the old state.
     """
     sys.stdout.flush()
     writer = Writer(live, {path: stat_of(difference.now[path]) for path in difference.guarded})
@@ -447,7 +452,7 @@ def _write(
 
 
 def _save(difference: Difference) -> str | None:
-    """Dump the old state into a temporary file, and return its name. The writes may push it out of the history."""
+    """Dump the state to restore, since the revert may push it out of the history. Return the file's name, or None."""
     with_acl = {*difference.created, *difference.acls}
     paths = with_acl.union(difference.values)
     if not paths:

@@ -1,4 +1,4 @@
-"""What ACLs allow a connection, and how two ACLs compare. An ACL is a sequence of Kazoo's entries."""
+"""Client-side permission checks and ACL comparisons. An ACL here is a sequence of Kazoo's `ACL` entries."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _ANYONE = Id(WORLD.text, "anyone")
 
 
 class Rights:
-    """Those of one connection."""
+    """A connection's authenticated identities, used to predict which operations an ACL will allow it."""
 
     def __init__(self, identities: Sequence[Identity], is_complete: bool = True) -> None:
         self._is_complete = is_complete
         self._identities = identities
-        #: Without ADMIN an ACL is shown without its hashes, so the user's name must do.
+        #: The identities plus their masked forms (`user:x`), since getACL hides password hashes without ADMIN.
         self._matching = [
             *identities,
             *((of, shown_id(of, name) + b":x") for of, name in identities if scheme_of(of).has_hash),
@@ -34,7 +34,7 @@ class Rights:
 
     @classmethod
     def of(cls, connection: Connection, client: KazooLike) -> Rights:
-        """Asks the server."""
+        """Return the client's rights, from its own digest logins and the server's reply to whoAmI."""
         digests = [(DIGEST.name, digest_id(secret.encode())) for of, secret in client.auth_data if of == DIGEST.text]
         try:
             return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != DIGEST.name)])
@@ -42,7 +42,7 @@ class Rights:
             return cls(sorted(digests), is_complete=False)
 
     def missing(self, acl: Sequence[Any], needed: int) -> list[Perm]:
-        """Those of the needed permissions that the ACL does not give. In doubt, the server is left to decide."""
+        """Return the `needed` permissions that the ACL denies this connection. If unsure, assume they are granted."""
         if not self._is_complete and any(entry.id.scheme not in (DIGEST.text, WORLD.text) for entry in acl):
             return []
         stored = stored_acl(acl) if needed else ()
@@ -50,7 +50,7 @@ class Rights:
         return [perm for perm in wanted if perm & needed and not allowed(stored, perm, self._matching)]
 
     def resolved(self, acl: Sequence[Any]) -> list[Any]:
-        """The ACL as the server would store it, with this caller's logins for the scheme `auth`."""
+        """Return the ACL as the server would store it, with `auth` entries expanded to this connection's logins."""
         logins = [
             Id(of.decode(), name.decode(errors="replace")) for of, name in self._identities if scheme_of(of).is_user
         ]
@@ -59,7 +59,10 @@ class Rights:
         ]
 
     def own_entries(self) -> list[Any]:
-        """Entries that let this caller write, also in a later run. Others share an address, so it gets no READ."""
+        """Return ACL entries that let this client write to a znode, now and in a later run of the command.
+
+        Without a login they name its IP address and omit READ, since other clients may share the address.
+        """
         if SUPER in self._identities:
             return [ACL(0, _ANYONE)]  # an ACL cannot be empty
         ids = [Id(scheme.decode(), name.decode(errors="replace")) for scheme, name in self._identities]
@@ -68,17 +71,17 @@ class Rights:
 
 
 def stored_acl(acl: Sequence[Any]) -> Acls:
-    """In the server's form."""
+    """Convert a Kazoo ACL to the server's representation."""
     return tuple(Acl(entry.perms, entry.id.scheme.encode(), (entry.id.id or "").encode()) for entry in acl)
 
 
 def is_open(acl: Sequence[Any]) -> bool:
-    """Whether an ACL allows everybody everything."""
+    """Return whether an ACL grants all permissions to world:anyone."""
     return _granted(acl, _ANYONE) == Perm.ALL
 
 
 def without_hashes(acl: Sequence[Any]) -> set[tuple[int, str, str]]:
-    """What a reader without ADMIN can compare."""
+    """Return an ACL as a set of (perms, scheme, id) without password hashes, which only ADMIN may read."""
     return {
         (perms, scheme, name.partition(":")[0] if scheme_of(scheme.encode()).has_hash else name or "")
         for perms, (scheme, name) in acl
@@ -86,17 +89,17 @@ def without_hashes(acl: Sequence[Any]) -> set[tuple[int, str, str]]:
 
 
 def has_no_other_readers(acl: Sequence[Any], other: Sequence[Any]) -> bool:
-    """Whether all who may read by `acl` may read by `other`."""
+    """Return whether every identity that `acl` allows to read is also allowed to read by `other`."""
     return all(_granted(other, entry.id) & READ for entry in acl if entry.perms & READ)
 
 
 def grants_more(acl: Sequence[Any], other: Sequence[Any]) -> bool:
-    """Whether `acl` gives somebody a permission that `other` does not."""
+    """Return whether `acl` grants any identity a permission that `other` does not."""
     return any(entry.perms & ~_granted(other, entry.id) for entry in acl)
 
 
 def intersection(acl: Sequence[Any], other: Sequence[Any]) -> list[Any]:
-    """What both ACLs grant."""
+    """Return an ACL with only the permissions that both ACLs grant."""
     ids = dict.fromkeys(entry.id for entry in (*acl, *other))
     return [ACL(perms, each) for each in ids if (perms := _granted(acl, each) & _granted(other, each))]
 
@@ -110,7 +113,7 @@ def _granted(acl: Sequence[Any], identity: Any) -> int:
 
 
 def who_am_i(connection: Connection, client: KazooLike, record: bytes = b"") -> list[tuple[bytes, bytes]]:
-    """The scheme and the id of each identity of the connection. A digest identity has only its user."""
+    """Send whoAmI and return the connection's identities as (scheme, id). A digest id is only the user name."""
     reply = connection.result(
         send_request(client, Op.WHO_AM_I, record, lambda data, at: WhoAmIReply.decode(Reader(data, at)))
     )

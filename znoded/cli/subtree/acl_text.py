@@ -16,20 +16,20 @@ from znoded.common.login_schemes import AUTH, SCHEMES, scheme_of
 
 _BITS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
 SHA1_BYTES = 20
-#: A comma between permissions and a scheme, or at the end. Those in an x509 subject have an `=` behind them.
+#: Matches a comma that ends an ACL entry. Commas in an x509 subject do not match: they are followed by `KEY=`.
 _SEPARATOR = re.compile(r"(:[cdrwa]*)\s*,\s*(?=[\w-]+:|\Z)")
 _IN_ACLS = {scheme.text: scheme for scheme in SCHEMES.values() if scheme.is_valid or scheme is AUTH}
 _NEXT_ENTRY = re.compile(rf",\s*[\w-]+:|[;\s]({'|'.join(_IN_ACLS)}):")
 
 
 def entry_text(entry: Any) -> str:
-    """One of Kazoo's ACL entries."""
+    """Format a Kazoo ACL entry as `SCHEME:ID:PERMISSIONS`."""
     letters = "".join(letter for letter, bit in _BITS.items() if entry.perms & bit)
     return f"{entry.id.scheme}:{entry.id.id or ''}:{letters}"
 
 
 def parse_entry(text: str) -> Any:
-    """Raises ValueError. The id may hold colons and commas, as those of digest, ip and x509 do."""
+    """Parse one ACL entry, or raise ValueError. The id may contain colons and commas, as for digest, ip and x509."""
     scheme, _, rest = text.partition(":")
     name, colon, letters = rest.rpartition(":")
     if not scheme or not colon or not set(letters) <= _BITS.keys() or not text.isprintable():
@@ -38,13 +38,13 @@ def parse_entry(text: str) -> Any:
 
 
 def parse_entries(texts: Iterable[str]) -> list[Any]:
-    """Each text is one entry or, as in zkCli, several with commas between them. Raises ValueError."""
+    """Parse texts that each hold one ACL entry or, as in zkCli, a comma-separated list. Raises ValueError."""
     lists = (_SEPARATOR.sub("\\1\0", text.strip()).removesuffix("\0") for text in texts)
     return [parse_entry(part) for text in lists for part in text.split("\0")]
 
 
 def lacks_hash(entry: Any) -> bool:
-    """Whether a digest entry has something else in place of the hash, so that no password matches it."""
+    """Return whether this is a digest entry with a masked or invalid password hash, which no password can match."""
     if not scheme_of(entry.id.scheme.encode()).has_hash:
         return False
     with suppress(ValueError):
@@ -53,7 +53,7 @@ def lacks_hash(entry: Any) -> bool:
 
 
 def parse_arguments(texts: Iterable[str]) -> list[Any]:
-    """The entries of a command line. Raises ClickException."""
+    """Parse and validate ACL entries from the command line. Raises ClickException."""
     try:
         entries = parse_entries(texts)
     except ValueError as error:

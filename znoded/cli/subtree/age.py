@@ -1,7 +1,7 @@
-"""Decides whether a znode was last used before a time. No I/O.
+"""Decides whether a znode was last modified before a cutoff time. No I/O.
 
-A Stat has the zxid of the last change of its children (pzxid), but not the time. Zxids grow with time, so every zxid
-with a known time is a witness: an old one proves that all lower zxids are old, a recent one that all higher are recent.
+A Stat has the zxid of the last change to its children (pzxid), but not the time. Zxids grow with time, so any zxid
+with a known time is a "witness": if it is old, so are all lower zxids, and if it is recent, so are all higher ones.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from znoded.jute.stat import Stat
 
 
 class Age(Enum):
-    """UNPROVED: there is no witness, or witnesses contradict each other, as after a step of a server's clock."""
+    """A znode's age relative to the cutoff. UNPROVED means no evidence, or conflicting evidence (clock step)."""
 
     OLD = auto()
     RECENT = auto()
@@ -39,10 +39,10 @@ class Bounds:
 
 
 class Witnesses:
-    """Collects witnesses for the time `limit_ms`, and dates znodes by them. Paths have the chroot in front.
+    """Collects zxids with known times, and uses them to classify znodes as older or newer than `limit_ms`.
 
-    A moved tenant keeps the zxids of its former cluster, which can be compared only with each other. `moved_at` gives
-    the zxid of the last move for a top-level name, or 0.
+    Paths include the chroot. A moved tenant keeps its former cluster's zxids, which compare only with each other.
+    `moved_at` maps a tenant's top-level name to the zxid of its last move, or 0.
     """
 
     def __init__(self, limit_ms: float, history: Bounds, moved_at: Callable[[str], float]) -> None:
@@ -52,7 +52,7 @@ class Witnesses:
         self._tenants = defaultdict[str, Bounds](Bounds)
 
     def add(self, path: str, stat: Stat) -> None:
-        """Take a znode's creation and last write as witnesses. Servers make up the Stats of their own znodes."""
+        """Record the zxids and times of a znode's creation and last write. Ignores /zookeeper's synthetic Stats."""
         tenant = _tenant_of(path)
         for zxid, time_ms in (stat.czxid, stat.ctime), (stat.mzxid, stat.mtime):
             if zxid > 0 and time_ms > 0 and not is_within(path, SYSTEM):
@@ -60,7 +60,7 @@ class Witnesses:
                 bounds.add(zxid, time_ms < self._limit_ms)
 
     def age(self, path: str, stat: Stat) -> Age:
-        """Date a znode by its value and, if it has no children, by the loss of its last child."""
+        """Classify a znode by its mtime and, if it has no children, by when its last child was deleted."""
         if stat.mtime >= self._limit_ms:
             return Age.RECENT
         if stat.num_children or stat.pzxid <= stat.mzxid:

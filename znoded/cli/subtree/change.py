@@ -1,4 +1,4 @@
-"""Carries out a difference for `cp`, `mv` and `apply`: in one multi where that fits, and also on ZooKeeper."""
+"""Executes the writes of `cp`, `mv` and `apply`, in a single multi if they fit. Also works against ZooKeeper."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ from znoded.jute.ops import Op
 from znoded.jute.records import PathWatchRequest
 from znoded.recipes.connection import send_request
 
-#: The body of the largest request that servers take by default, and of one that any server takes.
+#: The largest request body that servers accept by default, and a size that every server accepts.
 MULTI_BYTES = 0xFFFFF - 8
 SMALL_BYTES = 1000
 
 
 def keep_near_counters(difference: Difference, steps_most: int) -> None:
-    """Plan to advance the sequence counters, and warn of those that are too far behind."""
+    """Add sequence counter advances to `difference`. Skip, with a warning, any that need more than `max_steps`."""
     difference.keep_counters({}, steps_most)
     for path, (reached, wanted) in list(difference.counters.items()):
         if (count := wanted - reached) > steps_most:
@@ -42,13 +42,16 @@ def keep_near_counters(difference: Difference, steps_most: int) -> None:
 
 
 def fits_one_multi(live: LiveTree, writer: Writer, plan: Plan) -> bool:
-    """Whether the server takes all writes of a plan, but for ACLs, in one request."""
+    """Return whether the server accepts all of a plan's writes, except setACLs, in one request."""
     size_bytes = writer.request_bytes(each for each in plan if each.action is not Action.SET_ACL)
     return size_bytes <= MULTI_BYTES and _server_takes(live, size_bytes)
 
 
 def _server_takes(live: LiveTree, body_bytes: int) -> bool:
-    """Try a read that is padded to this size, since no server tells its limit. A failover gets a second try."""
+    """Probe whether the server accepts a request of this size, by sending a padded `exists`.
+
+    No server reports its limit. The probe is retried once, in case a failover dropped the connection.
+    """
     connection, client = live.connection, live.client
     if body_bytes <= SMALL_BYTES:
         return True
@@ -58,18 +61,18 @@ def _server_takes(live: LiveTree, body_bytes: int) -> bool:
             with suppress(NoAuthError):
                 connection.result(send_request(client, Op.EXISTS, body, lambda _data, _at: None))
             return True
-        present_revision(connection, client)  # waits for the next connection
+        present_revision(connection, client)  # waits for the reconnect
     return False
 
 
 class Change:
-    """The writes that remove a difference. Raises Refusal if an ACL forbids one, or if no request can hold it."""
+    """Plans and executes the writes for a `Difference`. Raises Refusal if a write is denied by an ACL or too large."""
 
     def __init__(self, present: Present, difference: Difference, root: str, *above: Znode | None) -> None:
         self._live = present.live
         self.plan = Plan(difference, present.rights, root, *above)
         self.undo = ChangeUndo(present, difference, self.plan)
-        if self.plan.temporary and not present.rights.own_entries():  # ZooKeeper before 3.7 names no identities
+        if self.plan.temporary and not present.rights.own_entries():  # ZooKeeper before 3.7 has no whoAmI
             raise Refusal(f"{self.plan.temporary[0]} needs a temporary ACL", "give --auth with any digest login")
         self._writer = Writer(self._live, {path: stat_of(difference.now[path]) for path in difference.guarded})
         writes = [each for each in self.plan if each.action is not Action.SET_ACL]
@@ -83,7 +86,7 @@ class Change:
                 raise Refusal(f"{largest.znode.path}: its request of {size_bytes} bytes is larger than {limit}")
 
     def write(self, doing: str, way_on: str) -> None:
-        """Make the writes. If they stop halfway, say so with `way_on`."""
+        """Execute the plan under the progress bar `label`. If it stops halfway, print what was done and `advice`."""
         sys.stdout.flush()
         batch_bytes = None if self.fits else BATCH_BYTES if _server_takes(self._live, BATCH_BYTES) else SMALL_BYTES
         try:

@@ -22,14 +22,14 @@ from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
 from znoded.tree.sizes import ORDERS
 
-#: A record beside its path, value and ACL: the Stat, a part of the parent's, the revision, the time and some lengths.
+#: The fixed overhead of a history record: the Stat, part of the parent's Stat, the revision, the time and lengths.
 RECORD_BYTES = 140
 
 
 def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limit_bytes: int) -> int:
-    """Estimate the deletion of a subtree, but for what may not be read. The count may stop beyond `limit_bytes`.
+    """Estimate the history bytes that deleting a subtree's readable znodes adds. May stop once over `limit_bytes`.
 
-    A listener counts far faster than a walk, but only values. The first znodes then stand for all paths and ACLs.
+    The admin listener is far faster than a walk, but counts only values; paths and ACLs are then extrapolated.
     """
     walk = ((znode.path, znode.stat.data_length) for znode, _ in Walk(tree, root, system=False) if znode.stat)
     sample = dict(islice(walk, BLOCK_CHANGES))
@@ -54,11 +54,11 @@ def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limi
 
 
 def revert_bytes(tree: LiveTree, writes: Iterable[Write], then: State, now: State) -> int:
-    """Estimate the writes that lead from `now` to `then`. Each records its znode as it is before and after."""
+    """Estimate the history bytes that these writes add. Each records its znode before (`now`) and after (`then`)."""
     total_bytes, acls = 0, []
     for action, znode, _ in writes:
         ends = [state[znode.path] for state in (now, then) if znode.path in state]
-        if action is Action.STEP:  # it creates and deletes an empty child
+        if action is Action.STEP:  # a step creates and deletes an empty child
             ends = [Znode(znode.path, None)] * 2
         elif action is Action.SET_ACL:
             ends = [ends[0], ends[-1]]
@@ -68,12 +68,12 @@ def revert_bytes(tree: LiveTree, writes: Iterable[Write], then: State, now: Stat
 
 
 def record_bytes(tree: LiveTree, path: str) -> int:
-    """Count a path twice: it is in the record, and in the segment's directory."""
+    """Estimate a history record's size without value and ACL. The path counts twice: a segment also indexes it."""
     return RECORD_BYTES + 2 * len(server_path(tree.connection, path).encode())
 
 
 def _acl_bytes(acls: Sequence[Sequence[Any]], records_bytes: int) -> int:
-    """Count each distinct ACL once for each block of records."""
+    """Estimate the history bytes for these ACLs. Each distinct ACL is stored once per block of records."""
     per_block = max(1, min(BLOCK_CHANGES, len(acls) * BLOCK_BYTES // (records_bytes or 1)))
     distinct = {(place // per_block, tuple(acl)) for place, acl in enumerate(acls)}
     return sum(len(encode_acl(stored_acl(acl))) for _, acl in distinct)

@@ -1,4 +1,4 @@
-"""Prints the undo of `apply`, `cp` or `mv`: a `revert`, or without a history an `apply` of the saved znodes."""
+"""Prints the command that undoes `apply`, `cp` or `mv`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from znoded.cli.subtree.undo_command import command_line, corrected, print_comma
 
 
 class ChangeUndo:
-    """The undo of the writes that remove a difference."""
+    """Builds a change's undo command: a `revert` if the history allows it, else an `apply` of a dump saved first."""
 
     def __init__(self, present: Present, difference: Difference, plan: Plan) -> None:
         self._present, self._connection = present, present.live.connection
@@ -36,9 +36,10 @@ class ChangeUndo:
         self._is_secret = False
 
     def announce(self, *, shows_values: bool = False, moved: Sequence[str] = ()) -> str | None:
-        """Print and return the command, before the first write. Raises OSError if the old znodes cannot be saved.
+        """Print and return the undo command, before the first write. Raises OSError if saving the old znodes fails.
 
-        A password could be guessed from its checksum, so that is printed only by a command that `shows_values` anyway.
+        A password could be guessed from its checksum, so protected values' checksums go to a file unless
+        `shows_values`.
         """
         connection, history, difference = self._connection, self._present.history, self._difference
         if not (paths := self._footprint.paths):
@@ -57,7 +58,7 @@ class ChangeUndo:
         return self._print(self._footprint)
 
     def correct(self, written: set[str]) -> None:
-        """Replace an announced command after the writes have stopped at these paths."""
+        """After an interrupted change, print a new undo command that covers only the `written` paths."""
         if self._words and (footprint := corrected(self._footprint, written)):
             self._print(footprint)
 
@@ -69,7 +70,10 @@ class ChangeUndo:
         return command
 
     def _save(self) -> None:
-        """Dump the old znodes, and the parents that become empty: the server removes those if they are containers."""
+        """Save the old znodes to a temporary dump, and make the undo command an `apply` of that dump.
+
+        The dump includes parents that become empty, since the server removes them if they are containers.
+        """
         connection, difference, paths = self._connection, self._difference, self._footprint.paths
         known = [path for path in with_ancestors(paths) if path != "/"]
         others = self._present.live.read((path for path in known if path not in paths), full=True)
@@ -87,7 +91,7 @@ class ChangeUndo:
         self._admin_url = connection.admin.url if connection.named_by is NamedBy.ADMIN else ""
 
     def _restorable(self, znodes: Sequence[Znode], needing_acl: set[str]) -> Iterator[tuple[Znode, bool]]:
-        """Yield each znode, and whether its ACL is saved. The caller stands in for hidden password hashes."""
+        """Yield (znode, whether to save its ACL). Entries with masked hashes are replaced by this client's identity."""
         for znode in znodes:
             is_hidden = any(map(lacks_hash, znode.acl))
             acl = [*filterfalse(lacks_hash, znode.acl), *(self._present.rights.own_entries() if is_hidden else ())]

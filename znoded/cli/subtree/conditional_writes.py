@@ -1,7 +1,7 @@
-"""Makes a long series of writes, each once, and only to znodes that nobody else has changed since they were read.
+"""Sends a long series of writes, each exactly once, and stops if another client has changed one of the znodes.
 
-The protocol can make a write depend on a version, but not on an ACL or on which incarnation of a znode it meets. So the
-Stats are also compared just before each batch, and in the answers.
+A version check detects neither a changed ACL nor a znode that was deleted and recreated. So Stats are also compared
+just before each batch, and again in the replies.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from znoded.tree.znode import created_count
 BATCH_WRITES = 500
 FIRST_BATCH_WRITES = 32
 BATCH_BYTES = 128 * 1024
-#: A sequence counter moves only by creating children. By default it is not moved farther than this.
+#: The default limit on how far a sequence counter is advanced. Each step has to create a child.
 SEQUENCE_STEPS_MOST = 100_000
 
 _CONFLICTS = {
@@ -56,7 +56,7 @@ _CONFLICTS = {
 
 
 class Action(Enum):
-    """A step advances a sequence counter: it creates and deletes a child at once, so that no client ever lists it."""
+    """The kind of a write. STEP advances a sequence counter by atomically creating and deleting a child."""
 
     CREATE = auto()
     DELETE = auto()
@@ -66,7 +66,7 @@ class Action(Enum):
 
 
 class Write(NamedTuple):
-    """`znode` has what is to be written. `counter` is the sequence counter after a step."""
+    """One planned write. `znode` holds the data to write; `counter` is the sequence counter after a STEP."""
 
     action: Action
     znode: Znode
@@ -74,7 +74,7 @@ class Write(NamedTuple):
 
     @property
     def may_be_swept(self) -> bool:
-        """Whether it is done if the server has removed its znode, as it does with an empty container or TTL znode."""
+        """Whether this write counts as done if the server has already removed its container or TTL znode."""
         return self.znode.kind is not None and self.action in (Action.DELETE, Action.STEP, Action.SET_ACL)
 
 
@@ -86,22 +86,22 @@ class ConcurrentChange(click.ClickException):
 
 
 class _Swept(Exception):
-    """A transaction has failed for a znode that the server has just removed by itself."""
+    """A transaction failed because the server has just removed one of its container or TTL znodes."""
 
 
 def steps(path: str, counter: int, wanted: int, kind: int | None = None) -> Iterator[Write]:
-    """The writes that bring a znode's sequence counter from `counter` to `wanted`."""
+    """Return the writes that advance a znode's sequence counter from `counter` to `wanted`."""
     znode = Znode(path, None, kind=kind)
     return (Write(Action.STEP, znode, each + 1) for each in range(counter, wanted))
 
 
 class Writer:
-    """`stats` has the znodes as they were read. `done` counts the confirmed writes."""
+    """Sends writes in batches, checking that each znode still matches `stats`. `done` counts confirmed writes."""
 
     def __init__(self, tree: LiveTree, stats: dict[str, Stat]) -> None:
         self._tree = tree
         self._stats = stats
-        #: These may no longer be readable, by an ACL that was written here.
+        #: The paths whose ACL this writer has set, and which it may therefore be unable to read.
         self._own_acls: set[str] = set()
         self._swept: set[str] = set()
         self._step_name = f"znoded-step-{secrets.token_hex(4)}"
@@ -122,7 +122,10 @@ class Writer:
         advance: Callable[[int], None] = lambda _count: None,
         limit_bytes: int | None = BATCH_BYTES,
     ) -> None:
-        """Raises ClickException at the first write that fails. Without a limit, all but ACLs is one transaction."""
+        """Send the writes in batches, and raise ClickException at the first failure.
+
+        If `limit_bytes` is None, all writes except setACLs go into one transaction.
+        """
         pace = BatchSize(BATCH_WRITES, self._tree.connection.timeout_s)
         pace.size = FIRST_BATCH_WRITES
         for batch in self._batches(writes, pace, limit_bytes):
@@ -132,12 +135,12 @@ class Writer:
             advance(len(batch))
 
     def request_bytes(self, writes: Iterable[Write]) -> int:
-        """The size of the multi that makes these writes."""
+        """Return the size of a multi request that contains these writes."""
         operations = (record for write in writes for _, record in self._operations(write))
         return sum(MULTI_HEADER.size + len(record.encode()) for record in operations) + MULTI_HEADER.size
 
     def _batches(self, writes: Iterable[Write], pace: BatchSize, limit_bytes: int | None) -> Iterator[list[Write]]:
-        """A transaction, or changes of ACLs, which cannot be in one."""
+        """Split the writes into batches. SetACLs get separate batches, because a multi cannot contain them."""
         batch: list[Write] = []
         batch_bytes, chroot_bytes = 0, len(self._tree.connection.chroot.encode())
         for write in writes:
@@ -158,6 +161,7 @@ class Writer:
             yield batch
 
     def _write(self, batch: list[Write]) -> None:
+        """Check and send one batch. After a lost connection, resend only the writes that were not applied."""
         connection, client = self._tree.connection, self._tree.client
         losses = 0
         while True:
@@ -177,7 +181,7 @@ class Writer:
                 wait_for_reconnect(connection, client)
 
     def _checked(self, batch: list[Write]) -> list[Write]:
-        """The batch without the writes to containers and TTL znodes that the server has removed by itself."""
+        """Raise ConcurrentChange if a znode has changed. Return the batch without writes to auto-removed znodes."""
         subjects = {
             parent_path(each.znode.path) if each.action is Action.CREATE else each.znode.path: each for each in batch
         }
@@ -253,7 +257,7 @@ class Writer:
             raise refusals[0]
 
     def _not_applied(self, batch: list[Write]) -> list[Write]:
-        """After a lost connection: the writes whose results are not there."""
+        """After a lost connection, re-read the znodes, confirm the writes that were applied, and return the rest."""
         found = {znode.path: znode for znode in self._tree.read({each.znode.path: 0 for each in batch}, full=True)}
         applied, left = list[Write](), list[Write]()
         for write in batch:
@@ -264,7 +268,7 @@ class Writer:
             self._confirm_all(
                 [(each, found[each.znode.path].stat if each.znode.path in found else None) for each in applied]
             )
-        if is_mixed:  # a transaction is applied as a whole
+        if is_mixed:  # a transaction is atomic, so a partial match means another writer
             raise ConcurrentChange(min(atomic, key=len)[0].znode.path)
         return left
 
@@ -285,7 +289,7 @@ class Writer:
         return has_acl and found.stat.aversion != read.aversion
 
     def _confirm_all(self, applied: Sequence[tuple[Write, Stat | None]]) -> None:
-        """The Stat after a write shows whether somebody else came between the check and the write."""
+        """Record writes as done. Raise ConcurrentChange if a resulting Stat shows that another client interfered."""
         before = [self._stats.get(write.znode.path) for write, _ in applied]
         for write, stat in applied:
             self._confirm(write, stat)
@@ -323,7 +327,7 @@ def _refusal(path: str, error: Exception) -> click.ClickException:
 
 
 def multi(connection: Connection, client: KazooLike, operations: MultiItems) -> list[Record | Exception]:
-    """A multi with null values, containers and TTL znodes, which Kazoo lacks. Paths have the chroot in front.
+    """Send a multi. Unlike Kazoo's, it supports null values, containers and TTL znodes. Paths include the chroot.
 
     Returns the result of each operation. After a failure, the list ends with Kazoo's error.
     """

@@ -1,4 +1,4 @@
-"""Tells how to undo `rm -r` or `find --delete`, or that it cannot be undone."""
+"""Prints how to undo `rm -r` or `find --delete`, or warns that the deletion cannot be undone."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from znoded.cli.subtree.undo_command import UndoNotice, present_revision
 
 
 class Deletion:
-    """The progress of a command that deletes some `paths`, or without them the whole subtree at `root`."""
+    """Tracks a running deletion for its undo command. Empty `paths` means the whole subtree at `root`."""
 
     def __init__(self, tree: LiveTree, notice: UndoNotice | None, root: str, paths: Sequence[str]) -> None:
         self._tree = tree
@@ -21,13 +21,13 @@ class Deletion:
         self._root, self._paths = root, paths
         #: The revision before the first deletion; None until `begin`.
         self.revision: int | None = None
-        #: The command adds the paths that it has deleted, or may have.
+        #: The paths that were deleted, or may have been. Filled by the caller.
         self.written: set[str] = set()
-        #: The command sets it at its end, if it has deleted just what it announced.
+        #: Whether exactly the announced znodes were deleted. Set by the caller at the end.
         self.is_as_planned = False
 
     def begin(self, has_denied: bool = False) -> None:
-        """Print the undo before deletions. A later call prints it again only if it has changed."""
+        """Print the undo command before deleting. Later calls print it again only if it has changed."""
         if self._notice is not None:
             connection = self._tree.connection
             self.revision = self.revision or present_revision(connection, self._tree.client)
@@ -44,9 +44,9 @@ class Deletion:
 
 @contextmanager
 def deletion_notice(tree: LiveTree, root: str, paths: Sequence[str] = (), size_bytes: int = 0) -> Iterator[Deletion]:
-    """Warn if a deletion is too large for the history, and correct its undo when the block ends.
+    """Wrap a deletion: warn if it is too large to undo, and afterwards correct the undo command if needed.
 
-    `paths` and their `size_bytes` are for a deletion of only a part of the subtree. Nothing is printed for ZooKeeper.
+    Pass `paths` and their `size_bytes` when deleting only part of the subtree. Nothing is printed for ZooKeeper.
     """
     connection = tree.connection
     servers = [each for each in connection.cluster.sources.values() if each.is_znoded or each.listeners]

@@ -1,4 +1,4 @@
-"""The JSON file of `znoded dump` and `znoded load`. A file is checked completely before anything is loaded."""
+"""Parses the JSON files that `znoded dump` writes. A file is fully validated before anything is loaded."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ VERSION = 1
 SEQUENCE_MOST = (1 << 31) - 1
 MAX_FILE_BYTES = 4 << 30
 CHUNK_BYTES = 1 << 20
-#: A dump may leave out this many parents, and more for each znode that it lists.
+#: The limit on parents that a dump omits: a base amount, plus an allowance for each listed znode.
 MAX_IMPLIED_PARENTS = 10_000
 PARENTS_PER_ENTRY = 8
-#: An unreadable znode is listed as an ephemeral, since older releases skip those but refuse a new key. It has this
-#: value and the counter SEQUENCE_MOST. Either marks it, in case a script has rewritten all values or all counters.
+#: Marks an unreadable znode in a dump. It is listed as an ephemeral, since older releases skip those but reject new
+#: keys. Its counter is MAX_SEQUENCE. Either marker suffices, in case a script has rewritten all values or counters.
 DENIED_VALUE = b"znoded-dump: permission denied; left out with its children"
 _FILE_KEYS = {"format", "version", "root", "partial", "znodes"}
 _ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence"}
@@ -33,7 +33,7 @@ class BadDump(Exception):
 
 
 class Entry(NamedTuple):
-    """One znode. `path` is below the root of the dump: empty, or with a slash in front. No `acl`: the open one."""
+    """One znode of a dump. `path` is relative to the dump's root: "" or "/a/b". An empty `acl` means unspecified."""
 
     path: str
     value: bytes | None = b""
@@ -43,20 +43,20 @@ class Entry(NamedTuple):
 
 
 class Dump(NamedTuple):
-    """The content of a file. Its paths are below the root, as those of an Entry."""
+    """A parsed dump file. All paths are relative to the dump's root."""
 
-    #: Parents first.
+    #: The listed znodes, parents first.
     entries: list[Entry]
     #: The ancestors of entries that have no entry of their own.
     implied: Collection[str]
     #: The subtrees that `dump --skip-denied` left out.
     denied: list[str]
-    #: Whether it lists only chosen znodes, and says nothing of the others.
+    #: Whether the dump lists only selected znodes, so that a znode's absence means nothing.
     is_partial: bool
 
 
 def read_dump(file: BinaryIO, *, with_acls: bool = True) -> Dump:
-    """As `parse_dump`. A file that is something else, or padded, is refused before all of it is read."""
+    """Read and parse a dump file, as `parse_dump` does. A non-JSON or NUL-padded file is rejected early."""
     try:
         return parse_dump(b"".join(_chunks(file)), with_acls=with_acls)
     except MemoryError:
@@ -78,7 +78,7 @@ def _chunks(file: BinaryIO) -> Iterator[bytes]:
 
 
 def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
-    """Check and parse a whole file. Raises BadDump, or Refusal if it implies too many parents."""
+    """Validate and parse a dump. Raises BadDump, or Refusal if it omits too many parents."""
     try:
         text = decode(content).rstrip()
     except ValueError as error:
@@ -128,7 +128,7 @@ def _is_denied(entry: Entry) -> bool:
 
 
 def _implied(entries: Mapping[str, Entry]) -> set[str]:
-    """Return the missing ancestors of the persistent entries. A dump that lists all of them may have any depth."""
+    """Return the unlisted ancestors of persistent entries. The depth limit applies only where some are unlisted."""
     max_parents = MAX_IMPLIED_PARENTS + PARENTS_PER_ENTRY * len(entries)
     expansion = Expansion("parents that the dump leaves out", max_parents, PARENTS_PER_ENTRY * sum(map(len, entries)))
     implied: set[str] = set()

@@ -1,4 +1,4 @@
-"""Records which znodes a command changes, so that its undo touches no others. It is the value of `--only`."""
+"""Records which znodes a command changes, so that its undo touches no others. `--only` takes this record."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ MAX_DECODED_BYTES = 1 << 30
 
 @dataclass(frozen=True)
 class Footprint:
-    """The changes of one command. It has paths and checksums; the old values are in the history or in a dump."""
+    """The paths that one command changes, with checksums of their new values and ACLs.
+
+    The old values are in the history or in a dump.
+    """
 
     cluster_id: str = ""
     chroot: str = ""
@@ -39,21 +42,21 @@ class Footprint:
     deleted: Sequence[str] = ()
     #: Whether the command deletes its whole subtree, which `deleted` then does not list.
     deletes_all: bool = False
-    #: For each znode that is created or changed: the checksum of its value, and those of its final and temporary ACL.
+    #: By created or changed path: the checksum of the new value, and the checksums of the final and temporary ACLs.
     values: Mapping[str, str] = field(default_factory=dict)
     acls: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    #: The existing znodes that get another ACL.
+    #: The existing znodes whose ACL changes.
     changed_acls: Sequence[str] = ()
-    #: FROM and TO of a move.
+    #: The source and target paths, if the command is a move.
     moved: Sequence[str] = ()
-    #: The creation time of a znode that stays, by its path. It identifies a cluster that has no id.
+    #: Path -> ctime of a znode that the command does not delete. Identifies a cluster that has no id.
     landmarks: Mapping[str, int] = field(default_factory=dict)
-    #: The client ports of a cluster with neither an id nor a landmark.
+    #: The servers' client addresses. They identify a cluster that has neither an id nor a landmark.
     hosts: Sequence[str] = ()
 
     @classmethod
     def of(cls, difference: Difference, rights: Rights, connection: Connection, revision: int) -> Footprint:
-        """Return the footprint of the writes that remove a difference."""
+        """Return the footprint of a command that applies `difference`."""
         then, now, own = difference.then, difference.now, rights.own_entries()
         acls = {path: [then[path].acl] for path in (*difference.created, *difference.values, *difference.acls)}
         for path in difference.created:
@@ -78,16 +81,16 @@ class Footprint:
 
     @property
     def paths_to_read(self) -> set[str]:
-        """The paths whose present state an undo needs, without their ancestors."""
+        """The paths that an undo must read from the current tree, not including their ancestors."""
         return {*self.paths, *self.landmarks, *(map(self.moved_to, self.deleted) if self.moved else ())}
 
     def moved_to(self, path: str) -> str:
-        """Return the new path of a znode that a move has deleted."""
+        """Map a path under the move's source to the corresponding path under its target."""
         source, target = self.moved
         return target + path.removeprefix(source)
 
     def require_same_tree(self, connection: Connection) -> None:
-        """Raise Refusal if the paths would name other znodes than they did for the command."""
+        """Raise Refusal if the connection has a different cluster or chroot than the original command had."""
         if self.cluster_id not in ("", connection.cluster.cluster_id):
             raise Refusal(f"that command ran on another cluster, {self.cluster_id}", "give --hosts as it had them")
         if self.hosts and set(self.hosts).isdisjoint(map(str, connection.addresses)):
@@ -96,7 +99,7 @@ class Footprint:
             raise Refusal(f"that command ran in the chroot {self.chroot or '/'}", "give --hosts as it had them")
 
     def limited_to(self, paths: Collection[str]) -> Footprint:
-        """Return the footprint of the changes at these paths."""
+        """Return a copy of this footprint that lists only the changes at `paths`."""
         return replace(
             self,
             created=[path for path in self.created if path in paths],
@@ -119,7 +122,7 @@ def acl_checksum(acl: Sequence[Any]) -> str:
 
 
 def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str]:
-    """Return `--only` with its value. A long or secret footprint goes into a private file, if one can be written."""
+    """Encode a footprint as `["--only", VALUE]`. A long or secret value goes into a private file, if possible."""
     fields = {name: value for name, value in vars(footprint).items() if value}
     text = PREFIX + base64.urlsafe_b64encode(zlib.compress(json.dumps(fields, separators=(",", ":")).encode())).decode()
     if is_secret or len(text) > MAX_INLINE_CHARACTERS:

@@ -1,4 +1,4 @@
-"""Tells whether a server's history has room for a change, so that `znoded revert` can undo it."""
+"""Checks whether a change fits into a server's history, so that `znoded revert` can undo it."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server
 from znoded.tree.history.log import BLOCK_BYTES, SEGMENT_BYTES, SEGMENTS_LEAST
 
-#: The smallest `history.bytes`. A server that does not tell its limit, as znoded 0.5, is trusted with no more.
+#: The minimum of `history.bytes`. Assumed for a server that does not report its limit, such as znoded 0.5.
 MIN_LIMIT_BYTES = 1 << 20
 
 
 class HistoryLimit:
-    """The limit of the server that a revert would read from."""
+    """The history size limit of the server that a revert would read from."""
 
     def __init__(self, listener: AdminClient | None, timeout_s: float, server: Server | None = None) -> None:
-        """Ask the listener. If that does not tell, the limit is that of the `server` at the client port."""
+        """Fetch the limit from the admin listener, falling back to what `server` reported on its client port."""
         self._listener = listener
         self._timeout_s = timeout_s
         answer, server = self._ask(DIAGNOSIS_TIMEOUT_S), server or Server()
@@ -27,15 +27,15 @@ class HistoryLimit:
         self.size_bytes = self._known_bytes or MIN_LIMIT_BYTES
 
     def has_room(self, change_bytes: int) -> bool:
-        """Whether the change fits, although its start shares a segment with older ones, which is dropped whole."""
+        """Return whether the history can hold the change, with a margin because old segments are dropped whole."""
         return change_bytes <= self.size_bytes - min(SEGMENT_BYTES, self.size_bytes // SEGMENTS_LEAST) - BLOCK_BYTES
 
     def is_exceeded(self, change_bytes: int) -> bool:
-        """Whether the change is known not to fit."""
+        """Return whether the change is larger than the history's limit. False if the limit is unknown."""
         return self._known_bytes is not None and change_bytes > self._known_bytes
 
     def warning(self, change_bytes: int) -> str:
-        """What to say before a change for which there is no room."""
+        """Return the warning to print before a change that may not fit into the history."""
         if self._known_bytes is None:
             return "it may not be possible to undo this: it is large, and the size of the server's history is unknown"
         if self.is_of_proxy:
@@ -46,7 +46,7 @@ class HistoryLimit:
         return f"it may not be possible to undo this: it is about as large as {limit}"
 
     def keeps(self, revision: int) -> bool | None:
-        """Whether the history still has a revision, after all writes so far. None if the server does not tell."""
+        """Ask the server whether its history still contains `revision`. Return None if it does not say."""
         oldest = self._ask(self._timeout_s).get("oldest_revision")
         return None if oldest is None else oldest <= revision
 

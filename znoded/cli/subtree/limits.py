@@ -1,4 +1,4 @@
-"""The limits on the depth of a command's input, and on the znodes that it implies.
+"""Limits on the path depth of a command's input, and on the znodes that the input creates implicitly.
 
 Every level of a path is a znode with a path of its own, so the work grows with the square of the depth.
 """
@@ -10,7 +10,7 @@ from collections.abc import Collection
 
 MAX_DEPTH = 1_000
 MAX_IMPLIED_CHARACTERS = 16_000_000
-#: A target within these takes a source of any depth and size, so that every tree that exists can be copied or restored.
+#: A target path within this depth and length is exempt from the limits, so any existing tree can be copied or restored.
 SHALLOW_DEPTH = 32
 SHORT_CHARACTERS = 2_048
 SHOWN_CHARACTERS = 60
@@ -18,7 +18,7 @@ NO_LIMIT_VARIABLE = "ZNODED_NO_PATH_LIMIT"
 
 
 def require_target(root: str, below: Collection[str] = ()) -> None:
-    """Raise Refusal if `root`, with its chroot, is too deep or long to create with these relative paths below it."""
+    """Raise Refusal if creating `root` (with chroot) and the paths `below` it exceeds the depth or length limit."""
     if (depth := root.count("/")) > SHALLOW_DEPTH:
         require_depth(root + max(below, key=lambda path: path.count("/"), default=""))
     require_length(root, depth + len(below))
@@ -38,15 +38,15 @@ def require_length(root: str, count: int) -> None:
 
 def _refuse_unless_lifted(path: str, reason: str) -> None:
     if os.environ.get(NO_LIMIT_VARIABLE) != "1":
-        from znoded.cli.subtree.plan import Refusal  # at the top, it would slow each start of `lock` by a third
+        from znoded.cli.subtree.plan import Refusal  # a top-level import slows `lock`'s start by a third
 
         raise Refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", f"{NO_LIMIT_VARIABLE}=1 lifts this limit")
 
 
 class Expansion:
-    """Counts the znodes that an input implies without listing them, so that a small one cannot stand for a huge tree.
+    """Limits how many unlisted znodes an input implies, so that a small input cannot expand into a huge tree.
 
-    `kind` names these znodes in the refusal.
+    `kind` describes these znodes in the error message.
     """
 
     def __init__(self, kind: str, max_znodes: int, extra_characters: int = 0) -> None:
@@ -55,7 +55,9 @@ class Expansion:
         self._limit = f"{max_znodes} {kind}, with {self._characters_left} characters of paths"
 
     def add(self, path: str) -> None:
-        """Count an implied znode. Raises Refusal at a limit."""
+        """Count one implicitly created znode. Raises Refusal if the count or the total path length is over
+        its limit.
+        """
         self._znodes_left -= 1
         self._characters_left -= len(path)
         if self._znodes_left < 0 or self._characters_left < 0:

@@ -1,4 +1,4 @@
-"""A point in the history as people type it: a revision, a time or an age."""
+"""Parses a point in the history as users type it (a revision, a time or an age), and resolves it to a revision."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _UNITS = {"s": "seconds?|secs", "m": "minutes?|mins", "h": "hours?|hrs?", "d": "
 _TIME_OF_DAY = re.compile(
     r"(?:(today|yesterday) (?:at )?)?(\d{1,2})((?::\d\d){1,2}(?:[.,]\d+)?)? ?([ap]m)? ?(z|[+-][\d:]+)?"
 )
-#: As `date`, git, systemd, HTTP and web servers' logs print a time, without the zone's name, and as people write it.
+#: Time formats, without the zone name: those of `date`, git, systemd, HTTP and web server logs, and handwritten ones.
 _PRINTED = (
     "%a %b %d %H:%M:%S %Y",
     "%a %b %d %H:%M:%S %Y %z",
@@ -35,7 +35,7 @@ _PRINTED = (
     "%Y-%m-%d %I:%M%p",
     "%Y-%m-%d %I:%M %p",
 )
-#: As journalctl and syslog print it.
+#: The time formats of journalctl and syslog.
 _WITHOUT_YEAR = ("%b %d %H:%M:%S", "%b %d %H:%M:%S.%f", "%b %d %H:%M")
 
 
@@ -44,14 +44,14 @@ class BeyondHistory(click.ClickException):
 
 
 class Moment(NamedTuple):
-    """An age counts back from the server's clock, which stamps the changes."""
+    """A revision, time or age that the user typed. An age is relative to the server's clock, which stamps changes."""
 
     kind: Literal["revision", "time_ms", "age_ms"]
     number: int
 
 
 class MomentType(click.ParamType):  # type: ignore[type-arg,unused-ignore]
-    """The type of `--at` and `--to`."""
+    """The click parameter type of `--at` and `--to`."""
 
     name = "revision|time|age"
 
@@ -63,7 +63,10 @@ class MomentType(click.ParamType):  # type: ignore[type-arg,unused-ignore]
 
 
 def parse_moment(text: str, now: datetime) -> Moment | None:
-    """A time without a zone is local. One without a date is the last such time before `now`."""
+    """Parse a revision, a time or an age. Return None if the text is invalid.
+
+    A time without a zone is local. A time without a date means its latest occurrence before `now`.
+    """
     text = " ".join(text.lower().split())
     with suppress(ValueError):
         return Moment("revision", int(text, 16 if text.startswith("0x") else 10))
@@ -82,7 +85,7 @@ def _age_ms(text: str) -> int | None:
 
 
 def _time(text: str, now: datetime) -> datetime:
-    """Raises ValueError."""
+    """Parse a Unix timestamp (`@SECONDS`), a time of day, or a date and time. Raises ValueError."""
     if text.startswith("@"):
         return datetime.fromtimestamp(float(text[1:]), UTC)
     text, zone = _without_zone_name(text)
@@ -107,7 +110,7 @@ def _time(text: str, now: datetime) -> datetime:
 
 
 def _without_zone_name(text: str) -> tuple[str, tzinfo | None]:
-    """Of names, only UTC and the local ones are clear. Each has its own offset, whatever the season."""
+    """Strip a zone name from `text`; return the rest and the zone's fixed offset. Knows only UTC and local names."""
     names = {time.tzname[1].lower(): -time.altzone, time.tzname[0].lower(): -time.timezone, "utc": 0, "gmt": 0}
     for name, offset_s in names.items():
         rest, count = re.subn(rf"(?:(?<=\d)| ){re.escape(name)}(?= |$)", "", text)
@@ -117,7 +120,7 @@ def _without_zone_name(text: str) -> tuple[str, tzinfo | None]:
 
 
 def _dated(text: str) -> datetime:
-    """Raises ValueError."""
+    """Parse a time that includes a full date. Raises ValueError."""
     for form in _PRINTED:
         with suppress(ValueError):
             return datetime.strptime(text, form)
@@ -126,14 +129,14 @@ def _dated(text: str) -> datetime:
 
 
 def _latest(candidates: list[datetime], now: datetime) -> datetime:
-    """The latest that has passed, or else the earliest. When clocks are put back, a local time occurs twice."""
+    """Return the latest past candidate, or else the earliest. A time repeated at the end of DST counts twice."""
     times = sorted((each.replace(fold=fold) for each in candidates for fold in (0, 1)), key=datetime.timestamp)
     passed = [each for each in times if each.timestamp() <= now.timestamp() + 60]
     return passed[-1] if passed else times[0]
 
 
 class Point(NamedTuple):
-    """What a moment was taken for. `when` has the time in words, to follow the revision; it is empty if unknown."""
+    """A `Moment` resolved to a revision. `when` is its time as text to print after the revision, or empty."""
 
     revision: int
     time_ms: int | None = None
@@ -141,7 +144,7 @@ class Point(NamedTuple):
 
 
 def point_of(admin: AdminClient, moment: Moment) -> Point:
-    """Find a moment in the history. Raises ClickException, which says how far the history reaches."""
+    """Resolve a moment to a revision. Raises ClickException for a time that is outside the history."""
     if moment.kind == "revision":
         answer = admin.json_if_found("GET", f"/znode/revision?until={min(max(moment.number, 0), _MAX_LONG)}") or {}
         if (until_ms := answer.get("until_ms")) is None:
@@ -160,7 +163,7 @@ def point_of(admin: AdminClient, moment: Moment) -> Point:
 
 @contextmanager
 def revision_at(admin: AdminClient, moment: Moment) -> Iterator[int]:
-    """The revision for `--at`. What a time or an age was taken for follows the block's output, or ends its error."""
+    """Yield the revision for `--at`. For a time or age, print the revision afterwards, or append it to any error."""
     if moment.kind == "revision":
         yield moment.number
         return
@@ -180,7 +183,7 @@ def _time_and_age(time_ms: int, now_ms: int) -> str:
 
 
 def _in_both_zones(time_ms: int) -> str:
-    """A time in UTC, and in the local zone if that differs: one that is typed without a zone is local."""
+    """Format a time in UTC, and also in the local zone if that differs, since typed times default to local."""
     with suppress(ValueError, OverflowError, OSError):
         local = datetime.fromtimestamp(time_ms // 1000, UTC).astimezone()
         if local.utcoffset():
@@ -189,10 +192,10 @@ def _in_both_zones(time_ms: int) -> str:
 
 
 def history_reach(admin: AdminClient) -> str:
-    """How far back the member's history reaches, in words. Raises AdminError."""
+    """Return a phrase that says how far back the member's history reaches. Raises AdminError."""
     return _reach_text(admin.json("GET", "/znode/revision"))
 
 
 def _reach_text(answer: Any) -> str:
-    since = time_text(answer["oldest_time_ms"] + 999)  # rounded up, so that it can be typed
+    since = time_text(answer["oldest_time_ms"] + 999)  # rounded up, so that it is valid as input
     return f"the history reaches back to {since}, revision {answer['oldest_revision']}"

@@ -1,4 +1,4 @@
-"""Protects the parents that a command creates, and warns where it makes a znode more open."""
+"""Chooses ACLs for the parents that a command creates, and warns when a command makes a znode more accessible."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from znoded.tree.acl import CREATE, DELETE, READ
 
 
 def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
-    """Return an empty znode with the ACL of the znode `above` it, as far as that was read. Raises Refusal.
+    """Return an empty znode to create as a missing parent, with the readable ACL entries of the ancestor `above`.
 
-    If the caller could not use it then, it gets an entry for its logins, or without one for its address.
+    If those would lock this client out, its logins or else its IP address are added. Raises Refusal.
     """
     acl = list(filterfalse(lacks_hash, above.acl if above else ()))
     if not acl or rights.missing(acl, CREATE | DELETE | READ):
         acl += [ACL(int(Perm.ALL), each.id) if each.perms else each for each in rights.own_entries()]
-    if not acl:  # ZooKeeper before 3.7 names no identities
+    if not acl:  # ZooKeeper before 3.7 has no whoAmI
         raise Refusal(f"the ACL above {path} cannot be read", "create it first, or give --auth with any digest login")
     return Znode(path, BLANK_STAT, b"", acl)
 
@@ -40,9 +40,9 @@ def warn_of_wider_acls(old: Mapping[str, Sequence[Any]], new: Mapping[str, Seque
 
 @contextmanager
 def open_acl_warning(tree: LiveTree, acls: Mapping[str, Sequence[Any]]) -> Iterator[None]:
-    """Warn after the block if it gives a znode the open ACL by default, below a protected one.
+    """Warn on exit if a new znode defaults to the open ACL although its parent is protected.
 
-    `acls` has the znodes to create, each with the ACL that was given for it, if any. Missing parents have none.
+    `acls` maps each path to create to its explicit ACL, which may be empty. Missing parents get the default.
     """
     paths = with_ancestors(acls)
     existing = {each.path: each.acl for each in tree.read((path for path in paths if path not in acls), full=True)}

@@ -1,4 +1,4 @@
-"""Plans `revert`, `apply`, `cp` and `mv`: the difference between two states, and the writes that remove it. No I/O."""
+"""Plans `revert`, `apply`, `cp` and `mv`: compares current and desired znodes, and orders the writes. No I/O."""
 
 from __future__ import annotations
 
@@ -20,30 +20,30 @@ from znoded.tree.create import CONTAINER
 from znoded.tree.znode import created_count
 
 T = TypeVar("T")
-#: By path, parents first. The children of a znode that cannot be read are missing.
+#: A subtree's znodes by path, parents first. The children of an unreadable znode are missing.
 State = Mapping[str, Znode]
-#: Of a znode that does not exist yet.
+#: The placeholder Stat of a znode that does not exist yet.
 BLANK_STAT = Stat(*[0] * len(Stat._fields))
 WAY_IN = "give --auth with an identity that may, or --data-dir to be the superuser"
 
 
 class Refusal(click.ClickException):
-    """A reason, found before the first write, why the change cannot be complete."""
+    """An error found before the first write, so that nothing has been changed."""
 
     def __init__(self, reason: str, way_out: str = "") -> None:
         super().__init__(printable(f"{reason}; nothing was changed" + (f"; {way_out}" if way_out else "")))
 
 
 def stat_of(znode: Znode) -> Stat:
-    """Of a znode that could be read."""
+    """Return the Stat of a znode that is known to be readable."""
     assert znode.stat is not None
     return znode.stat
 
 
 class Difference:
-    """The paths that differ, each list with parents first. `left` says why a znode cannot become what it was.
+    """The changes that turn the current state `now` into the desired state `then`, as lists of paths, parents first.
 
-    Raises Refusal if a znode is hidden, unless `skip_denied`.
+    `left` maps each skipped path to the reason. Raises Refusal if ACLs hide a znode, unless `skip_denied`.
     """
 
     def __init__(self, then: State, now: State, *, skip_denied: bool) -> None:
@@ -74,31 +74,34 @@ class Difference:
         for path in (*self.created, *self.acls):
             if not self.then[path].acl:
                 raise Refusal(f"{path} had an ACL too long for the history to keep", "use --from-backup")
-        #: By path: the sequence counter that it would have without steps, and the one that it needs.
+        #: The sequence counters to advance: path -> (value after the other writes, required value).
         self.counters: dict[str, tuple[int, int]] = {}
-        #: The writes stop at one of these znodes if another client has changed it meanwhile.
+        #: The paths to check for concurrent changes. A conflict stops the writes.
         self.guarded = list(now)
-        #: Whether the deleted znodes have the only copies of the created ones.
+        #: Whether this is a move: the znodes to delete hold the only copies of the znodes to create.
         self.is_move = False
-        #: The znodes that have been deleted since, whether or not their path exists again.
+        #: The paths in `then` whose znode has since been deleted, even if it was recreated.
         self.replaced = [path for path, znode in self.then.items() if path not in now or not _is_same(now[path], znode)]
 
     def kind(self, path: str) -> int | None:
-        """That of a znode of `then` after the revert. One that exists keeps its own."""
+        """Return the `Znode.kind` (container or TTL) that a path will have. An existing znode keeps its kind."""
         return self.now.get(path, self.then[path]).kind
 
     def keep_counters(self, highest: Mapping[str, int], steps_most: int) -> None:
-        """Fill `counters`. `highest` has the counters of deleted incarnations."""
+        """Compute which sequence counters must be advanced so that no number is reused, and store them in `counters`.
+
+        `highest` maps a path to the highest counter of any deleted znode at that path.
+        """
         wanted = {path: max(created_count(stat_of(znode)), highest.get(path, 0)) for path, znode in self.then.items()}
         reached = Counter(map(parent_path, self.created))
         reached.update({path: created_count(stat_of(self.now[path])) for path in self.then if path in self.now})
         for path in self.created:
             parent, number = parent_path(path), sequence_of(path.encode())
-            # Ten digits far beyond the parent's counter are no sequence number, but a time or an id.
+            # A ten-digit suffix far beyond the parent's counter is a timestamp or an id, not a sequence number.
             if parent in wanted and number is not None and wanted[parent] <= number < reached[parent] + steps_most:
                 wanted[parent] = number + 1
         self.counters = {path: (reached[path], number) for path, number in wanted.items() if number > reached[path]}
-        # An empty container, as of a busy lock, is about to be removed with its counter.
+        # Skip a distant counter of an empty container, such as a busy lock's: the server will soon remove the znode.
         parents = set(map(parent_path, self.then))
         for path, number in wanted.items():
             if self.kind(path) == CONTAINER and path not in parents and number - reached[path] > steps_most:
@@ -106,16 +109,16 @@ class Difference:
 
 
 def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denied: bool) -> Difference:
-    """The difference that creates those of the `old` znodes which are missing now. `old` may be in any order.
+    """Return a difference that only recreates the `old` znodes that are now missing. `old` may be in any order.
 
-    It has only these and their ancestors up to `top`, so no other znode can be in its way. Raises Refusal.
+    It covers just those znodes and their ancestors up to `top`, so no other znode can conflict. Raises Refusal.
     """
     old = {path: znode for path, znode in old.items() if not (znode.stat and znode.stat.ephemeral_owner)}
     then = {path: znode for path, znode in old.items() if path not in now or is_unfinished(now[path], znode, rights)}
     parents = [path for path in set(map(parent_path, then)) if path in old and path not in then]
     for path in list(then):
         while path != top and (path := parent_path(path)) not in then:
-            then[path] = now.get(path, Znode(path, None))  # in neither state if its deletion is hidden
+            then[path] = now.get(path, Znode(path, None))  # missing from both states if ACLs hide its deletion
     then |= {path: with_counter_of(now[path], old[path]) for path in parents}
     then = dict(sorted(then.items(), key=lambda each: tree_order(each[0])))
     difference = Difference(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
@@ -129,7 +132,7 @@ def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denie
 
 
 def with_counter_of(parent: Znode, old: Znode) -> Znode:
-    """Return a parent with its old sequence counter. If it was created again, new names would meet restored ones."""
+    """Return `parent` with the sequence counter of `old`, so that new names do not collide with restored children."""
     if not (parent.stat and old.stat):
         return parent
     stat = parent.stat._replace(cversion=old.stat.cversion, num_children=old.stat.num_children, ephemeral_owner=0)
@@ -142,14 +145,14 @@ def content_of(znode: Znode) -> object:
 
 
 def is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
-    """Whether an interrupted revert has left a znode with its temporary ACL."""
+    """Return whether an interrupted revert has left a znode with its temporary ACL."""
     is_new = now.stat is not None and not (now.stat.version or now.stat.aversion) and now.value == then.value
     is_temporary = is_new and set(now.acl) == {*then.acl, *rights.own_entries()}
     return is_temporary and bool(rights.missing(then.acl, CREATE | DELETE))
 
 
 def _hidden(then: State, now: State) -> Iterator[tuple[str, str]]:
-    """The znodes of which too little can be read, and why."""
+    """Yield (path, reason) for each znode that cannot be restored because it, or its ACL's hashes, cannot be read."""
     for when, state in ("was then", then), ("is now", now):
         denied = (path for path, znode in state.items() if znode.stat is None)
         yield from ((path, f"permission denied: this identity may not read it as it {when}") for path in denied)
@@ -161,7 +164,7 @@ def _hidden(then: State, now: State) -> Iterator[tuple[str, str]]:
 
 
 def without_subtrees(state: Mapping[str, T], tops: Container[str]) -> dict[str, T]:
-    """A state without these subtrees."""
+    """Return a copy of `state` without the subtrees rooted at `tops`. `state` must list parents first."""
     gone: set[str] = set()
     for path in state:
         if path in tops or parent_path(path) in gone:
@@ -174,7 +177,7 @@ def _is_same(now: Znode, then: Znode) -> bool:
 
 
 def hides_hashes(znode: Znode) -> bool:
-    """Whether its ACL was read without the password hashes."""
+    """Return whether the server masked the password hashes in the znode's ACL."""
     return any(entry.id.id.endswith(":x") for entry in znode.acl if lacks_hash(entry))
 
 
@@ -186,15 +189,15 @@ def _acls_differ(now: Znode, then: Znode) -> bool:
 
 
 class Plan:
-    """The order of the writes. Raises Refusal if the ACLs do not allow them.
+    """The ordered writes that apply a `Difference`. Raises Refusal if the ACLs do not allow them.
 
-    A znode has its final ACL from the start if that allows the other writes and exposes no value to a new reader. Else
-    it keeps its present ACL until the end, on the same conditions. Else it has a temporary one meanwhile: what both
-    grant, and entries for the caller. That is an ordinary difference for the next run, if this one is interrupted.
+    While the writes run, a znode has the first of these ACLs that allows them and exposes no value to a new reader:
+    its final ACL, its current ACL, or a temporary ACL (the intersection of both, plus entries for this client).
+    If the command is interrupted, the next run repairs a temporary ACL like any other difference.
     """
 
     def __init__(self, difference: Difference, rights: Rights, root: str, *above: Znode | None) -> None:
-        """`above` has the parent of each top znode of the difference, or None if it cannot be read."""
+        """Plan the writes. `above` holds the parent of each changed subtree, or None for an unreadable parent."""
         self._difference = difference
         then, now = difference.then, difference.now
         needs: dict[str, int] = {}
@@ -206,11 +209,11 @@ class Plan:
         ):
             for path in paths:
                 needs[path] = needs.get(path, 0) | perms
-        #: The ACLs to have before the other writes, and the paths that get their final one after them.
+        #: The ACLs to set before the other writes, and the paths that get their final ACL after those writes.
         self._first: dict[str, Sequence[Any]] = {}
         self._last: list[str] = []
         self.temporary: list[str] = []
-        #: Set it for a move that takes several transactions, so that no interruption loses a znode.
+        #: Whether to delete after creating. Set for a non-atomic move, so that an interruption loses no znode.
         self.deletes_last = False
         for path in difference.acls:
             old, new, needed = now[path].acl, then[path].acl, needs.pop(path, 0)
@@ -227,7 +230,7 @@ class Plan:
             if path in now or path not in then:
                 if existing := now.get(path, outside.get(path)):
                     _require(rights, existing, needed)
-            elif len(path) < len(root):  # a later run would not come by here to remove a temporary entry
+            elif len(path) < len(root):  # above `root`, a later run would not remove a temporary entry
                 _require(rights, then[path], needed)
             elif rights.missing(then[path].acl, needed):
                 self._first[path] = [*then[path].acl, *rights.own_entries()]
@@ -241,9 +244,10 @@ class Plan:
         return len(difference.created) + len(difference.deleted) + len(difference.values) + acl_count + step_count
 
     def __iter__(self) -> Iterator[Write]:
-        """What frees quota comes first. A counter is advanced before the children are there, since a step needs quota.
+        """Yield the writes in execution order, with those that free quota ahead of those that use it.
 
-        That of a container or a TTL znode is advanced after them, or the server would remove it meanwhile.
+        Advancing a sequence counter needs quota, so it precedes creating the children. For a container or TTL znode it
+        follows them, or the server could remove the empty znode meanwhile.
         """
         difference = self._difference
         then, now = difference.then, difference.now

@@ -1,4 +1,4 @@
-"""Shows a difference, and how much of it was written."""
+"""Formats planned changes as text or JSON, and reports how far an interrupted plan got."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from znoded.cli.subtree.plan import Difference, Plan
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.common.units import counted
 
-#: Of each kind of change, on a terminal.
+#: The maximum number of rows per kind of change on a terminal.
 SHOWN_ROWS = 12
-#: Comparing longer texts can take minutes.
+#: The line limit for showing a diff. Comparing longer texts can take minutes.
 DIFF_LINES = 5000
 
 
 def print_difference(difference: Difference) -> None:
-    """One row for each change. A terminal gets the first of each kind."""
+    """Print one row per change. On a terminal, print only the first SHOWN_ROWS of each kind."""
     then, now, counters = difference.then, difference.now, difference.counters
     kinds: list[tuple[str, str, Sequence[str], Callable[[str], str]]] = [
         ("delete", "red", difference.deleted, lambda path: preview(now[path].value)),
@@ -56,7 +56,7 @@ def print_difference(difference: Difference) -> None:
 
 
 def print_changed_lines(difference: Difference) -> None:
-    """Print a diff of each changed text that is too long for its row."""
+    """Print a line diff for each changed text value that is too long for the table of changes."""
     for path in difference.values:
         old, new = values = [state[path].value or b"" for state in (difference.now, difference.then)]
         is_comparable = all(as_text(each) is not None and each.count(b"\n") <= DIFF_LINES for each in values)
@@ -67,7 +67,7 @@ def print_changed_lines(difference: Difference) -> None:
 
 
 def warn_of_stop(plan: Plan, done: Counter[Action]) -> None:
-    """Say what an interrupted plan has written."""
+    """Warn that a plan was interrupted, with the counts of completed writes."""
     created, deleted = counted(done[Action.CREATE], "znode"), done[Action.DELETE]
     values, acls = counted(done[Action.SET_VALUE], "value"), counted(done[Action.SET_ACL], "ACL")
     warn(f"stopped after creating {created}, deleting {deleted}, and setting {values} and {acls}")
@@ -77,7 +77,7 @@ def warn_of_stop(plan: Plan, done: Counter[Action]) -> None:
 
 
 def summary(difference: Difference) -> str:
-    """The numbers in one line."""
+    """Return a one-line count of the changes by kind."""
     parts = [
         f"create {counted(len(difference.created), 'znode')}",
         f"delete {len(difference.deleted)}",
@@ -91,7 +91,7 @@ def summary(difference: Difference) -> str:
 
 
 def difference_fields(difference: Difference) -> dict[str, object]:
-    """In JSON."""
+    """Return the changes by kind, for `--json` output."""
     then, now = difference.then, difference.now
     return {
         "delete": [{"path": path, **value_fields(now[path].value)} for path in difference.deleted],
@@ -113,7 +113,7 @@ def _acl(znode: Znode) -> list[str]:
 
 
 def _values_text(now: bytes | None, then: bytes | None) -> str:
-    """Long texts are shown from just before their first difference."""
+    """Format a value change as `old -> new`. Long texts start just before their first difference."""
     texts = [as_text(value or b"") or "" for value in (now, then)]
     same = len(os.path.commonprefix(texts))
     if same > PREVIEW_CHARACTERS // 2:

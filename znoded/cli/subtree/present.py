@@ -1,4 +1,4 @@
-"""Reads the znodes from which a change is planned."""
+"""Reads the current state of znodes, as input for planning a change."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from znoded.cli.subtree.tree_reader import (
 from znoded.cli.subtree.undo_command import present_revision
 from znoded.common.kazoo_types import KazooLike
 
-#: From so many paths on, it is faster to read a history in pages.
+#: The number of paths at which reading the history in pages becomes faster than one request per znode.
 PAGED_PATHS = 100
 
 
 def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[str, Znode]:
-    """Read a subtree with its values and ACLs, and show progress. It is empty if it does not exist."""
+    """Read a subtree with its values and ACLs, showing progress. Return {} if `root` does not exist."""
     found: dict[str, Znode] = {}
     if list(tree.read([root])):
         with count_progress("reading", None) as advance:
@@ -41,20 +41,23 @@ def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[
 
 
 def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Znode]:
-    """Read those of the znodes that exist. The paths are in the order of a walk, and most are within `root`."""
+    """Read the given znodes, skipping missing ones. `paths` should be in tree order and mostly within `root`."""
     if isinstance(tree, PastTree) and len(paths) >= PAGED_PATHS and any(each.stat for each in tree.read([root])):
         tree.read_ahead(root)
     return {znode.path: znode for znode in tree.read(paths, full=True)}
 
 
 class Present:
-    """Reads subtrees before a change. A history gives them at one revision, with their containers and TTL znodes."""
+    """Reads the current tree before a change.
+
+    It prefers the server's history, which gives a consistent snapshot and identifies containers and TTL znodes.
+    """
 
     def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.live = LiveTree(connection, client)
         self.rights = Rights.of(connection, client)
         self.revision = present_revision(connection, client)
-        #: None once the history has failed to serve a read.
+        #: The admin listener that serves the history. None if there is none, or once a read from it has failed.
         self.history = connection.admin_if_found() if connection.is_znoded else None
 
     def read(self, root: str, depth: int | None = None) -> dict[str, Znode]:
@@ -65,7 +68,7 @@ class Present:
                 connection.require_same_cluster(self.live.client)
                 found = read_subtree(PastTree(connection, self.history, self.revision, own_hash=True), root, depth)
                 unclear = [path for path, each in found.items() if not each.stat or any(map(lacks_hash, each.acl))]
-                # The client port may know more of the caller's identities.
+                # Fall back to the client port if it shows more: it may know more of this client's identities.
                 if not any(
                     each.stat and not any(map(lacks_hash, each.acl)) for each in self.live.read(unclear, full=True)
                 ):
@@ -74,7 +77,7 @@ class Present:
         return read_subtree(self.live, root, depth)
 
     def parents(self, path: str) -> tuple[list[str], Znode | None]:
-        """Return the missing ancestors, parents first, and the one above them if it can be read."""
+        """Return the missing ancestors of `path`, parents first, and the nearest existing ancestor if readable."""
         missing: list[str] = []
         while path := parent_path(path):
             for znode in self.live.read([path], full=True):
@@ -88,7 +91,7 @@ class Present:
 
 
 def named_denied(state: State) -> list[str]:
-    """Return the paths that could not be read, and name them on standard error."""
+    """Warn about each unreadable znode in `state`, and return their paths."""
     for path in (denied := [path for path, znode in state.items() if not znode.stat]):
         warn(failure(path, NoAuthError()).message)
     return denied

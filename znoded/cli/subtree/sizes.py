@@ -16,7 +16,7 @@ from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.tree_reader import server_path
 
-#: The answer of `Sizes.report`.
+#: A subtree's sizes, in the format of `Sizes.report`.
 Report = dict[str, Any]
 
 _REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
@@ -24,7 +24,7 @@ _REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
 
 @dataclass(frozen=True)
 class Query:
-    """What to measure."""
+    """The parameters of a size report: the subtree, the levels and number of rows to list, and the sort order."""
 
     path: str
     depth: int
@@ -33,7 +33,7 @@ class Query:
 
 
 def measured_by_server(connection: Connection, admin: AdminClient, query: Query) -> Report:
-    """Let an admin listener count. Raises ClickException."""
+    """Fetch a subtree's size report from the admin listener, showing progress. Raises ClickException."""
     root = server_path(connection, query.path)
     parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
     try:

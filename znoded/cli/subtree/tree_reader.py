@@ -26,7 +26,7 @@ from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
 
 PAGE_CHILDREN = 10_000
-#: How many names of one path a hint corrects.
+#: The maximum number of mistyped path components that a "did you mean" hint corrects.
 MAX_SLIPS = 10
 #: The admin listener closes the connection at about this length of a request line.
 MAX_QUERY_CHARACTERS = 16_000
@@ -36,9 +36,9 @@ SYSTEM = "/zookeeper"
 
 
 class Znode(NamedTuple):
-    """A znode. `stat` is None if its ACL denies reading it. `value` and `acl` are set only by a full read.
+    """A znode as the CLI reads it. `stat` is None if reading is denied. Only a full read sets `value` and `acl`.
 
-    `kind` is 0 for a container and the time to live in ms for a TTL znode. The ZooKeeper protocol does not tell it.
+    `kind` is 0 for a container, the TTL in ms for a TTL znode, else None. The ZooKeeper protocol does not report it.
     """
 
     path: str
@@ -49,24 +49,24 @@ class Znode(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The last part of its path."""
+        """The last component of the path."""
         return self.path.rpartition("/")[2]
 
 
 class TreeReader(Protocol):
-    """A tree to read. Its methods raise ClickException."""
+    """Read access to a live, past or backed-up tree. Its methods raise ClickException."""
 
     connection: Connection
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
-        """Those of the znodes that exist, in order."""
+        """Yield the znodes at `paths` in order, skipping missing ones. `full` also reads values and ACLs."""
 
     def children(self, path: str) -> list[str]:
-        """The sorted names. Also raises NoNodeError and NoAuthError."""
+        """Return the sorted names of a znode's children. Also raises NoNodeError and NoAuthError."""
 
 
 class LiveTree:
-    """The present. A walk is not a snapshot: it sees changes that are made meanwhile."""
+    """Reads the current tree through a Kazoo client. A walk is not a snapshot: it sees concurrent changes."""
 
     def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.connection = connection
@@ -96,23 +96,23 @@ class LiveTree:
 
 
 class PastTree:
-    """The tree as it was at one revision; with None, as the admin listener has it at each request."""
+    """Reads the tree at a past revision through the admin listener. With revision None, it reads the latest state."""
 
     def __init__(
         self, connection: Connection, admin: AdminClient, revision: int | None, *, own_hash: bool = False
     ) -> None:
-        """With `own_hash`, an ACL shows the password hash of the caller's login also without ADMIN."""
+        """Create a reader. With `own_hash`, ACLs show this client's own password hash even without ADMIN."""
         self.connection = connection
         self._admin = admin
         self._options = {} if revision is None else {"revision": revision}
         self._options |= {"own_hash": 1} if own_hash else {}
-        #: The subtree that is being walked, and one page of it: the znodes, and the names by their parents.
+        #: The root of the prefetched subtree, and its cached page: znodes by path, and child names by parent.
         self._walked: str | None = None
         self._page: dict[str, Znode] = {}
         self._names: dict[str, list[str]] = {}
 
     def read_ahead(self, root: str) -> None:
-        """From now on, reading a znode of this subtree also fetches those that follow it."""
+        """Enable prefetching: reading a znode within `root` also fetches a page of the znodes after it."""
         self._walked = root
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
@@ -138,7 +138,7 @@ class PastTree:
         except AdminError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
-            self._walked = None  # znoded 0.4
+            self._walked = None  # znoded 0.4 lacks this route
             return
         chroot = self.connection.chroot
         for answer in page["znodes"]:
@@ -176,22 +176,21 @@ class PastTree:
 
 
 def server_path(connection: Connection, path: str) -> str:
-    """A path with the chroot in front."""
+    """Return the path as the server sees it, prefixed with the connection's chroot."""
     return (connection.chroot + path).rstrip("/") or "/"
 
 
 def child_path(parent: str, name: str) -> str:
-    """The path of a child."""
     return f"{parent.rstrip('/')}/{name}"
 
 
 def parent_path(path: str) -> str:
-    """The path of the parent; empty for the root."""
+    """Return the parent's path, or "" for the root."""
     return "" if path == "/" else path.rpartition("/")[0] or "/"
 
 
 def is_within(path: str, top: str) -> bool:
-    """Whether a path is `top` or below it."""
+    """Return whether `path` is `top` or a descendant of it."""
     return f"{path}/".startswith(child_path(top, ""))
 
 
@@ -211,31 +210,31 @@ def with_ancestors(paths: Iterable[str]) -> list[str]:
 
 
 def require_outside_system(connection: Connection, path: str, verb: str) -> None:
-    """Raise ClickException for a path in the server's own subtree."""
+    """Raise ClickException if `path` is within /zookeeper."""
     if is_within(server_path(connection, path), SYSTEM):
         raise click.ClickException(f"refusing to {verb} {SYSTEM}: it belongs to the server")
 
 
 def whole_znode(path: str, answer: Any) -> Znode:
-    """As `znode_of`, with the ACL and the kind."""
+    """Build a Znode from the admin listener's JSON, including its ACL and its container or TTL kind."""
     acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in answer["acl"]]
     return znode_of(path, answer)._replace(acl=acl, kind=0 if answer.get("container") else answer.get("ttl_ms"))
 
 
 def znode_of(path: str, version: Any) -> Znode:
-    """A znode from the admin listener's JSON."""
+    """Build a Znode with only its Stat and value from the admin listener's JSON."""
     stat = {**version["stat"], "ephemeral_owner": int(version["stat"]["ephemeral_owner"] or "0", 16)}
     encoded = version["value_base64"]
     return Znode(path, Stat(**stat), None if encoded is None else base64.b64decode(encoded))
 
 
 def stat_fields(stat: Stat) -> dict[str, object]:
-    """A Stat in JSON. The session id is text, since many parsers round 64-bit numbers."""
+    """Convert a Stat to JSON fields. The session id is a string, since many parsers round 64-bit numbers."""
     return {**stat._asdict(), "ephemeral_owner": session_text(stat.ephemeral_owner)}
 
 
 def read_one(tree: TreeReader, path: str, *, full: bool = False) -> tuple[Znode, Stat]:
-    """A znode that must exist and be readable."""
+    """Read a znode and return it with its Stat. Raises ClickException if it is missing or unreadable."""
     znode = next(tree.read([path], full=full), None)
     if znode is None or znode.stat is None:
         raise failure(path, NoNodeError() if znode is None else NoAuthError())
@@ -243,7 +242,7 @@ def read_one(tree: TreeReader, path: str, *, full: bool = False) -> tuple[Znode,
 
 
 def is_missing(tree: TreeReader, path: str) -> bool:
-    """Whether a znode is known not to exist."""
+    """Return whether a znode does not exist. False if the read fails."""
     with suppress(click.ClickException, *ERRORS):
         return not list(tree.read([path]))
     return False
@@ -256,7 +255,7 @@ def existing_depth(tree: TreeReader, path: str) -> int:
 
 
 def similar_path(tree: TreeReader, path: str) -> str | None:
-    """A readable znode that `path` looks like a slip for. It lists with the caller's rights, and never fails."""
+    """Return the readable path that `path` is probably a typo for, or None. Read errors also give None."""
     with suppress(click.ClickException, *ERRORS):
         parts = path.split("/")
         for _ in range(MAX_SLIPS + 1):
@@ -271,7 +270,7 @@ def similar_path(tree: TreeReader, path: str) -> str | None:
 
 
 def path_hint(tree: TreeReader, path: str) -> str:
-    """What to append to a message about a missing znode; empty unless its path looks mistyped."""
+    """Return a suffix for a "no such znode" message that points out a likely typo or a missing chroot, or ""."""
     if tree.connection.chroot and is_missing(tree, "/"):
         return f"; the chroot {tree.connection.chroot} does not exist"
     return f"; did you mean {similar}?" if (similar := similar_path(tree, path)) else ""
@@ -279,7 +278,7 @@ def path_hint(tree: TreeReader, path: str) -> str:
 
 @contextmanager
 def about_typed(tree: TreeReader, path: str) -> Iterator[None]:
-    """As `about`, for a path that the user typed: if it does not exist, the error has a hint."""
+    """Turn Kazoo errors into CLI errors about `path`, adding a "did you mean" hint if the znode does not exist."""
     try:
         with about(path):
             yield
@@ -290,12 +289,12 @@ def about_typed(tree: TreeReader, path: str) -> Iterator[None]:
 
 
 class Walk:
-    """A subtree, parents first and siblings by name. `denied` collects the paths that could not be read."""
+    """Iterates over a subtree, parents first and siblings by name. `denied` collects the unreadable paths."""
 
     def __init__(
         self, tree: TreeReader, root: str, *, full: bool = False, depth: int | None = None, system: bool = True
     ) -> None:
-        """Without `system`, a walk from the root leaves out /zookeeper."""
+        """Prepare a walk. `full` also reads values and ACLs; `system=False` skips /zookeeper."""
         self._tree = tree
         self._root = root
         self._full = full
@@ -304,7 +303,7 @@ class Walk:
         self.denied: list[str] = []
 
     def __iter__(self) -> Iterator[tuple[Znode, list[str]]]:
-        """Each znode with the names of its children. Below the depth limit they are not listed.
+        """Yield each znode with its children's names. At the depth limit, the list of names is empty.
 
         As with `os.walk`, the walk skips the names that the caller removes from the list.
         """
@@ -335,7 +334,7 @@ class Walk:
             levels.append(self._tree.read([path for path in paths if path != self._left_out], full=self._full))
 
     def report(self) -> int:
-        """Name what was denied on standard error. Returns the exit status."""
+        """Warn about each unreadable path, and return the exit status: 1 if there were any."""
         for path in self.denied:
             denied, tree = failure(path, NoAuthError()), self._tree
             warn((tree.connection.explained(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
@@ -343,7 +342,7 @@ class Walk:
 
 
 def reader_options(command: Command) -> Command:
-    """Give a click command the connection options and `--at`. It gets a `TreeReader` as its parameter `tree`."""
+    """Add the connection options and `--at` to a click command, and pass it a `TreeReader` as `tree`."""
 
     @click.option("--at", type=MomentType(), help=f"Read the past: {FORMS}.")
     @connection_options

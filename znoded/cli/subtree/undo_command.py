@@ -1,4 +1,4 @@
-"""The command that undoes a change, as a line to paste into a shell."""
+"""Builds and prints the shell command that undoes a change."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ _NOT_REPEATED = ("auth", "add_auth", "admin_urls", "cluster_id", "timeout_s")
 
 
 def present_revision(connection: Connection, client: KazooLike) -> int:
-    """A revision that has all that was committed before the call, also if the server was behind."""
+    """Sync, and return a revision that includes every write committed before the call, even on a lagging server."""
     repeated_result(connection, client, lambda: client.sync_async("/"))
     return int(client.last_zxid)
 
 
 def revert_command(connection: Connection, admin_url: str, path: str, source: Sequence[str]) -> str:
-    """The `revert` command for this connection."""
+    """Return a `znoded revert` command line. `source` holds its options, such as `--to REVISION`."""
     return command_line(connection, ["revert", path, *source], admin_url)
 
 
 def command_line(connection: Connection, arguments: Sequence[str], admin_url: str = "") -> str:
-    """A command for the running one's cluster: with its profile and flags, or else all its options; but no password."""
+    """Return a shell-quoted `znoded` command line that repeats the current connection options, without passwords."""
     words, defaults = ["znoded", *arguments], Connection()
     if cluster_id := _pinned_id(connection):
         words += ["--cluster-id", cluster_id]
@@ -54,7 +54,10 @@ def command_line(connection: Connection, arguments: Sequence[str], admin_url: st
 
 
 def _pinned_id(connection: Connection) -> str:
-    """Return the id for `--cluster-id`, unless that would refuse a host or release a login that a profile held back."""
+    """Return the `--cluster-id` for a printed command: normally the id of the connected cluster.
+
+    Keep the current pin if pinning that id would reject a host, or enable a profile's login that was withheld.
+    """
     cluster = connection.cluster
     is_held_back = any(
         name in connection.from_profile and not getattr(connection, name) for name in ("auth", "add_auth")
@@ -64,7 +67,7 @@ def _pinned_id(connection: Connection) -> str:
 
 
 def _quoted(word: str) -> str:
-    """Characters that a terminal would not show as they are come from `printf`."""
+    """Quote a word for a POSIX shell, writing unprintable characters as `printf` escapes."""
     parts = [(is_shown, "".join(part)) for is_shown, part in groupby(word, str.isprintable)]
     return "".join(
         shlex.quote(part) if is_shown else "\"$(printf '" + "".join(map("\\{:03o}".format, os.fsencode(part))) + "')\""
@@ -73,7 +76,7 @@ def _quoted(word: str) -> str:
 
 
 def print_command(connection: Connection, heading: str, command: str) -> None:
-    """On standard error, with the command in a line of its own."""
+    """Print a heading and a command line to standard error, with a reminder if the command needs a password."""
     flags = given_flags()
     has_password = "add_auth" in flags or flags.get("auth") not in (None, "kerberos", os.environ.get("ZNODED_AUTH"))
     warn(
@@ -85,7 +88,10 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
 
 
 def corrected(footprint: Footprint, written: set[str]) -> Footprint | None:
-    """Withdraw the undo of a command that has not made all its changes, and return the footprint for a new one."""
+    """Warn if a command stopped early, and return its footprint limited to `written`.
+
+    Return None if no new undo command is needed, because everything or nothing was written.
+    """
     if not written:
         warn("no znode was changed, so there is nothing to undo")
     elif footprint.deletes_all or not footprint.paths <= written:
@@ -95,7 +101,7 @@ def corrected(footprint: Footprint, written: set[str]) -> Footprint | None:
 
 
 class UndoNotice:
-    """Prints the command that undoes a change only if the history has room for the change, and otherwise a warning."""
+    """Prints the `revert` command that undoes a change, or a warning if the change may not fit into the history."""
 
     def __init__(self, connection: Connection, admin_url: str, limit: HistoryLimit, change_bytes: int) -> None:
         self._connection = connection
@@ -108,32 +114,32 @@ class UndoNotice:
         self._heading = self._path = ""
         self._flags: Sequence[str] = ()
         self._footprint = Footprint()
-        #: None before the change, and if it cannot be undone.
+        #: The undo command. None before the change begins, or if it cannot be undone.
         self.command: str | None = None
 
     def warn(self) -> None:
-        """Say so if there is no room. A dry run does this too."""
+        """Warn if the change may be too large to undo. Also called in a dry run."""
         if not self._has_room:
             warn(self._warning)
 
     def begin(self, heading: str, path: str, footprint: Footprint, flags: Sequence[str]) -> None:
-        """Note the command before a write, and print it if it is new and there is room."""
+        """Build the undo command before a write. Print it if it is new and the change fits into the history."""
         self._heading, self._path, self._footprint, self._flags = heading, path, footprint, flags
         previous, self.command = self.command, self._make_command()
         if self._has_room and self.command != previous:
             self._print(self.command)
 
     def correct(self, written: set[str]) -> None:
-        """Replace the command after a change that has written only these paths."""
+        """After an incomplete change, replace the undo command with one that covers only the `written` paths."""
         if self.command and (footprint := corrected(self._footprint, written)):
             self.begin("to undo this", self._path, footprint, self._flags)
 
     @contextmanager
     def checked_afterwards(self) -> Iterator[None]:
-        """Ask the history when the block ends: withdraw the command, or print the one that was held back."""
+        """On exit, check that the history still allows the undo. Warn if not; else print any withheld undo command."""
         try:
             yield
-            if self._limit.is_exceeded(self._change_bytes):  # of a change that was interrupted, a part may fit
+            if self._limit.is_exceeded(self._change_bytes):  # skipped on an error: a partial change may fit
                 self.command = None
         finally:
             self._check()
@@ -155,7 +161,7 @@ class UndoNotice:
             self._print(self.command, is_certain=bool(is_kept))
 
     def _use_member(self) -> None:
-        """Make the command one for a member, whose URL and limit are unknown."""
+        """Point the undo command at a member instead of this proxy. The member's URL and history limit are unknown."""
         self._admin_url, self._limit = "", HistoryLimit(None, self._connection.timeout_s)
 
     def _make_command(self) -> str:

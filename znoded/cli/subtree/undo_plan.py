@@ -1,4 +1,4 @@
-"""Plans an undo: it takes back the changes in a footprint, and leaves what others have done since. No I/O."""
+"""Plans an undo that reverts one command's changes and keeps later changes by other clients. No I/O."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _CHANGED = "another client has changed it since"
 def undo_difference(
     footprint: Footprint, root: str, old: State, now: State, rights: Rights, *, skip_denied: bool
 ) -> Difference:
-    """Return the difference that takes back a command's changes within `root`. Raises Refusal.
+    """Return the difference that undoes a command's changes within `root`. Raises Refusal.
 
-    `old` is from before the command. It and `now` need only the footprint's paths and their ancestors.
+    `old` is the state before the command. `old` and `now` need only the footprint's paths and their ancestors.
     """
     for path, ctime in footprint.landmarks.items():
         if path not in now or ((stat := now[path].stat) and stat.ctime != ctime):
@@ -36,7 +36,7 @@ def undo_difference(
 
 
 def _last_copies(footprint: Footprint, old: State, after: State) -> set[str]:
-    """Return the new paths of the moved znodes whose old paths would not hold their values `after` the undo."""
+    """Return the move targets that an undo must keep, because their values cannot be restored at the old paths."""
     values = {path: each.value for path, each in after.items() if each.stat and not each.stat.ephemeral_owner}
     lost = (
         path for path in footprint.deleted if path not in old or path not in values or values[path] != old[path].value
@@ -45,7 +45,7 @@ def _last_copies(footprint: Footprint, old: State, after: State) -> set[str]:
 
 
 class _Undo:
-    """Decides for each path of a footprint whether it is restored, deleted or left."""
+    """Decides for each path that a command changed whether to restore it, delete it or leave it alone."""
 
     def __init__(self, footprint: Footprint, old: State, now: State, rights: Rights) -> None:
         self._footprint = footprint
@@ -73,9 +73,9 @@ class _Undo:
             self._left[path] = "the old state lacks it"
         elif old.stat and old.stat.ephemeral_owner:
             return
-        elif now is None or now.stat is None:  # `Difference` refuses or leaves an unreadable one
+        elif now is None or now.stat is None:  # `Difference` rejects or skips an unreadable znode
             self._restored[path] = old
-        elif not self._is_new(now):  # the command stopped before it
+        elif not self._is_new(now):  # the command stopped before deleting this znode
             return
         elif _is_placeholder(now) or is_unfinished(now, old, self._rights):
             self._restored[path] = old
@@ -87,12 +87,12 @@ class _Undo:
         if old is None or now is None:
             self._left[path] = "another client has deleted it since" if old else "the old state lacks it"
         elif not (old.stat and now.stat):
-            self._restored[path] = old  # `Difference` refuses it, or leaves it
+            self._restored[path] = old  # `Difference` rejects or skips an unreadable znode
         elif now.value != old.value and not self._has_written_value(now):
             self._left[path] = _CHANGED
         elif self._has_written_acl(now):
             self._restored[path] = now._replace(value=old.value, acl=old.acl if with_acl else now.acl)
-        elif has_no_other_readers(now.acl, old.acl):  # the old value is exposed to nobody
+        elif has_no_other_readers(now.acl, old.acl):  # restoring exposes the old value to no new reader
             self._restored[path] = now._replace(value=old.value)
         else:
             self._left[path] = _CHANGED
@@ -112,7 +112,7 @@ class _Undo:
                 deleted_children[parent_path(path)] += 1
 
     def _forbids_deletion(self, path: str) -> bool:
-        """Whether an ACL that the command did not write is unreadable, or forbids deleting this znode's children."""
+        """Return whether the ACL at `path` is unreadable or denies DELETE. False if the undone command set it."""
         parent = self._now.get(path)
         return bool(parent and path not in self._footprint.acls and self._rights.missing(parent.acl, DELETE))
 
@@ -126,7 +126,7 @@ class _Undo:
         return acl_checksum(znode.acl) in self._footprint.acls[znode.path]
 
     def difference(self, skip_denied: bool) -> Difference:
-        """Return the difference, with the ancestors of its znodes. Those stay as they are, or come back if missing."""
+        """Return the undo as a `Difference`. Ancestors of its znodes stay unchanged, or are recreated if missing."""
         old, now = self._old, self._now
         paths, then = with_ancestors([*self._restored, *self._deleted]), dict[str, Znode]()
         refilled = {parent_path(path) for path in self._restored if path not in now}
@@ -148,7 +148,7 @@ class _Undo:
 
 
 def _moved_back(old: Znode, copy: Znode) -> Znode:
-    """Return a moved znode for its old path, with a stricter ACL and a higher sequence counter that it got since."""
+    """Return the znode to restore when undoing a move, keeping any stricter ACL or higher counter of its `copy`."""
     if not (old.stat and copy.stat):
         return Znode(old.path, None)
     if acl_checksum(old.acl) != acl_checksum(copy.acl) and grants_more(old.acl, copy.acl):
@@ -157,6 +157,6 @@ def _moved_back(old: Znode, copy: Znode) -> Znode:
 
 
 def _is_placeholder(znode: Znode) -> bool:
-    """Whether a znode is empty, open and unchanged, as a parent is that a client library has created by itself."""
+    """Return whether a znode looks like a parent auto-created by a client library: empty, open and never modified."""
     stat = stat_of(znode)
     return is_open(znode.acl) and not (znode.value or stat.version or stat.aversion or stat.ephemeral_owner)

@@ -39,7 +39,7 @@ from znoded.common.login_schemes import scheme_of
 from znoded.common.units import counted
 
 T = TypeVar("T")
-#: In one warning.
+#: The maximum number of names listed in one warning.
 SHOWN_NAMES = 50
 
 
@@ -141,7 +141,7 @@ def _print_plan(difference: Difference, change: Change, subject: str, extra: Seq
 
 
 def _read_source(source: str, root: str, exclusions: Exclusions, tracked: bool, assume_complete: bool) -> Source:
-    """Read all of the source that is not excluded, and put it at `root`."""
+    """Read a directory or a dump, skipping excluded paths, and map its paths to znodes under `root`."""
     if source != "-" and os.path.isdir(source):
         content = read_directory(source, root, exclusions, tracked_only=tracked, assume_complete=assume_complete)
     elif tracked:
@@ -182,7 +182,7 @@ def _warn_of_gaps(content: Source, root: str, prune: bool) -> None:
 
 
 def _warn_of_exposure(content: Source, before: State, wanted: State, extra: Sequence[str]) -> None:
-    """Name the znodes that may publish a secret."""
+    """Warn about znodes that may expose a secret."""
     _warn_of("git ignores these files, but they are applied unless you give --tracked or --exclude", content.ignored)
     _warn_of(
         "links store a protected value under a more open ACL, unless you --exclude them",
@@ -195,14 +195,14 @@ def _warn_of_exposure(content: Source, before: State, wanted: State, extra: Sequ
 
 
 def _warn_of(text: str, names: Sequence[str]) -> None:
-    """Print a warning if there are names. Those near the root come first, so that a large directory hides none."""
+    """Print a warning that lists `names`, if any. Shallow paths go first, so a large directory cannot hide them."""
     if shown := sorted(names, key=lambda name: (name.count("/"), name))[:SHOWN_NAMES]:
         more = f" and {len(names) - len(shown)} more" if len(shown) < len(names) else ""
         warn(f"warning: {text}: {', '.join(shown)}{more}")
 
 
 def _undo_difference(present: Present, only: Footprint, root: str, saved: Entries, skip_denied: bool) -> Difference:
-    """Return the difference that takes back one command's changes, from the znodes that it has saved."""
+    """Return the difference that undoes an earlier command, using the old znodes that the command `saved`."""
     only.require_same_tree(present.live.connection)
     old = {
         path: Znode(
@@ -219,12 +219,15 @@ def _undo_difference(present: Present, only: Footprint, root: str, saved: Entrie
 
 
 def _is_empty(given: Entries, root: str) -> bool:
-    """Whether there is nothing but directories and git's own files, such as .gitkeep."""
+    """Return whether the source has only directories and git's own files, such as .gitkeep."""
     return all(entry is None or path == root or f"/{GIT}" in entry.path for path, entry in given.items())
 
 
 def _wanted(given: Entries, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights) -> State:
-    """Complete the source: a znode keeps what the source does not say, and a new one gets its parent's ACL."""
+    """Build the desired state from the source's entries.
+
+    An existing znode keeps any value or ACL that the source omits. A new znode defaults to `new_acl` or its parent's.
+    """
     wanted: dict[str, Znode] = {}
     unreadable = {path for path, znode in now.items() if not znode.stat}
     for path, entry in given.items():

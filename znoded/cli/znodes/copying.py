@@ -1,4 +1,4 @@
-"""`znoded cp` and `mv`."""
+"""`znoded cp` and `mv`: copy or move a znode or a subtree."""
 
 from __future__ import annotations
 
@@ -97,11 +97,11 @@ def mv(
             if stat_of(znode).ephemeral_owner:
                 raise Refusal(f"{path} is ephemeral, and belongs to its session", "stop its client first")
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
-        # Without its kind, a container that vanishes meanwhile is a conflict, as any other znode is.
+        # Clear `kind`, so that a container that vanishes meanwhile is a conflict like any other znode.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
         parents, above = _parents(present, target)
         difference = _whole_difference(parents | copies, now)
-        outside = [above, present.parents(source)[1]] if dry_run else []  # else the server judges the one multi
+        outside = [above, present.parents(source)[1]] if dry_run else []  # in a real run, the server checks ACLs
         if not allow_sequence_reuse:
             difference.keep_counters({}, SEQUENCE_STEPS_MOST)
         steps = sum(wanted - reached for reached, wanted in difference.counters.values())
@@ -120,7 +120,7 @@ def mv(
 
 
 def _read_source(present: Present, root: str, depth: int | None) -> State:
-    """Read what is to be copied. Names each unreadable znode, and then raises Refusal."""
+    """Read the subtree to copy or move. If any znodes are unreadable, list them and raise Refusal."""
     with about_typed(present.live, root):
         if not (found := present.read(root, depth)):
             raise NoNodeError
@@ -130,7 +130,7 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
 
 
 def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | None]:
-    """Return the parents to create, and the znode above them if it can be read."""
+    """Return the missing parents of `target` as znodes to create, and the nearest existing ancestor if readable."""
     missing, above = present.parents(target)
     parents = {path: new_parent(path, above, present.rights) for path in missing}
     if missing and (above is None or above.acl != parents[missing[0]].acl):
@@ -142,6 +142,7 @@ def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | N
 
 
 def _whole_difference(wanted: State, now: State) -> Difference:
+    """Return the difference from `now` to `wanted`. Raises Refusal if any znode would have to be skipped."""
     difference = Difference(wanted, now, skip_denied=True)
     for path, reason in difference.left.items():
         raise Refusal(f"{path}: {reason}", WAY_IN)
@@ -151,7 +152,7 @@ def _whole_difference(wanted: State, now: State) -> Difference:
 def _copies(
     connection: Connection, originals: State, source: str, target: str, existing: State, overwrite: bool
 ) -> tuple[dict[str, Znode], dict[str, Znode]]:
-    """Return the persistent znodes under their new paths, and those of the `existing` ones that they replace."""
+    """Return the persistent `originals` under their target paths, and the `existing` znodes that they overwrite."""
     require_outside_system(connection, target, "write to")
     require_target(connection.chroot + target, [path[len(source) :] for path in originals])
     if existing and not existing[target].stat:

@@ -60,7 +60,7 @@ def du(
 
 
 def _present(connection: Connection, query: Query) -> Report:
-    """Let an admin listener count; with hosts, walk the tree if none can."""
+    """Measure the current subtree through an admin listener, falling back to a walk over the client port."""
     if connection.admin_urls and not connection.hosts:
         with about_typed(PastTree(connection, connection.admin, None), query.path):
             return measured_by_server(connection, connection.admin, query)
@@ -78,7 +78,10 @@ def _present(connection: Connection, query: Query) -> Report:
 
 
 def _is_denied_too(tree: LiveTree, report: Report) -> bool:
-    """A client port may allow more than the admin listener, by the address, a certificate or `--add-auth`."""
+    """Return whether the client port also denies every path that the admin listener denied.
+
+    The client port may allow more, because of the client's address, its certificate or `--add-auth`.
+    """
     denied = report["denied"]
     return len(denied) == report["denied_count"] and all(each.stat is None for each in tree.read(denied))
 

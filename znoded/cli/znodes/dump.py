@@ -59,7 +59,7 @@ def _dumped(
 
 @contextmanager
 def _opened(output: str) -> Iterator[TextIO]:
-    """A regular file is replaced only by a complete dump."""
+    """Open the dump's output; "-" is standard output. A regular file is replaced atomically, and only on success."""
     if output == "-":
         yield sys.stdout
         return

@@ -39,7 +39,7 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
         with connection.open(writes=True) as client, about_typed(tree := LiveTree(connection, client), path):
             value, stat = repeated_result(connection, client, lambda: client.get_async(path))
             old, stats = value or b"", {path: Stat(*stat)}
-            # The directory stays private when an editor replaces the file. The name's end selects the syntax.
+            # The directory stays private even if the editor replaces the file. The suffix selects syntax highlighting.
             file = Path(tempfile.mkdtemp(prefix="znoded-edit-"), re.sub(r"[^A-Za-z0-9.]", "_", path)[-100:])
             file.touch(0o600)
             file.write_bytes(old)
@@ -78,7 +78,7 @@ def _edited(path: str, file: Path, old: bytes, keep_newline: bool, ask: bool) ->
 
 
 def _run_editor(file: Path) -> None:
-    """Let the user edit the file. Meanwhile Ctrl-C is the editor's. Raises ClickException."""
+    """Run the user's editor on the file, leaving Ctrl-C to the editor. Raises ClickException."""
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or ("vi" if IS_POSIX else "notepad")
     command = f"trap : INT; {editor} {shlex.quote(str(file))}" if IS_POSIX else f'{editor} "{file}"'
     handler = signal.signal(signal.SIGINT, lambda *_: None)

@@ -1,4 +1,4 @@
-"""Compares an edited value with the old one, to find an editor's final newline and JSON that the edit broke."""
+"""Checks the result of `znoded edit` for a trailing newline that the editor added, and for broken JSON."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from contextlib import suppress
 from znoded.cli.output import as_text
 
 _BOM = "\ufeff"
-#: The control characters that text does not have: all but white space and ESC.
+#: Control characters that indicate binary data: all except white space and ESC.
 _CONTROL = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f\x7f]")
-#: A shorter value is more likely a binary number than UTF-16 or UTF-32, unless it is a byte order mark and ASCII.
+#: The minimum length to detect UTF-16 or UTF-32, except for a BOM plus ASCII. Shorter values are likely binary numbers.
 _MIN_WIDE_CHARACTERS = 3
 
 
 def without_added_newline(old: bytes, new: bytes) -> bytes:
-    """Remove the newline with which most editors end a file. In changed binary data it may be the user's byte."""
+    """Strip a trailing newline that the editor added. Edited binary data keeps it, since the byte may be intended."""
     old_encoding = _encoding(old)
     if old_encoding and new.endswith(b"\n") and _wide_encoding(new[:-1]) == old_encoding:
         new = new[:-1]  # half a character, from an editor that does not know the encoding
@@ -31,7 +31,7 @@ def without_added_newline(old: bytes, new: bytes) -> bytes:
 
 
 def broken_json(old: bytes, new: bytes) -> str | None:
-    """Return the JSON error in `new` and its place, if `old` was a JSON object, array or string.
+    """Describe the JSON syntax error in `new` if `old` was a JSON object, array or string; otherwise return None.
 
     A bare number or word does not count as JSON: 1.2 may well become 1.2.1.
     """
@@ -62,7 +62,7 @@ def _json_error(text: str) -> str | None:
 
 
 def _encoding(value: bytes) -> str | None:
-    """Guess a codec for a text, or return None for binary data. Latin-1 stands for GBK, Shift-JIS and the like too."""
+    """Guess a value's text encoding; None means binary. GBK, Shift-JIS and the like are reported as Latin-1."""
     if as_text(value) is not None:
         return "utf-8"
     return _wide_encoding(value) or (None if _CONTROL.search(value.decode("latin-1")) else "latin-1")

@@ -12,10 +12,10 @@ _TOKEN = re.compile(r"\\.|\[!?+.[^]]*]|\*+|.", re.DOTALL)
 
 
 class Exclusions:
-    """The excluded subtrees below `root`."""
+    """The `--exclude` patterns of one `apply`, matched against znode paths below `root`."""
 
     def __init__(self, root: str, globs: Iterable[str], directory: str = "") -> None:
-        """A pattern may also begin with the source's `directory`, as the shell completes it."""
+        """Compile the patterns. A pattern may start with the source `directory`, as shell completion produces."""
         self._patterns = {
             glob: re.compile("|".join(_path_pattern(root, each) for each in _spellings(glob, directory)))
             for glob in globs
@@ -25,7 +25,7 @@ class Exclusions:
 
     @property
     def unmatched(self) -> list[str]:
-        """The patterns that have covered no path so far."""
+        """The patterns that have not matched any path yet."""
         return [glob for glob in self._patterns if glob not in self._matched]
 
     def covers(self, path: str) -> bool:
@@ -35,7 +35,7 @@ class Exclusions:
         return bool(matching)
 
     def covers_children(self, path: str) -> bool:
-        """Return whether every possible child is excluded, as both `locks` and `locks/*` do for `locks`."""
+        """Return whether every possible child of `path` is excluded, as by the pattern `locks` or `locks/*`."""
         return self.covers(f"{path}/\0")  # only `*` matches a NUL
 
 

@@ -30,7 +30,7 @@ from znoded.jute.stat import Stat
 
 Test = Callable[[GetDataReply], object]
 INCLUDE = "--include-unproved"
-#: In a longer value, a pattern such as `.*.*x` can search for minutes without letting Python handle a signal.
+#: Above this value size, a pattern such as `.*.*x` can run for minutes without letting Python handle a signal.
 LONG_VALUE_BYTES = 512
 
 
@@ -42,7 +42,7 @@ def _regex(text: str) -> re.Pattern[str]:
 
 
 def _age_ms(text: str) -> int:
-    """A plain number is refused: it means days to those who know find(1), and seconds in our other options."""
+    """Parse `--older-than`. A unit is required: a bare number is days in find(1), but seconds in our other options."""
     if (age_ms := duration_ms(text)) is None:
         raise click.BadParameter(f"{text!r} is not {DURATION_FORM}")
     return age_ms
@@ -105,7 +105,7 @@ def find(
         }
         try:
             deleted.extend(_delete(tree, leaves, refused))
-        finally:  # an interrupted run tells what it has deleted
+        finally:  # list the deleted paths even after an interrupt
             if not as_json:
                 for each in deleted if delete else matches:
                     print_line(each)
@@ -157,7 +157,7 @@ def _search(
 
 
 def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str]) -> Iterator[str]:
-    """Delete the znodes that still have their Stat, and yield their paths. Those that an ACL keeps join `refused`."""
+    """Delete the znodes whose Stat is unchanged, and yield their paths. Paths that an ACL denies go into `refused`."""
     if not (paths := list(leaves)):
         return
     size_bytes = sum(record_bytes(tree, path) + stat.data_length for path, stat in leaves.items())
@@ -172,13 +172,14 @@ def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str]) -> I
 
 
 def _delete_batch(tree: LiveTree, left: dict[str, Stat], refused: list[str], written: set[str]) -> Iterator[str]:
-    """A version does not show that a znode was created again or had a child, so each attempt compares the Stats.
+    """Delete the unchanged znodes of one batch and yield their paths, retrying after a lost connection.
 
-    `written` gets the paths that this command has deleted, or may have.
+    Each attempt compares whole Stats, since a version does not show that a znode was recreated or had a child.
+    `written` collects the paths that this command has deleted, or may have.
     """
     connection, client = tree.connection, tree.client
     for repeats_left in reversed(range(MAX_REPEATS)):
-        present_revision(connection, client)  # a follower may be behind
+        present_revision(connection, client)  # sync, since a follower may lag
         found = {znode.path: znode.stat for znode in tree.read(left)}
         yield from (path for path in left if path not in found)
         left = {path: stat for path, stat in left.items() if found.get(path) == stat}

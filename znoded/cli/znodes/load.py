@@ -30,7 +30,7 @@ from znoded.common.login_schemes import AUTH, DIGEST
 from znoded.common.units import counted
 from znoded.tree.znode import created_count
 
-#: The name of the random identity that may write below a guarded parent.
+#: The user name of the loader's temporary digest login. See `_Loader`.
 USER = "znoded-load"
 #: A setACL with this version fails, but only after the server has validated the ACL.
 IMPOSSIBLE_VERSION = -2
@@ -92,7 +92,7 @@ def load(
             "skipped_existing": 0 if overwrite else len(existing),
             "skipped_ephemeral": len(dump.entries) - len(entries),
         }
-        if any(map(_has_auth_entry, entries)):  # later, `auth` would also stand for the loader's random identity
+        if any(map(_has_auth_entry, entries)):  # resolve now, or `auth` would include the loader's temporary login
             rights = Rights.of(connection, client)
             entries = [each._replace(acl=rights.resolved(each.acl)) for each in entries]
         warn_of_wider_acls(existing, {each.path: each.acl for each in entries})
@@ -111,11 +111,11 @@ def _has_auth_entry(entry: Entry) -> bool:
 
 
 class _Loader:
-    """Writes the entries.
+    """Writes a dump's entries to the tree.
 
-    The ACL of a parent may forbid creating its children. Opening it meanwhile would expose its value, so it gets one
-    more entry, for a random identity that only this process has, until its children are there.
-    So does an existing znode whose present readers may not see its new value: it is closed to them first.
+    A parent's ACL may forbid creating its children, and opening the ACL would expose its value. So during the load it
+    gets an extra ACL entry, for a temporary login with a random password. An existing znode whose current readers must
+    not see its new value also gets that entry, and those readers are removed before the value is written.
     """
 
     def __init__(
@@ -126,7 +126,7 @@ class _Loader:
         self._existing = existing
         self._written = [each for each in entries if overwrite or each.path not in existing]
         parents = Counter(parent_path(each.path) for each in entries if each.path != "/")
-        #: Creating its children alone does not bring the counter of these to the dumped value.
+        #: The entries whose sequence counter will not reach the dumped value just by creating their children.
         self._behind = [
             each for each in self._written if each.next_sequence > (0 if each.path in existing else parents[each.path])
         ]
@@ -143,7 +143,7 @@ class _Loader:
             and (each.path in parents or each.next_sequence or each.path in self._too_open)
         }
         self._password = secrets.token_hex(16)
-        #: The znodes that may have the extra entry now, each with the ACL to give it in the end.
+        #: Path -> final ACL, for the znodes that may currently have the temporary ACL entry.
         self._extended: dict[str, Sequence[Any]] = {}
 
     def run(self, max_steps: int) -> None:
@@ -179,7 +179,7 @@ class _Loader:
             raise click.ClickException(f"the ACLs of {counted(len(paths) - done, 'znode')} could not be set")
 
     def _require_login(self) -> None:
-        """Raise ClickException if the server has no login of the caller for an `auth` entry. It changes nothing."""
+        """Raise ClickException if the dump has an `auth` ACL entry but this client has no login. Writes nothing."""
         connection, client = self._tree.connection, self._tree.client
         if entry := next(filter(_has_auth_entry, self._written), None):
             send = partial(client.set_acls_async, entry.path, list(entry.acl), IMPOSSIBLE_VERSION)
@@ -187,7 +187,7 @@ class _Loader:
                 repeated_result(connection, client, send)
 
     def _lacks_extra_entry(self, path: str) -> bool:
-        """Whether the entry is gone. A setACL that removed it is denied when it is sent again."""
+        """Return whether the temporary ACL entry is gone. If so, a denied setACL retry had already succeeded."""
         connection, client = self._tree.connection, self._tree.client
         try:
             acl, _ = repeated_result(connection, client, lambda: client.get_acls_async(path))
@@ -196,7 +196,7 @@ class _Loader:
         return not any(entry.id.id.startswith(f"{USER}:") for entry in acl)
 
     def _with_parents(self) -> Iterator[Entry]:
-        """The entries to write. A parent that the dump does not list is created just before its first child."""
+        """Yield the entries to write. Before each, create its unlisted parents and restrict its old ACL if needed."""
         known, previous = {each.path for each in self._entries}, "/"
         for entry in self._written:
             parent = parent_path(entry.path)
@@ -210,7 +210,7 @@ class _Loader:
             yield entry
 
     def _close(self, entry: Entry) -> None:
-        """Leave a znode only what both its present and its new ACL grant. Raises ClickException."""
+        """Restrict a znode to the intersection of its current and new ACLs, plus the loader. Raises ClickException."""
         connection, client = self._tree.connection, self._tree.client
         acl = [*intersection(self._existing[entry.path], entry.acl), make_digest_acl(USER, self._password, all=True)]
         self._extended[entry.path] = self._existing[entry.path]
@@ -229,7 +229,10 @@ class _Loader:
         return [*requests, *([client.set_acls_async(entry.path, acl)] if acl else [])]
 
     def _set_value(self, entry: Entry) -> list[Any]:
-        """Send a value, and return the pending requests. Waits if new readers would see the old one after a refusal."""
+        """Send a setData, and return the pending requests.
+
+        If the new ACL adds readers, wait for success first: otherwise a failed setData would expose the old value.
+        """
         send = partial(self._tree.client.set_async, entry.path, entry.value)
         if has_no_other_readers(entry.acl, self._existing.get(entry.path, ())):
             return [send()]

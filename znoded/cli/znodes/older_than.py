@@ -1,4 +1,4 @@
-"""Reads the witnesses for `find --older-than`: the history, the moves of tenants, and Stats outside the subtree."""
+"""Gathers evidence of znodes' ages for `find --older-than`, from the history, tenant moves and other Stats."""
 
 from __future__ import annotations
 
@@ -19,28 +19,28 @@ from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_p
 from znoded.cli.subtree.undo_command import present_revision
 from znoded.jute.stat import Stat
 
-#: Limits of the search outside the subtree: the Stats in all, those of one parent's children, and the widest listing.
+#: Limits on the search outside the subtree: total Stats, Stats per parent, and the size of a child list to fetch.
 MAX_STATS = 10_000
 MAX_SIBLINGS = 2_000
 MAX_LISTED = 100_000
 
 
 class OlderThan:
-    """Dates the znodes of one search. Call `add` for every znode of the subtree, and then `ages`."""
+    """Decides which znodes are older than `age_ms`. Call `add` for every znode of the subtree, and then `ages`."""
 
     def __init__(self, tree: LiveTree, age_ms: int) -> None:
         self._tree = tree
         limit_ms, history = _ask_history(tree.connection, age_ms)
-        present_revision(tree.connection, tree.client)  # a follower may be behind
+        present_revision(tree.connection, tree.client)  # sync, since a follower may lag
         with _without_chroot(tree):
             self._witnesses = Witnesses(limit_ms, history, _read_moves(tree))
 
     def add(self, path: str, stat: Stat) -> None:
-        """Take a znode of the subtree as a witness."""
+        """Record a znode's zxids and timestamps as evidence for dating other znodes."""
         self._witnesses.add(server_path(self._tree.connection, path), stat)
 
     def ages(self, root: str, stats: Mapping[str, Stat]) -> dict[str, Age]:
-        """Date these znodes. While one is unproved, look for witnesses outside `root`, for at most the timeout."""
+        """Return each znode's `Age`. While any is unproved, read more Stats outside `root`, until the timeout."""
         connection = self._tree.connection
 
         def age(path: str) -> Age:
@@ -59,20 +59,20 @@ class OlderThan:
 
 
 def _ask_history(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
-    """Return the time that lies `age_ms` back, by the server's clock if it tells that, and what the history proves."""
+    """Return the cutoff time, by the server's clock if available, and the history's zxid bounds for that time."""
     if connection.is_znoded and (admin := connection.admin_if_found()):
         with suppress(AdminError):
             then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
             if then["revision"] is None:
                 return then["time_ms"], Bounds(recent=then["oldest_revision"] + 1)
             return then["time_ms"], Bounds(then["revision"], then["revision"] + 1)
-        with suppress(AdminError):  # a restore has lost that time
+        with suppress(AdminError):  # the history lacks that time after a restore
             return admin.json("GET", "/znode/revision?age_ms=0")["time_ms"] - age_ms, Bounds()
     return time.time() * 1000 - age_ms, Bounds()
 
 
 def _read_moves(tree: LiveTree) -> Callable[[str], float]:
-    """Return the zxid of each tenant's last move, as a function of its name. Infinity stands for an unknown one."""
+    """Return a function from a tenant's name to the zxid of its last move: 0 if never moved, infinity if unknown."""
     try:
         names = tree.children(NOTICES_ROOT)
     except NoNodeError:
@@ -85,7 +85,7 @@ def _read_moves(tree: LiveTree) -> Callable[[str], float]:
 
 
 def _around(tree: LiveTree, root: str) -> Iterator[Znode]:
-    """Yield the znodes outside a subtree, breadth first from its ancestors. Of many siblings it takes a sample."""
+    """Yield the znodes outside a subtree, breadth first from its ancestors. Long child lists are only sampled."""
     ancestors, path = [], root
     while path := parent_path(path):
         ancestors.append(path)

@@ -1,4 +1,4 @@
-"""Reads from the history the values that `znoded watch` came too late for."""
+"""Fetches values from the history that were overwritten or deleted before `znoded watch` could read them."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.tree_reader import Znode, server_path, znode_of
 
-#: The time for the lookups of one batch of changes. They are slower than writes, and the watch has to keep up.
+#: The time budget for the lookups of one batch of changes. Lookups are slower than writes, and the watch must keep up.
 BUDGET_S = 2.0
-#: How long the history is left alone after no admin listener has served it.
+#: How long to suspend lookups after the admin listener was unavailable.
 RETRY_S = 60.0
 
 
 class PastValues:
-    """Asks an admin listener, if there is one. Never raises."""
+    """Best-effort lookup of past znode values through the admin listener, within a time budget. Never raises."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -26,11 +26,11 @@ class PastValues:
         self._retry_at_s = 0.0
 
     def begin_batch(self) -> None:
-        """Renew the budget."""
+        """Reset the lookup time budget for a new batch of changes."""
         self._remaining_s = BUDGET_S
 
     def read(self, path: str, revision: int) -> Znode | None:
-        """The znode at a revision; None if it cannot be read now."""
+        """Return the znode as it was at `revision`, or None if the lookup fails or is skipped."""
         start_s = time.monotonic()
         if self._remaining_s <= 0 or start_s < self._retry_at_s:
             return None

@@ -1,4 +1,4 @@
-"""`znoded ls`, `tree`, `get` and `stat`."""
+"""The read-only commands `znoded ls`, `tree`, `get` and `stat`."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def tree_(tree: TreeReader, path: str, depth: int | None, values: bool, as_json:
 
 
 def _draw(walk: Walk, values: bool) -> None:
-    #: Of each parent: what is drawn in front of its children, and the name of its last child.
+    #: Parent path -> (the line prefix for its children, the name of its last child).
     parents: dict[str, tuple[str, str]] = {}
     for znode, names in walk:
         line, indent = znode.path, ""

@@ -1,4 +1,4 @@
-"""A persistent recursive watch on a Kazoo client, which has none of its own."""
+"""Adds a persistent recursive watch to a Kazoo client, since Kazoo does not support them."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from znoded.jute.records import AddWatchRequest, SetWatches2Request
 from znoded.recipes.connection import send_request
 from znoded.watches.catch_up import NO_ZXID
 
-#: Further notifications are dropped, as when nobody reads the output.
+#: The limit on queued notifications. Further ones are dropped, for example when nobody reads the output.
 MAX_PENDING = 500_000
 _KINDS = {EventType.NODE_CREATED: "created", EventType.NODE_DATA_CHANGED: "changed", EventType.NODE_DELETED: "deleted"}
 
 
 @dataclass(slots=True)
 class Notification:
-    """One change. ZooKeeper before 3.9 sends NO_ZXID."""
+    """One watch event. `zxid` is NO_ZXID from ZooKeeper before 3.9."""
 
     kind: str
     path: str
@@ -52,9 +52,10 @@ class RecursiveWatch:
         self._pending: deque[Notification] = deque()
         self._latest: dict[str, Notification] = {}
         self.is_set = False
-        #: What has come before the reply that sets the watch.
+        #: The notifications received before the server confirmed the watch.
         self._early: list[Notification] = []
-        #: All changes up to this zxid have come, and so many of the next. A replay repeats those.
+        #: The resume position: all changes up to `_zxid` have arrived, plus `_received` notifications of the next zxid.
+        #: A replay sends those again; `_repeats` counts the duplicates still to skip.
         self._zxid = NO_ZXID
         self._received = self._repeats = 0
         #: Why notifications are missing. The caller resets it.
@@ -63,7 +64,7 @@ class RecursiveWatch:
         client.add_listener(self._state_changed)
 
     def ensure_set(self) -> None:
-        """Set the watch unless this connection has it, and ask for what was missed. Raises Kazoo's errors."""
+        """Register the watch unless it is set, and request a replay of missed changes. Raises Kazoo's errors."""
         if self.is_set:
             return
         replays = self._zxid != NO_ZXID and self._can_replay()
@@ -75,23 +76,22 @@ class RecursiveWatch:
         self._connection.result(send_request(self._client, op, body, lambda *_: self._confirmed(replays)))
 
     def pending(self) -> list[Notification]:
-        """The notifications that have not been removed, oldest first."""
+        """Return the queued notifications, oldest first."""
         with self._lock:
             return list(self._pending)
 
     def is_pending(self, path: str) -> bool:
-        """Whether one of them is about this path. A notification precedes any reply that shows its change."""
+        """Return whether a notification for `path` is queued. It arrives before any reply that shows its change."""
         return path in self._latest
 
     def remove_oldest(self) -> None:
-        """Remove the first of the pending notifications."""
         with self._lock:
             oldest = self._pending.popleft()
             if self._latest[oldest.path] is oldest:
                 del self._latest[oldest.path]
 
     def _can_replay(self) -> bool:
-        """Whether the server is a znoded that has come as far as the last one. ZooKeeper silently replays nothing."""
+        """Return whether the server is a znoded that has reached our last zxid. ZooKeeper silently replays nothing."""
         self._connection.result(self._client.sync_async("/"))
         with suppress(OSError):
             address, connection = dialled_by(self._client), self._connection
@@ -118,6 +118,7 @@ class RecursiveWatch:
         self._advance(self._client.last_zxid)
 
     def _read_frame(self, timeout_s: float) -> Any:
+        """Wrap Kazoo's frame reader, to capture watch events and track the latest zxid."""
         header, buffer, offset = frame = self._read_header(timeout_s)
         if header.xid == WATCH_XID:
             event, _ = Watch.deserialize(buffer, offset)
@@ -150,9 +151,9 @@ class RecursiveWatch:
 
 
 def _without_child_watches(early: list[Notification]) -> list[Notification]:
-    """Leave out the deletions that watches on children reported ahead of a replay, which has them too.
+    """Drop duplicate deletions: child watches report them before the replay, which also contains them.
 
-    Within the replay, a path goes on after its deletion only with a creation or at a later zxid.
+    In the replay itself, a path's deletion is followed only by its creation or by a later zxid.
     """
     following: dict[str, Notification] = {}
     replay: list[Notification] = []

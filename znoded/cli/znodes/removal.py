@@ -1,4 +1,4 @@
-"""`znoded rm`."""
+"""`znoded rm`: deletes a znode or a subtree."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from znoded.cli.znodes.writing import version_option, write_each
 from znoded.common.units import counted
 from znoded.tree.acl import DELETE
 
-#: The most that `rm -r` deletes in one transaction.
+#: The limits on one transaction of `rm -r`.
 BATCH_CHILDREN = 250
 BATCH_BYTES = 64 * 1024
 
@@ -89,9 +89,9 @@ def rm(
 
 
 def _would_delete(tree: LiveTree, root: str, recursive: bool, version: int) -> list[str]:
-    """Return the paths of a dry run, children first, and warn of what the server would refuse.
+    """Return the paths that `rm` would delete, children first, and warn of deletions that the server would reject.
 
-    A path that an ACL seems to keep is still listed, since a server may be set to ignore ACLs.
+    A path that an ACL seems to protect is still listed, since a server may be configured to ignore ACLs.
     """
     walk = Walk(tree, root, depth=None if recursive else 0, system=False)
     with deletion_notice(tree, root) if recursive else nullcontext():
@@ -126,7 +126,7 @@ def _delete_subtree(tree: LiveTree, root: str) -> tuple[int, int]:
             if path != "/":
                 paths.append(path)
                 expected.add(path)
-            if stat and stat.ephemeral_owner:  # no undo brings it back, whoever deletes it
+            if stat and stat.ephemeral_owner:  # an undo never restores ephemerals
                 expected.remove(path)
             has_other_writers |= bool(stat and deletion.revision and stat.pzxid > deletion.revision)
             if len(names) >= BATCH_CHILDREN:
@@ -152,8 +152,8 @@ def _delete_subtree(tree: LiveTree, root: str) -> tuple[int, int]:
 def _delete_leaves(tree: LiveTree, parent: str, names: list[str], written: set[str]) -> int:
     """Delete many children in transactions, without reading each one first. Returns how many were deleted.
 
-    The names of a transaction that fails, as when one of them has children, stay in `names`.
-    `written` gets the paths that were deleted, or may have been.
+    Afterwards `names` holds only the names from failed transactions, for example where a child was not a leaf.
+    `written` collects the paths that were deleted, or may have been.
     """
     longest = len(server_path(tree.connection, parent).encode()) + max(len(name.encode()) for name in names)
     pace = BatchSize(min(BATCH_CHILDREN, BATCH_BYTES // longest), tree.connection.timeout_s)

@@ -17,11 +17,11 @@ from znoded.jute.primitives import Reader
 from znoded.jute.records import ErrorReply, GetChildrenReply, GetDataReply, PathWatchRequest
 from znoded.recipes.connection import send_request
 
-#: ZooKeeper builds a whole reply in memory, and any read may add a megabyte to it.
+#: The maximum reads per request. ZooKeeper builds the whole reply in memory, and each read may add a megabyte.
 BATCH_READS = 48
-#: After a larger reply, the batches start small again.
+#: A reply above this size resets the batch size to 1.
 REPLY_BYTES = 1 << 20
-#: Of the paths in one request.
+#: The maximum size of a multiRead request, which consists mostly of paths.
 PATHS_BYTES = 32 * 1024
 
 _REPLIES: dict[int, Any] = {Op.GET_DATA: GetDataReply, Op.GET_CHILDREN: GetChildrenReply, Op.ERROR: ErrorReply}
@@ -29,7 +29,7 @@ _read_replies = reader_of_items(_REPLIES)
 
 
 class Scan:
-    """Each readable path, with its value and Stat if it `needs_data`. `denied` collects the other paths."""
+    """Iterates over a subtree's readable paths, with value and Stat if `needs_data(path)`. `denied` lists the rest."""
 
     def __init__(self, tree: LiveTree, root: str, needs_data: Callable[[str], bool], left_out: str = "") -> None:
         self._tree = tree
@@ -67,7 +67,7 @@ class Scan:
         return Op.GET_DATA if self._needs_data(path) else Op.GET_CHILDREN, path, True
 
     def _read(self, batch: list[tuple[Op, str, bool]]) -> list[Any]:
-        """Read by one multiRead if the server takes it, and otherwise by a request for each znode."""
+        """Return the replies to a batch of reads, using one multiRead if possible, else one request per znode."""
         connection, client = self._tree.connection, self._tree.client
         reads = tuple((op, PathWatchRequest(server_path(connection, path).encode(), False)) for op, path, _ in batch)
         body, replies = encode_requests(reads), None

@@ -1,4 +1,4 @@
-"""The source of `znoded apply`, and the rules for what it may write and prune. No I/O."""
+"""The input of `znoded apply`, and the rules for which znodes it may write and prune. No I/O."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from znoded.cli.subtree.plan import State, without_subtrees
 from znoded.cli.subtree.tree_reader import parent_path
 from znoded.cli.znodes.exclusions import Exclusions
 
-#: By path, parents first. None is a znode that must exist, with any value.
+#: The source's znodes by path, parents first. None means that the znode must exist, with any value.
 Entries = dict[str, Entry | None]
 
 
 class Source(NamedTuple):
-    """What a directory or a dump says about a subtree. All paths are those of the target's znodes."""
+    """The desired content of a subtree, read from a directory or a dump. All paths are target znode paths."""
 
     entries: Entries
-    #: The subtrees that the source does not know completely, each with the reason.
+    #: Path -> reason, for the subtrees where the source is incomplete.
     gaps: Mapping[str, str]
     #: The files that git ignores.
     ignored: Sequence[str] = ()
@@ -31,9 +31,9 @@ class Source(NamedTuple):
 class Scope(NamedTuple):
     """The part of a subtree that one `apply` works on."""
 
-    #: The source's entries, and the parents of what must not be pruned.
+    #: The source's entries, plus the parents of znodes that must not be pruned.
     given: Entries
-    #: The existing znodes that may be written. Those that `given` lacks are deleted.
+    #: The existing znodes that may be written. Any that are missing from `entries` are deleted.
     now: State
     #: The znodes that stay in spite of --prune or --delete, each with the reason.
     left: dict[str, str]
@@ -42,7 +42,7 @@ class Scope(NamedTuple):
 
 
 def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Collection[str], *, prune: bool) -> Scope:
-    """Decide which znodes may change. An exclusion wins over `deleted`, which wins over the source and its gaps."""
+    """Decide which znodes `apply` may change. `--exclude` overrides `--delete`, which overrides the source."""
     given, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
     known = without_subtrees(before, source.gaps)
     excluded = {path for path in before if path not in given and exclusions.covers_children(path)}
@@ -66,7 +66,7 @@ def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Col
 
 
 def exposing_links(source: Source, before: State, wanted: State) -> Iterator[tuple[str, str]]:
-    """Yield pairs of names of one file, where the first znode has readers that the second does not have."""
+    """Yield (exposed, protected) paths that come from the same linked file, where the first has additional readers."""
     for names in source.aliases:
         znodes = [znode for path in sorted(names) if (znode := wanted.get(path) or before.get(path))]
         by_acl = {tuple(znode.acl): znode.path for znode in znodes}

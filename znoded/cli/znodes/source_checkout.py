@@ -17,7 +17,7 @@ GIT = ".git"
 GITMODULES = ".gitmodules"
 NOT_CHECKED_OUT = "not checked out"
 _SUBMODULE_MODE = "160000"
-#: A hook gets these for its own repository, which need not be the source's.
+#: Git sets these variables in a hook. They point to the hook's repository, which may not be the source's.
 _LOCATION_VARIABLES = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR", "GIT_OBJECT_DIRECTORY")
 _LFS_POINTER = re.compile(rb"version https://git-lfs\.github\.com/spec/v1\r?\n(ext-.*\n)*oid sha256:\w+\s+size \d+\s*")
 _SUBMODULE_PATH = re.compile(r'^[ \t]*path[ \t]*=[ \t]*(?:"(.+)"|([^#;\r\n]+))', re.MULTILINE | re.IGNORECASE)
@@ -25,9 +25,9 @@ _SPARSE_SETTING = re.compile(r"^[ \t]*sparseCheckout[ \t]*=[ \t]*(\w+)", re.MULT
 
 
 class Checkout:
-    """Git's facts about the files below `top`, by their real paths.
+    """The git status of the files below the directory `top`, keyed by real path.
 
-    Without `tracked_only`, git is optional. With it, raises Refusal unless git lists the files.
+    With `tracked_only`, raises Refusal if git cannot list the files. Otherwise git is optional.
     """
 
     def __init__(self, top: str, *, tracked_only: bool) -> None:
@@ -35,9 +35,9 @@ class Checkout:
         self._tracked_only = tracked_only
         self._visited: set[str] = set()
         self._unmerged: set[str] = set()
-        #: By directory, the names whose absence is no deletion. With `tracked_only`, these are all tracked names.
+        #: By directory, the names that must not be pruned if missing on disk. With `tracked_only`, all tracked names.
         self.expected: defaultdict[str, set[str]] = defaultdict(set)
-        #: The directories that may lack anything, each with the reason.
+        #: Directory -> reason, for directories that may not be fully checked out.
         self.incomplete: dict[str, str] = {}
         self.ignored: set[str] = set()
         self.warnings: list[str] = []
@@ -51,7 +51,7 @@ class Checkout:
             raise Refusal(f"{top} is not in a git repository", "leave out --tracked")
 
     def visit(self, directory: str) -> None:
-        """Add the facts of the repository, or the export of one, that begins at this directory."""
+        """Load the git status of the work tree rooted at `directory`. For an export, read only .gitmodules."""
         if directory in self._visited:
             return
         self._visited.add(directory)
@@ -71,12 +71,12 @@ class Checkout:
                 self._add_submodule(os.path.normpath(os.path.join(directory, quoted or plain.strip())))
 
     def is_listed(self, file: str) -> bool:
-        """Return whether a file or directory is in `expected`."""
+        """Return whether git says that this file or directory should exist, as recorded in `expected`."""
         directory, name = os.path.split(file)
         return name in self.expected[directory]
 
     def placeholder(self, file: str, content: bytes) -> str | None:
-        """Return what git has put in place of a file's content, if anything."""
+        """Return a description if the file holds conflict markers or an LFS pointer instead of content, else None."""
         if file in self._unmerged and re.search(rb"(?m)^<{7}", content):
             return "an unresolved merge conflict"
         return "a Git LFS pointer that is not fetched" if _LFS_POINTER.fullmatch(content) else None
@@ -123,7 +123,7 @@ def _is_work_tree(directory: str) -> bool:
 
 
 def _is_named_work_tree(directory: str) -> bool:
-    """Return whether the environment gives this directory a repository, as the hook of a bare one does."""
+    """Return whether GIT_DIR and GIT_WORK_TREE make this directory a work tree, as in a bare repository's hook."""
     named = os.environ.get("GIT_WORK_TREE")
     return named is not None and "GIT_DIR" in os.environ and os.path.realpath(named) == directory
 
@@ -150,7 +150,7 @@ def _is_sparse(root: str) -> bool:
 
 
 def _text(directory: str, name: str) -> str:
-    """Return the text of a regular file; empty if there is none to read."""
+    """Return the text of a regular file, or "" if it is missing or unreadable."""
     with suppress(OSError):
         if os.path.isfile(file := os.path.join(directory, name)):
             return read_text(file, fallback="latin-1")

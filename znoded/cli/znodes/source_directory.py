@@ -31,7 +31,7 @@ _MOUNT_VERSION = re.compile(r"\.\.\d{4,}_\d[\d_.]*")
 def read_directory(
     directory: str, root: str, exclusions: Exclusions, *, tracked_only: bool, assume_complete: bool
 ) -> Source:
-    """Read the files as the subtree at `root`, and again if a mount was updated meanwhile. Raises Refusal."""
+    """Read a directory as the subtree at `root`. Retries if a Kubernetes volume changes meanwhile. Raises Refusal."""
     for _ in range(MAX_READS):
         reader = _Reader(directory, root, exclusions, tracked_only, assume_complete)
         try:
@@ -45,7 +45,7 @@ def read_directory(
 
 
 class _Visit(NamedTuple):
-    """A file to read. `path` is below the top, and `ancestors` are the real directories on the way to it."""
+    """A queued file or directory. `path` is relative to the source; `ancestors` (real paths) detect link cycles."""
 
     path: str
     file: str
@@ -53,7 +53,7 @@ class _Visit(NamedTuple):
 
 
 class _Reader:
-    """One pass over a directory. Each file is read once, however many links lead to it."""
+    """Reads a directory tree into a `Source`. Each file is read once, however many links lead to it."""
 
     def __init__(
         self, directory: str, root: str, exclusions: Exclusions, tracked_only: bool, assume_complete: bool
@@ -68,7 +68,7 @@ class _Reader:
         self._expansion = Expansion("znodes that links to directories repeat", MAX_REPEATED_ZNODES)
         self._waiting = deque([_Visit("", self._top, ())])
         self._total_bytes = 0
-        #: The targets of the links that an update replaces.
+        #: Symlink -> target when read, for the links that a volume update replaces.
         self._versions = {directory: self._top}
         self._links: set[str] = set()
         self._resolved: dict[str, tuple[str, os.stat_result]] = {}
@@ -99,7 +99,7 @@ class _Reader:
         return Source(entries, dict(sorted(self._gaps.items())), self._ignored, aliases, self._checkout.warnings)
 
     def is_current(self) -> bool:
-        """Return whether every mount still has the version that was read."""
+        """Return whether no mounted volume was updated during the read."""
         return all(os.path.realpath(link) == target for link, target in self._versions.items())
 
     def _add(self, visit: _Visit, path: str, shown: str) -> None:
@@ -164,7 +164,7 @@ class _Reader:
             (self._waiting.appendleft if file in self._links else self._waiting.append)(_Visit(child, file, ancestors))
 
     def _list(self, directory: str) -> dict[str, str]:
-        """Return the file for each child's name. It may be one that is not checked out."""
+        """Map each child's name to its file path, including files that git has not checked out."""
         names = set() if self._tracked_only else set(os.listdir(directory))
         if names & {GIT, GITMODULES}:
             self._checkout.visit(directory)
@@ -174,7 +174,7 @@ class _Reader:
         return self._mounted(directory, files) if MOUNT_LINK in files else files
 
     def _mounted(self, directory: str, files: dict[str, str]) -> dict[str, str]:
-        """Return the keys of a Kubernetes volume, or of a copy of one. Any other directory keeps its files."""
+        """If `directory` is a Kubernetes volume or a copy of one, return only its keys' files; else return `files`."""
         link = files[MOUNT_LINK]
         version = self._versions[link] = os.path.realpath(link)
         parent, current = os.path.split(version)
@@ -185,7 +185,7 @@ class _Reader:
         files = {name: files[name] for name in files if name not in (*internal, MOUNT_LINK, f"{MOUNT_LINK}_tmp")}
         if not is_linked:
             return files
-        # The links of the keys lag behind an update, so the dated directory says which keys there are.
+        # The per-key symlinks lag behind an update, so take the list of keys from the dated directory.
         return {name: os.path.join(version, name) for name in os.listdir(version) if name != GIT} | {
             name: file
             for name, file in files.items()

@@ -33,27 +33,27 @@ from znoded.common.kazoo_types import KazooLike
 from znoded.watches.catch_up import NO_ZXID
 
 _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}
-#: In the queue of paths to read again: all of them.
+#: A sentinel in the queue of stale paths: re-read all of them.
 EVERYTHING = ""
 POLL_S, STOP_TIMEOUT_S = 0.02, 5.0
-#: A change that an ACL hides uses a watch up without an event, so --exec also reads again at this interval.
+#: How often --exec re-reads the znode, since a change hidden by an ACL consumes the watch without an event.
 REREAD_S = 10.0
 FIRST_RETRY_S, MAX_RETRY_S = 1.0, 10.0
 
 
 class Event(NamedTuple):
-    """One line of output. `revision` is None where the value was not read."""
+    """A znode's change or state, printed as one line. `revision` is None if the value was not read."""
 
     kind: str
     path: str
     revision: int | None = None
     value: bytes | None = None
-    #: Whether the value of this change could not be read. `revision` and `value` are then of a later one, or None.
+    #: Whether this change's value was unreadable. `revision` and `value` are then from a later change, or None.
     is_value_unknown: bool = False
 
 
 class Retries:
-    """Schedules the repeats of a failed run."""
+    """Schedules retries of a failed `--exec` command, with back-off."""
 
     def __init__(self) -> None:
         self._backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
@@ -61,7 +61,7 @@ class Retries:
         self.is_pending = False
 
     def record(self, status: int) -> None:
-        """Take a run's exit status. A failure schedules a retry, and a success resets the back-off."""
+        """Record the command's exit status. A failure schedules a retry, and a success resets the back-off."""
         self.is_pending = status != 0
         if self.is_pending:
             delay_s = self._backoff.next()
@@ -168,10 +168,10 @@ def _print(event: Event, as_json: bool, **more: int) -> None:
 
 
 class Watcher:
-    """Compares each znode with what was last seen whenever a watch fires, and all of them after a reconnect.
+    """Produces change events by comparing a znode with its last seen state when a watch fires or after a reconnect.
 
-    The changes of a subtree come from a recursive watch. Comparing then finds what the server does not tell: znodes
-    that may not be read, and the result of changes that it cannot replay.
+    For a subtree, events come from a recursive watch. Comparing then finds only what the server does not report:
+    unreadable znodes, and the result of changes that it cannot replay.
     """
 
     def __init__(self, connection: Connection, client: KazooLike, root: str, recursive: bool) -> None:
@@ -182,12 +182,12 @@ class Watcher:
         #: Path -> its czxid, its mzxid and its children's paths.
         self._seen: dict[str, tuple[int, int, set[str]]] = {}
         self._denied: set[str] = set()
-        #: The paths to compare. None only ends the wait.
+        #: The paths to re-read and compare. None only wakes up the consumer.
         self._stale: Queue[str | None] = Queue()
         self._states: Queue[str] = Queue()
         self._watch = RecursiveWatch(connection, client, root, lambda: self._stale.put(None)) if recursive else None
         self._past = PastValues(connection)
-        #: By path: the revision of a value that was printed before its own change. No older value may follow it.
+        #: Path -> revision of a value that was printed early, with a previous event. No older value may follow it.
         self._ahead: dict[str, int] = {}
         self.retries = Retries()
         client.add_listener(self._state_changed)
@@ -200,12 +200,12 @@ class Watcher:
         except UnimplementedError:
             warn("this server has no recursive watches (ZooKeeper 3.6), so changes in quick succession can be missed")
             self._watch = None
-            repeated_result(self._connection, self._client, lambda: self._client.sync_async("/"))  # it disconnects
+            repeated_result(self._connection, self._client, lambda: self._client.sync_async("/"))  # await the reconnect
         events = list(self._refresh([self._root]))
         return events[0]._replace(kind="exists") if events else Event("absent", self._root)
 
     def changes(self) -> Iterator[Event]:
-        """Never ends."""
+        """Yield change events forever."""
         while True:
             yield from self._next_changes()
 
@@ -233,7 +233,7 @@ class Watcher:
                 total += 1
 
     def _read_root(self, last: Event | None) -> Event | None:
-        """The root's state, named by how it differs from the `last`; None without a connection."""
+        """Read the root as an event whose kind is relative to `last`. Return None if the connection is down."""
         existed = last and last.revision is not None
         try:
             self._connection.result(self._client.sync_async("/"))  # a new session may be at a server that lags
@@ -285,7 +285,7 @@ class Watcher:
         return None if notification.kind == "deleted" else self._client.get_async(notification.path)
 
     def _notified(self, notification: Notification, request: Any) -> Event:
-        """Note a change as seen, and return its event."""
+        """Record a notification as seen, and return its event with the value from the getData `request`."""
         kind, path = notification.kind, notification.path
         siblings, children = (
             self._seen[each][2] if each in self._seen else set() for each in (parent_path(path), path)
@@ -307,7 +307,7 @@ class Watcher:
         return Event(kind, path, stat.mzxid, value)
 
     def _overtaken(self, notification: Notification, revision: int | None, value: bytes | None) -> Event:
-        """The event of a change whose value is gone: from the history, or else with the znode's present value."""
+        """Build the event for a change whose value is gone. Use the history's value, or else the current `value`."""
         kind, path, zxid = notification.kind, notification.path, notification.zxid
         past = self._past.read(path, zxid) if zxid >= self._ahead.get(path, 0) else None
         if past and past.stat and past.stat.mzxid == zxid:
@@ -333,7 +333,7 @@ class Watcher:
         return client.get_async(path, self._fired), client.get_children_async(path, self._fired)
 
     def _result(self, request: Any) -> Any:
-        """The answer to a read. After a reconnect it counts as lost, since the replay has to come first."""
+        """Wait for a read's reply. Raises ConnectionLoss after a reconnect, as missed events must be replayed first."""
         try:
             return self._connection.result(request)
         finally:
@@ -341,6 +341,7 @@ class Watcher:
                 raise ConnectionLoss
 
     def _refresh(self, paths: list[str]) -> Iterator[Event]:
+        """Re-read these znodes and any new descendants to watch, renew their watches, and yield the changes."""
         while paths:
             unread: list[str] = []
             for path, requests in pipelined(paths, self._send):
@@ -375,7 +376,7 @@ class Watcher:
             yield from (Event("created", child) for child in sorted(children - before))
 
     def _forget(self, path: str) -> Iterator[Event]:
-        """The deletions of a subtree, children first."""
+        """Remove a subtree from the last seen state, and return its "deleted" events, children first."""
         gone = [path] if path in self._seen else []
         for each in gone:
             if each in self._seen:

@@ -1,4 +1,4 @@
-"""`znoded create` and `set`."""
+"""`znoded create` and `set`, and write helpers that other commands share."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from znoded.cli.subtree.tree_reader import (
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
 
-#: The most that a server can be configured to accept. It keeps a wrong file from filling the memory.
+#: The largest value that a server can be configured to accept. Stops a wrong input file from filling the memory.
 VALUE_BYTES_MOST = 64 << 20
 
 version_option = click.option(
@@ -117,7 +117,7 @@ def create(
 
 
 def create_path(connection: Connection, client: KazooLike, path: str, existing: str = "") -> None:
-    """Create whatever is missing of `path` and of the chroot, below an `existing` ancestor. "" is the root."""
+    """Create `path` and its missing ancestors, including the chroot. `existing` is an ancestor known to exist."""
     chroot, client.chroot = client.chroot, ""
     try:
         parts = server_path(connection, path).split("/")
@@ -174,9 +174,9 @@ def write_each(
 ) -> int:
     """Send one write per path, with a progress bar. Returns how many succeeded.
 
-    A refusal that concerns one znode is reported, and the others go on. Any other error raises ClickException.
-    With `may_repeat`, the writes go on after a lost connection. `is_done` is asked about a path that is refused.
-    `written` gets the paths that were written, or may have been.
+    NoNode, NoAuth and NotEmpty only print a warning, and count as success if `is_done(path)`. Other errors raise
+    ClickException. With `may_repeat`, writes are retried after a lost connection.
+    `written` collects the paths that were written, or may have been.
     """
     connection, written = tree.connection, set() if written is None else written
 
