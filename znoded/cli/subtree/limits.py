@@ -55,9 +55,7 @@ class Expansion:
         self._limit = f"{max_znodes} {kind}, with {self._characters_left} characters of paths"
 
     def add(self, path: str) -> None:
-        """Count one implicitly created znode. Raises Refusal if the count or the total path length is over
-        its limit.
-        """
+        """Count one implicitly created znode. Raises Refusal at the limit on count or total path length."""
         self._znodes_left -= 1
         self._characters_left -= len(path)
         if self._znodes_left < 0 or self._characters_left < 0:
