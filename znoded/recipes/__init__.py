@@ -1,8 +1,10 @@
 """Recipes for Kazoo users: locks and elections with fencing tokens, and cached configuration.
 
-See docs/reference/python.md.
+They work with any ZooKeeper server, and import no server code. See docs/reference/python.md.
 
-They work with any ZooKeeper server, and import nothing of znoded's.
+Start at lock.py. Each acquire queues as a contender (attempt.py) and returns a lease (lease.py). keeper.py confirms
+the leases periodically, holding.py tracks whether each is still safe, and removal.py deletes the znodes at the end.
+Their requests go through dispatcher.py. cached_config.py reads with subtree.py, and saves with config_file.py.
 """
 
 try:

@@ -1,4 +1,4 @@
-"""One attempt to get a lock: from the place in the queue to the lease, or out of the queue again."""
+"""One attempt to acquire a lock: join the lock's queue, wait, and either return a lease or leave the queue."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ from znoded.recipes.session import UNANSWERED, SessionTimeout
 from znoded.recipes.wakeups import Wakeups
 from znoded.recipes.watching import Watching
 
-#: How long a failed attempt waits for its place in the queue to be gone, which goes on behind its back then.
+#: How long a failed attempt waits for its znodes to be deleted. After that, the deletion continues in the background.
 TIDY_PATIENCE_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What is to be acquired, and how. `is_shared`: together with others that share it. See `FencedLock`."""
+    """The path and options of a lock, as given to `FencedLock`. `is_shared` is true for a read lock."""
 
     path: str
     identifier: bytes
@@ -51,11 +51,11 @@ class Wanted:
 
 
 class _PlaceLost(Exception):
-    """The place in the queue is gone, as with the session in which it was taken."""
+    """This contender's znodes are no longer in the lock's queue, for example because their session expired."""
 
 
 class Attempt:
-    """One contender. `run` is called once; `cancel` may be called by any thread."""
+    """One attempt to acquire a lock. Call `run` once; any thread may call `cancel`."""
 
     def __init__(self, connection: Connection, wanted: Wanted, timeout_s: float | None, waits: bool) -> None:
         self._wanted = wanted
@@ -70,23 +70,24 @@ class Attempt:
         self._wakeups = per_client(self._client, Wakeups)
         self._is_cancelled = False
         self._own_id = ""
-        #: The request that makes this contender's znodes, and those once they are known.
+        #: The request that creates this contender's znodes, and the znodes once their names are known.
         self._create: Reply | None = None
         self._place: list[Contender] = []
         self._owes_handover = False
 
     def cancel(self) -> None:
-        """Have `run` raise AcquireCancelled, unless it has the lock already."""
+        """Make `run` raise AcquireCancelled, unless the lock is already acquired."""
         if not self._recipe_connection.origin.is_inherited:
             self._is_cancelled = True
             self._wake.set()
 
     def run(self) -> Lease | None:
-        """The lease; None if somebody else has the lock and this attempt does not wait. Raises as `acquire` does."""
+        """Acquire the lock, or return None if it is taken and `waits` is false. Raises like `FencedLock.acquire`."""
         lease: Lease | None = None
         try:
             self._recipe_connection.wait(lambda: self._wait(0.0))
-            # The dispatcher's thread is started first, and kept: a request that cannot start it would be sent later.
+            # Start the dispatcher's thread now and keep it alive. If `submit` failed to start the thread, its request
+            # would stay queued and be sent later.
             with self._dispatcher.after_each_loss(lambda: None), self._wakeups.taking_part(self._wake):
                 lease = self._contend()
             return lease
@@ -99,8 +100,8 @@ class Attempt:
             try:
                 return self._in_this_session()
             except UNANSWERED:
-                pass  # the place in the queue is found again by the id in its name
-            except ConnectionClosedError:  # a kind of SessionExpiredError for Kazoo, but there will be no new session
+                pass  # the retry finds our znodes by the id in their names
+            except ConnectionClosedError:  # a subclass of SessionExpiredError, but no new session will follow
                 raise
             except (SessionExpiredError, NoNodeError, _PlaceLost):
                 self._leave()
@@ -108,7 +109,7 @@ class Attempt:
     def _in_this_session(self) -> Lease | None:
         wanted = self._wanted
         session = self._take_place()
-        if not self._client.connected:  # a request waits for a connection; asking for the timeout would fail at once
+        if not self._client.connected:  # the timeout query would fail at once, but a listing waits for a connection
             self._await(per_client(self._client, Listings).ask(wanted.path))
         self._await(per_client(self._client, SessionTimeout).ask())  # to fail before a long wait, not after it
         while True:
@@ -128,7 +129,7 @@ class Attempt:
                 return None
 
     def _lease(self, session: int | None) -> Lease:
-        """Nobody is ahead. The lease counts from the request that finds the znode still there."""
+        """Confirm that the lock's znode still exists, and return a lease timed from when that check was sent."""
         wanted, nodes = self._wanted, self._nodes()
         granted = per_client(self._client, SessionTimeout).ask()
         timeout_s = self._await(granted)
@@ -159,7 +160,7 @@ class Attempt:
         )
 
     def _take_place(self) -> int | None:
-        """Make this contender's znodes, or find those of a request whose answer was lost. Returns their session."""
+        """Create this contender's znodes, or find them if the create's reply was lost. Return their session id."""
         client, path = self._client, self._wanted.path
         if self._create is not None and not self._place:
             self._place = own(
@@ -184,7 +185,7 @@ class Attempt:
         return self._create.session
 
     def _leave(self) -> Event | None:
-        """Leave the queue; the event is set once that is done. None if this process has nothing there."""
+        """Start deleting this contender's znodes. Return a completion event, or None if this process created none."""
         create, nodes = self._create, self._nodes()
         self._create, self._place = None, []
         if create is None or self._recipe_connection.origin.is_inherited:
@@ -206,7 +207,7 @@ class Attempt:
     # ---- waiting
 
     def _await_end_of(self, name: str, session: int | None) -> None:
-        """Wait until the znode changes, or the session. A reconnect renews the watch without waking this thread."""
+        """Wait until the znode `name` or the session changes. Reconnects renew the watch without waking this thread."""
         watcher, node = per_client(self._client, Watching), f"{self._wanted.path}/{name}"
         is_over, latest = Reply(), Reply()
 
@@ -229,7 +230,7 @@ class Attempt:
                 self._dispatcher.withdraw(latest)
 
     def _await_handover(self) -> None:
-        """The last holder's znodes may have been deleted under it, which it learns no sooner than this attempt."""
+        """Wait `handover_s`, so that a previous holder whose znodes were deleted by force has time to stop."""
         clock = self._wanted.clock
         ends_s = clock.now_s() + self._wanted.handover_s
         while (left_s := ends_s - clock.now_s()) > 0:
@@ -240,7 +241,7 @@ class Attempt:
         return self._await(self._dispatcher.submit(send))
 
     def _await(self, reply: Reply) -> Any:
-        """The result, however long the connection is away. A request that nobody waits for any more is not sent."""
+        """Wait for a reply's result, across reconnects. If the wait is aborted, drop the request if still unsent."""
         try:
             reply.then(lambda _reply: self._wakeups.wake(self._wake))
             while not reply.is_done:
@@ -253,7 +254,7 @@ class Attempt:
         return reply.result()
 
     def _wait(self, most_s: float | None = None) -> None:
-        """Wait for whatever happens next. Raises AcquireTimeout or AcquireCancelled."""
+        """Sleep until the next wake-up, for at most `max_s`. Raises AcquireTimeout or AcquireCancelled."""
         clock = self._wanted.clock
         remaining_s = None if self._ends_s is None else self._ends_s - clock.now_s()
         if self._is_cancelled:

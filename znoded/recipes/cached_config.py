@@ -29,13 +29,14 @@ from znoded.recipes.watching import Watching
 T = TypeVar("T")
 Znodes = Mapping[str, bytes]
 
-#: With a saved value, `start` waits no longer than this for a current one.
+#: How long `start` waits for the cluster's value if a saved value is available as a fallback.
 SAVED_TIMEOUT_S = 2.0
-#: After a failure, whose end no watch may report.
+#: The delay before a failed refresh is retried. No watch may fire when the cause goes away.
 RETRY_S = 2.0
-#: Without a connection for longer than a failover takes, `error` says so.
+#: How long the client may be disconnected before `error` reports an outage. Longer than a failover.
 OUTAGE_S = 5.0
-#: A forked process that does not use the value is left alone for so long: to run another program, or to apply gevent.
+#: How long a forked child waits before it reconnects, so that it can exec or apply gevent's patches first. Using the
+#: value ends the wait.
 AFTER_FORK_S = 2.0
 _CLOSE_POLL_S = 0.1
 
@@ -43,14 +44,14 @@ log = logging.getLogger("znoded.recipes")
 
 
 class CachedConfig(Generic[T]):
-    """The last good value of the subtree at `path`. As a context manager it calls `start` and `close`.
+    """Caches the last valid value of the subtree at `path`. As a context manager it calls `start` and `close`.
 
-    `client` is a KazooClient, which need not be connected yet, or "HOST:PORT,...". `validate` gets the data of the
-    znodes by their paths relative to `path`. It returns the value, or raises to reject it; without it, that mapping is
-    the value. `cache_file` keeps the last accepted mapping. `on_change` is called with each new value, the first too.
-    A change is read after a random time of up to `jitter_s`, so that many processes do not read at once.
+    `client` is a KazooClient, which need not be connected yet, or "HOST:PORT,...". `validate` gets a mapping from
+    relative paths to znode data. It returns the value, or raises to reject the data. By default the mapping itself is
+    the value. `cache_file` stores the last accepted mapping. `on_change` is called with the first and each new value. A
+    change is read after a random delay of up to `jitter_s`, so that many processes do not read at once.
 
-    A forked process goes on following the subtree, with a connection of its own.
+    A forked process keeps following the subtree, on its own connection.
     """
 
     def __init__(
@@ -70,7 +71,7 @@ class CachedConfig(Generic[T]):
         for name, time_s in (("jitter_s", jitter_s), ("timeout_s", timeout_s)):
             if not 0 <= time_s < math.inf:
                 raise ValueError(f"{name} is {time_s}; it must be a finite number of seconds, 0 or more")
-        self.path: str = normpath(path)  # as Kazoo sends it, and so as its events name it
+        self.path: str = normpath(path)  # the form that Kazoo sends, so that the paths of watch events match
         self._client: KazooLike | str = client
         self._validate = validate
         self._file = None if cache_file is None else Path(cache_file).expanduser().absolute()
@@ -78,7 +79,7 @@ class CachedConfig(Generic[T]):
         self._jitter_s = jitter_s
         self._timeout_s = timeout_s
         self._follower: _Follower[T] | None = None
-        #: By process id, since a child may inherit a mutex that is held. Empty until `start`, so it can be pickled.
+        #: One mutex per process id, since a child may inherit a locked mutex. Empty until `start`, to allow pickling.
         self._mutexes: dict[int, threading.Lock] = {}
 
     @property
@@ -91,18 +92,18 @@ class CachedConfig(Generic[T]):
 
     @property
     def is_current(self) -> bool:
-        """Whether the value is the cluster's, as far as is known: connected, and no change is unread or rejected."""
+        """Whether the value is believed up to date: the client is connected, and no change is unread or invalid."""
         self._notice_fork()
         return self._follower is not None and self._follower.is_current
 
     @property
     def error(self) -> Exception | None:
-        """Why the latest read gave no value, such as what `validate` raised, or why none is possible; else None."""
+        """The reason why the value cannot be refreshed, such as an outage or an error from `validate`; else None."""
         self._notice_fork()
         return self._follower.error if self._follower else None
 
     def start(self) -> Self:
-        """Return once there is a value: the cluster's, or else the saved one.
+        """Start following the subtree, and block until there is a value from the cluster or else from the cache file.
 
         Raises ConfigUnavailable if there is neither after `timeout_s`.
         """
@@ -119,7 +120,7 @@ class CachedConfig(Generic[T]):
         return self
 
     def close(self) -> None:
-        """Stop following the subtree. The value stays."""
+        """Stop following the subtree. The last value remains readable."""
         with self._mutex():
             _started.discard(self)
         if self._follower is not None:
@@ -132,7 +133,7 @@ class CachedConfig(Generic[T]):
         self.close()
 
     def _new_follower(self) -> _Follower[T]:
-        """One that takes over from the parent's keeps its value."""
+        """Create a follower. In a forked child, it starts with the value that the parent had."""
         accepted = self._follower.accepted if self._follower and self in _started else None
         validate = self._validate or cast("Callable[[Znodes], T]", lambda znodes: znodes)
         connection = Connection(self._client, replace_inherited=True)
@@ -153,7 +154,10 @@ class CachedConfig(Generic[T]):
             threading.Thread(target=self._follow_in_child, daemon=True).start()
 
     def _follow_unasked(self) -> None:
-        """On one thread throughout: if gevent is applied meanwhile, Kazoo's greenlets need this thread to live."""
+        """Resume following the subtree in a forked child after AFTER_FORK_S, unless a use of the value already did.
+
+        This stays on one thread: if gevent patches the process meanwhile, Kazoo's greenlets need this thread alive.
+        """
         time.sleep(AFTER_FORK_S)
         if self._is_first_use_in_child():
             self._follow_in_child()
@@ -177,7 +181,7 @@ _started: set[CachedConfig[Any]] = set()
 def _follow_all_in_child() -> None:
     frame = inspect.currentframe()
     if frame and frame.f_back and frame.f_back.f_globals.get("__name__") == "subprocess":
-        return  # for a preexec_fn, which may need to be the only thread, as for unshare(2)
+        return  # forked to run a preexec_fn, which may require a single thread, as unshare(2) does
     for config in list(_started):
         config._mutexes.clear()  # this process may have the id of an ancestor that has exited
         _thread.start_new_thread(config._follow_unasked, ())  # Thread.start would wait, and let other greenlets run
@@ -187,7 +191,7 @@ after_fork(_follow_all_in_child)
 
 
 class _Follower(Generic[T]):
-    """Follows the subtree on a thread of its own, from one `start` to `close`."""
+    """Keeps a CachedConfig's value up to date on a background thread, from one `start` until `close`."""
 
     def __init__(
         self,
@@ -239,7 +243,7 @@ class _Follower(Generic[T]):
     def close(self) -> None:
         if self._cluster.origin.is_inherited:
             return
-        with self._mutex:  # after which nothing is saved, and `on_change` is not called
+        with self._mutex:  # after this, nothing is saved and `on_change` is not called
             self._closed.set()
         self._changed.set()
         self._cluster.close()
@@ -261,7 +265,7 @@ class _Follower(Generic[T]):
         return znodes, value
 
     def follow(self, jitter_s: float) -> None:
-        """Until `close`."""
+        """Refresh the value after each change of the subtree and each reconnect, until `close` is called."""
         self._client.add_listener(self._connection_changed)
         try:
             with self._watching.listening(self._happened):
@@ -274,17 +278,19 @@ class _Follower(Generic[T]):
                         is_done = self._refresh()
                         if not self.is_closed:
                             self._changed.wait(None if is_done else RETRY_S)
-                    if self._has_read.is_set() or self._has_value.is_set():  # only `start` is spared the jitter
+                    if self._has_read.is_set() or self._has_value.is_set():  # skip the jitter only while `start` waits
                         self._closed.wait(random.uniform(0, jitter_s))
         finally:
             self._is_read = False
             self._client.remove_listener(self._connection_changed)
 
     def _wait_for_connection(self) -> None:
-        """A server that has lost its data never accepts a client that has seen a later zxid than its own."""
+        """Wait until the client is connected, and set `error` if that takes longer than OUTAGE_S."""
         reason = f"no answer from the cluster at {hosts_of(self._client)}"
         if self._cluster.is_own:
-            self._client.last_zxid = 0  # no read can go back in time, since each begins with a sync
+            # A server that lost its data rejects clients that have seen a later zxid. Resetting the zxid cannot cause
+            # a stale read, since each read begins with a sync.
+            self._client.last_zxid = 0
         else:
             reason += "; if the servers are up but were emptied or restored, call restart() of the KazooClient"
         if not self.is_closed and not self._changed.wait(OUTAGE_S):
@@ -297,7 +303,7 @@ class _Follower(Generic[T]):
         self.error = error
 
     def _refresh(self) -> bool:
-        """Read, validate, save and publish. Returns False if that has to be tried again without a change."""
+        """Read, validate, save and publish the value. Return False if a step failed and must be retried."""
         if not self._has_watches:
             self._has_watches = True
             self._subtree.forget()
@@ -343,7 +349,7 @@ class _Follower(Generic[T]):
         self._has_value.set()
 
     def _result(self, answer: Any) -> Any:
-        """Kazoo keeps a request until it is connected again, which may be never."""
+        """Wait for a Kazoo async result. Raise ConnectionLoss when disconnected or closed: Kazoo may wait forever."""
         while not answer.ready():
             if self.is_closed or not self._client.connected:
                 raise ConnectionLoss
@@ -351,7 +357,7 @@ class _Follower(Generic[T]):
         return answer.get()
 
     def _happened(self, event: Any) -> None:
-        """On one of Kazoo's threads, for the watches of all recipes of this client."""
+        """Trigger a refresh if a watch event is in the subtree. Gets all recipes' events, on a Kazoo thread."""
         if event.path is not None and f"{event.path}/".startswith(f"{self._path.rstrip('/')}/"):
             self._changed.set()
 

@@ -1,4 +1,4 @@
-"""The time, as an argument: recipes take a clock, so that tests can give them another one."""
+"""The clock that recipes take as an argument, so that tests can substitute a fake."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from znoded.common.platforms import elapsed_s
 
 
 class Event(Protocol):
-    """What Kazoo's handlers make: threading.Event, or gevent's or eventlet's."""
+    """The event object of a Kazoo handler: threading.Event, or its gevent or eventlet equivalent."""
 
     def set(self) -> None: ...
 
@@ -20,17 +20,17 @@ class Event(Protocol):
 
 
 class Clock(Protocol):
-    """Seconds that only grow, and a wait."""
+    """A monotonic clock that can also wait for an event."""
 
     def now_s(self) -> float:
-        """The time."""
+        """Return the current monotonic time in seconds."""
 
     def wait(self, event: Event, timeout_s: float | None) -> None:
-        """Return when the event is set or the time is over; None: never."""
+        """Block until the event is set or `timeout_s` has passed. None means no timeout."""
 
 
 class SystemClock:
-    """A monotonic clock that goes on while the machine sleeps, as a session's timeout does."""
+    """A monotonic clock that keeps counting while the machine is suspended, as the session timeout does."""
 
     def now_s(self) -> float:
         return elapsed_s()

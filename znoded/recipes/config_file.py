@@ -19,7 +19,7 @@ MAX_FILE_BYTES = 4 * MAX_BYTES
 
 
 def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
-    """Replace the file atomically and durably with one that only its owner can read. Raises OSError."""
+    """Write the znodes of `path` to `file`, atomically, durably and readable only by its owner. Raises OSError."""
     encoded = {name: base64.b64encode(data).decode() for name, data in znodes.items()}
     content = {"format": FORMAT, "path": path, "znodes": encoded, "sha256": _checksum(encoded)}
     file.parent.mkdir(0o700, parents=True, exist_ok=True)
@@ -28,7 +28,7 @@ def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
 
 
 def load(file: Path, path: str) -> dict[str, bytes]:
-    """What was saved for `path`. Raises OSError and ValueError."""
+    """Return the znodes saved in `file` for `path`. Raises OSError, or ValueError if the file fails a check."""
     with file.open("rb") as stream:
         if sys.platform != "win32" and IS_POSIX and os.fstat(stream.fileno()).st_uid not in (os.geteuid(), 0):
             raise ValueError("it belongs to another user")

@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 def check_client(client: KazooLike | str) -> None:
-    """Raises ValueError for a string that is no list of hosts, and TypeError for hosts in another form."""
+    """Validate a recipe's `client` argument, raising ValueError or TypeError. Register a client for fork handling."""
     if isinstance(client, list | tuple | bytes):
         raise TypeError(f'expected a KazooClient or "HOST:PORT,...", not {type(client).__name__}')
     if not isinstance(client, str):
@@ -50,13 +50,13 @@ def check_client(client: KazooLike | str) -> None:
 
 
 def hosts_of(client: KazooLike) -> str:
-    """The string from which such a KazooClient is made."""
+    """Return the client's connect string, "HOST:PORT,...[/CHROOT]"."""
     hosts = ",".join(str(Address(host, port)) for host, port in client.hosts)
     return f"{hosts}{client.chroot}"
 
 
 def send_request(client: KazooLike, op: int, body: bytes, decode: Callable[[bytes, int], object]) -> AsyncResult[Any]:
-    """Send a request that Kazoo has no method for. `decode` gets the reply and its offset, for the async result."""
+    """Send a request that Kazoo has no method for. `decode(buffer, offset)` turns the reply into the result."""
     result = client.handler.async_result()
     client._call(SimpleNamespace(type=op, serialize=lambda: body, deserialize=decode), result)
     return result
@@ -79,18 +79,18 @@ def cap_backoff(client: KazooLike) -> None:
 
 
 class Removals:
-    """The removals of one client's contenders that no server has answered yet."""
+    """Tracks one client's pending deletions of lock contenders."""
 
     def __init__(self, _client: KazooLike) -> None:
         self.unanswered: set[Event] = set()
 
     def wait(self, timeout_s: float | None = None) -> bool:
-        """Wait for their answers; whether all have come."""
+        """Wait up to `timeout_s` for each pending deletion. Return whether the server has answered all of them."""
         return all(each.wait(timeout_s) for each in self.unanswered.copy())
 
 
 def _like(client: KazooLike) -> KazooLike:
-    """A new KazooClient for the same servers, with the same logins. Its default handler works on any thread."""
+    """Return a new KazooClient with the same servers and logins, and the default handler, which works on any thread."""
     new: KazooLike = KazooClient(
         hosts_of(client),
         timeout=client._session_timeout / 1000,
@@ -102,9 +102,9 @@ def _like(client: KazooLike) -> KazooLike:
 
 
 class Connection:
-    """`client` is the given KazooClient, or for a string a new one that is connecting. Only a new one is closed.
+    """Provides a recipe's KazooClient: borrowed from the application, or opened from a host string and then owned.
 
-    A KazooClient that was started before a fork raises ForkError; with `replace_inherited` a new one takes its place.
+    A KazooClient that was started before a fork raises ForkError, unless `replace_inherited` allows an owned copy.
     """
 
     def __init__(self, client: KazooLike | str, replace_inherited: bool = False) -> None:
@@ -125,7 +125,7 @@ class Connection:
         self._is_closed = self.client.handler.event_object()
 
     def wait(self, check: Callable[[], None] = lambda: None) -> None:
-        """Wait for a new client's first connection, until `check` raises. Raises ConnectionError."""
+        """Wait for an owned client to connect, or raise ConnectionError. `check` is polled, and may raise to abort."""
         deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
         while self.is_own and not self.client.connected:
             check()
@@ -134,7 +134,7 @@ class Connection:
                 raise ConnectionError(f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s")
 
     def close(self, waits: bool = True) -> None:
-        """End a new client's session once its contenders are removed. Without a connection this does not wait."""
+        """Close an owned client once its lock contenders are deleted. Blocks only if `waits` and while connected."""
         if not self.is_own or self.origin.is_inherited:
             return
         timeout_s = CLOSE_TIMEOUT_S if waits and self.client.connected else 0.0
@@ -153,7 +153,7 @@ class Connection:
 
 @contextmanager
 def connected(client: KazooLike | str) -> Iterator[KazooLike]:
-    """A KazooClient for the block. Raises ConnectionError."""
+    """Yield the given KazooClient, or for a host string a temporary connected client. Raises ConnectionError."""
     connection = Connection(client)
     try:
         connection.wait()
@@ -163,7 +163,7 @@ def connected(client: KazooLike | str) -> Iterator[KazooLike]:
 
 
 def per_client(client: KazooLike, make: Callable[..., T], *arguments: object) -> T:
-    """The one `make(client, *arguments)` of this client in this process. It lives as long as the client."""
+    """Return `make(client, *arguments)`, created once per client and process, and cached on the client."""
     parts: dict[object, T] = vars(client).setdefault("_znoded_parts", {})
     key = (os.getpid(), make, *map(id, arguments))
     return parts[key] if key in parts else parts.setdefault(key, make(client, *arguments))

@@ -1,7 +1,7 @@
 """Sends the requests of all locks on one Kazoo client, a few at a time and by priority.
 
-Kazoo writes a byte to a wake-up socket for each request, and a few hundred fill it. Then a thread that sends blocks,
-and a second greenlet fails. Its queue is also strictly in order, so a confirmation would wait behind all others.
+Kazoo writes a byte to a wake-up socket for each request, and a few hundred fill that socket. Then a sending thread
+blocks, and a second greenlet fails. Kazoo's queue is also FIFO, so a backlog would delay the confirmations of leases.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.clock import Event
 
-#: How many requests Kazoo has at a time, besides a confirmation.
+#: The maximum number of requests in flight. Lease confirmations may exceed it.
 WINDOW = 48
-#: Kazoo tells no listener when a client is closed that was not connected. An idle thread ends after this time, too.
+#: The poll interval: Kazoo calls no listener when a disconnected client is closed. Also the thread's idle timeout.
 POLL_S = 1.0
 
 log = logging.getLogger("znoded.recipes")
-#: Calls Kazoo's `_async` methods, and returns their results.
+#: A function that sends requests with Kazoo's `_async` methods, and returns their async results.
 Send = Callable[[], list[Any]]
 
 
 def session_id(client: KazooLike) -> int | None:
-    """The id of the session that the client has; None while it is not connected."""
+    """Return the client's session id, or None while it is not connected."""
     identity = client.client_id
     return identity[0] if identity else None
 
 
 class Priority(Enum):
-    """In the order in which requests are sent."""
+    """The priority of a request, highest first."""
 
     CONFIRMATION = auto()
     #: Watching the znodes of a lease, and deleting a contender.
@@ -48,7 +48,7 @@ class Priority(Enum):
 
 
 class Reply:
-    """A result to come. Unlike Kazoo's, it may have thousands of callbacks, and calls each once."""
+    """A future for a request's result. Unlike Kazoo's, it supports thousands of callbacks and runs each once."""
 
     def __init__(self) -> None:
         self.is_done = False
@@ -60,19 +60,19 @@ class Reply:
         self._callbacks: deque[Callable[[Reply], object]] = deque()
 
     def then(self, callback: Callable[[Reply], object]) -> None:
-        """Call back when it is done, or now if it is. The callback must not block."""
+        """Call `callback` when the reply is complete, or now if it already is. The callback must not block."""
         self._callbacks.append(callback)
         if self.is_done:
             self._call_back()
 
     def finish(self, values: list[Any], error: BaseException | None = None) -> None:
-        """Only the first call counts."""
+        """Set the values or the error, and run the callbacks. Later calls are ignored."""
         if not self.is_done:
             self.values, self.error, self.is_done = values, error, True
             self._call_back()
 
     def result(self) -> Any:
-        """The last value. Raises the first error."""
+        """Return the result of the last request in the batch, or raise the batch's first error."""
         if self.error is not None:
             raise self.error
         return self.values[-1]
@@ -89,15 +89,15 @@ class Reply:
                 log.exception("a reply could not be handled")
 
 
-#: Yields requests to send or replies to wait for, and gets the replies.
+#: A coroutine that yields requests to send or replies to wait for, and is resumed with each completed reply.
 Steps = Generator[Send | Reply, Reply, None]
 
 
 class Dispatcher:
-    """Its thread runs while there is work. Requests wait here while the client is not connected."""
+    """Sends queued requests by priority while the client is connected. Its thread runs only while there is work."""
 
     def __init__(self, client: KazooLike) -> None:
-        #: Grows whenever a connection or a session is lost, and with it all watches.
+        #: Incremented whenever the connection or the session is lost, which also drops all watches.
         self.epoch = 0
         self._client = client
         self._origin = Origin()
@@ -112,7 +112,7 @@ class Dispatcher:
         client.add_listener(self._connection_changed)
 
     def submit(self, send: Send, priority: Priority = Priority.NORMAL) -> Reply:
-        """Never blocks. `send` and the reply's callbacks run on the dispatcher's thread."""
+        """Queue a request without blocking. `send` and the reply's callbacks run on the dispatcher's thread."""
         reply = Reply()
         with self._guard:
             self._queues[priority][reply] = send
@@ -120,17 +120,17 @@ class Dispatcher:
         return reply
 
     def retry_later(self, callback: Callable[[], object]) -> None:
-        """Call back on the dispatcher's thread, after about POLL_S."""
+        """Schedule `callback` to run on the dispatcher's thread after about POLL_S."""
         self._retries.append((time.monotonic() + POLL_S, callback))
         self._start()
 
     def withdraw(self, reply: Reply) -> bool:
-        """Drop a request unless it has been sent; whether it was dropped."""
+        """Drop a request that has not been sent yet. Return whether it was dropped."""
         with self._guard:
             return any(queue.pop(reply, None) for queue in self._queues.values())
 
     def call(self, send: Send) -> Any:
-        """Submit, and wait for the result."""
+        """Submit a request, and block until its result arrives."""
         is_done: Event = self._client.handler.event_object()
         reply = self.submit(send)
         try:
@@ -142,7 +142,7 @@ class Dispatcher:
 
     @contextmanager
     def after_each_loss(self, callback: Callable[[], object]) -> Iterator[None]:
-        """During the block, call back on the dispatcher's thread when the epoch has changed."""
+        """During the block, run `callback` on the dispatcher's thread after each loss of the connection or session."""
         with self._guard:
             self._after_loss[callback] = None
         try:
@@ -153,7 +153,7 @@ class Dispatcher:
                 del self._after_loss[callback]
 
     def _connection_changed(self, state: Any) -> None:
-        """On Kazoo's connection thread."""
+        """Wake the dispatcher, and start a new epoch if the connection was lost. Runs on Kazoo's connection thread."""
         if state != KazooState.CONNECTED:
             self.epoch += 1
         self._wake.set()
@@ -166,7 +166,7 @@ class Dispatcher:
             return
         try:
             self._client.handler.spawn(self._run)
-        except RuntimeError:  # no more threads: the next request tries again
+        except RuntimeError:  # cannot start a thread; the next request tries again
             self._is_running = False
             raise
 
@@ -185,7 +185,7 @@ class Dispatcher:
                         return
 
     def _handle_loss(self) -> None:
-        if self._origin.is_inherited:  # greenlets survive a fork, and their client is closed without a word
+        if self._origin.is_inherited:  # greenlets survive a fork, which closes their client without any event
             self._origin = Origin()
             self.epoch += 1
         if self._handled_epoch == self.epoch:

@@ -23,16 +23,16 @@ log = logging.getLogger("znoded.recipes")
 
 
 class Leader(NamedTuple):
-    """Who leads, by the identifier it gave, and the epoch: greater than that of every leader before."""
+    """The identifier and the epoch of an election's leader. The epoch is greater than that of every earlier leader."""
 
     identifier: str
     epoch: int
 
 
 class FencedElection:
-    """One leader at a time among those that run an election at `path`, Kazoo's Election there included.
+    """Elects one leader at a time among the candidates at `path`, including those that use Kazoo's Election.
 
-    The arguments mean what they do for FencedLock.
+    The arguments are the same as for FencedLock.
     """
 
     def __init__(
@@ -62,18 +62,18 @@ class FencedElection:
         self._is_cancelled = False
 
     def campaign(self, timeout_s: float | None = None) -> Lease:
-        """Wait to be elected: the lease of the leadership, whose token is the epoch.
+        """Block until elected, and return the leader's lease, whose token is the epoch.
 
-        Raises as `FencedLock.acquire`, and AcquireCancelled after `cancel`.
+        Raises the same errors as `FencedLock.acquire`, and AcquireCancelled after `cancel`.
         """
         return self._lock.acquire(timeout_s)
 
     def run(self, lead: Callable[[Lease], T], *, observe_only: bool = False) -> T | None:
-        """Campaign, call `lead` with the lease when elected, and resign: what it returned, None if it was cancelled.
+        """Wait to be elected, call `lead` with the lease, and resign. Return the result of `lead`; None if cancelled.
 
-        With `observe_only` it is elected and resigns as any other, and tells so to the log, but `lead` is not called:
-        so that what this election would do can be compared with what another mechanism does. It leads, without acting,
-        until its lease is lost or `cancel` is called.
+        `observe_only` is a dry run, for comparing this election with another mechanism. The candidate is elected as
+        usual, but only logs when its leadership begins and ends, and never calls `lead`. It remains the leader until
+        its lease is lost or `cancel` is called.
         """
         try:
             lease = self.campaign()
@@ -81,7 +81,7 @@ class FencedElection:
             return None
         with lease:
             if self._is_cancelled:
-                return None  # while it was being elected
+                return None  # cancelled just as the election was won
             if not observe_only:
                 return lead(lease)
             log.info("%s: %s would lead with epoch %d", self.path, self._identifier, lease.token)
@@ -92,9 +92,9 @@ class FencedElection:
         return None
 
     def cancel(self) -> None:
-        """Campaign no more, with this election, whether it does or is about to. A leader stays one, unless it observes.
+        """Cancel current and future campaigns. An elected leader keeps its lease, except with `observe_only`.
 
-        `lead` is not called any more once this was; to campaign again takes another election.
+        `lead` is never called after this. To campaign again, create a new FencedElection.
         """
         self._is_cancelled = True
         self._lock.close()
@@ -102,7 +102,7 @@ class FencedElection:
             self._shadow.release()
 
     def leader(self) -> Leader | None:
-        """Who leads, None if nobody does; asked by anybody, who need not campaign. Raises KazooException."""
+        """Return the current leader, or None if there is none. The caller need not campaign. Raises KazooException."""
         with connected(self._client) as client:
             while True:
                 try:
@@ -114,5 +114,5 @@ class FencedElection:
                 try:
                     data, stat = client.get(f"{self.path}/{leading.name}")
                 except NoNodeError:
-                    continue  # it went meanwhile
+                    continue  # that leader's znode was deleted after the listing
                 return Leader((data or b"").decode(errors="replace"), stat.czxid)

@@ -1,14 +1,14 @@
-"""What the recipes raise of their own; Kazoo's exceptions pass through as they are."""
+"""The recipes' own exceptions. Kazoo's exceptions pass through unchanged."""
 
 from __future__ import annotations
 
 
 class AcquireTimeout(Exception):
-    """The lock was not to be had in time."""
+    """The lock was not acquired within the timeout."""
 
 
 class AcquireCancelled(Exception):
-    """Somebody called `cancel` while the lock was waited for."""
+    """The wait for the lock was aborted by `cancel` or `close`."""
 
 
 class LeaseLost(Exception):
@@ -16,7 +16,7 @@ class LeaseLost(Exception):
 
 
 class SessionTimeoutUnknown(Exception):
-    """The server does not tell how long the session lasts, so that nobody can say how long a lock is held."""
+    """The server does not report the negotiated session timeout, without which a lease's expiry cannot be computed."""
 
 
 class ConfigUnavailable(Exception):

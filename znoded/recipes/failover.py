@@ -1,6 +1,6 @@
-"""Moves a Kazoo client away from a silent server while its leases last.
+"""Moves a Kazoo client from an unresponsive server to another server before its leases expire.
 
-Kazoo notices silence only when the session is nearly over, and then may spend a whole timeout on the same server.
+Kazoo notices silence only when the session has nearly expired, and may then spend a whole timeout on the same server.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import per_client
 from znoded.recipes.session import connect
 
-#: The share of the session timeout without any reply after which a server is left. It is twice that if the client
-#: has only one host, which may be a load balancer, and half of that for a server that is being connected to.
+#: The fraction of the session timeout without any reply after which the client leaves a server. It is doubled if the
+#: client has only one host, which may be a load balancer, and halved while connecting.
 PATIENCE = 1 / 6
 PATIENCE_MIN_S = 0.5
-#: Silence is counted in looks at the connection, so that a pause of this process counts as one.
+#: Polls of the connection per silence timeout. Silence is counted in polls, so a process pause counts as only one.
 LOOKS = 8
 
 log = logging.getLogger("znoded.recipes")
@@ -30,13 +30,13 @@ Address = tuple[str, int]
 
 
 class FailoverHandler:
-    """Takes the place of the handler in the client's connection, to bound the time that one server can cost."""
+    """Wraps the handler of Kazoo's connection to shorten connect timeouts and skip unresponsive servers."""
 
     def __init__(self, client: KazooLike) -> None:
         self.dialer = Dialer()
         self._client = client
         self._handler = client.handler
-        #: The address of the last attempt, if that timed out. Kazoo shuffles each round, so it may come again at once.
+        #: The last address dialled, if it timed out. Kazoo reshuffles its hosts, so it may pick that address next.
         self._timed_out: Address | None = None
         self._skips: Counter[Address] = Counter()
         client._connection.handler = self
@@ -45,15 +45,15 @@ class FailoverHandler:
         return getattr(self._handler, name)
 
     def skip(self, address: Address, times: int) -> None:
-        """Fail the next connections to this address at once."""
+        """Make the next `times` attempts to connect to `address` fail immediately."""
         self._skips = Counter({address: times})
 
     def forget(self) -> None:
-        """Treat all addresses alike again."""
+        """Forget which addresses have timed out or should be skipped."""
         self.dialer.timeouts, self._skips = Counter(), Counter()
 
     def create_connection(self, address: Address, timeout: float, **options: Any) -> Any:
-        """On Kazoo's connection thread."""
+        """Connect to `address`, or fail at once if it was recently unresponsive. Runs on Kazoo's connection thread."""
         timed_out, self._timed_out = self._timed_out, None
         if self._skips[address] > 0 or (address == timed_out and len(self._client.hosts) > 1):
             self._skips[address] -= 1
@@ -69,15 +69,16 @@ class FailoverHandler:
 class Failover:
     """Drops a connection on which no reply at all arrives, provided that another server answers promptly.
 
-    So a connection that is only busy stays, and so does one in a network that is slow everywhere. Each drop doubles
-    the patience until a confirmation is answered, and it is at least twice the silence before the last one.
+    A busy connection is therefore kept, as is a connection in a network that is slow everywhere. Each drop doubles the
+    silence timeout until a lease confirmation succeeds. That timeout is also at least twice the longest silence seen
+    while waiting for the last confirmation.
     """
 
     def __init__(self, client: KazooLike) -> None:
         self._client = client
         self._handler = per_client(client, FailoverHandler)
         self._dialer = self._handler.dialer
-        #: By whether the client was connected.
+        #: The number of drops since the last confirmation, keyed by whether the client was connected.
         self._drops: Counter[bool] = Counter()
         self._usual_silence_s = self._longest_silence_s = 0.0
         self._position: object = None
@@ -86,19 +87,22 @@ class Failover:
         self._alternatives: list[Address] = []
 
     def answered(self) -> None:
-        """A confirmation was answered."""
+        """Reset the backoff after a successful lease confirmation, and record the longest silence before it."""
         self._usual_silence_s, self._longest_silence_s = self._longest_silence_s, 0.0
         self._drops.clear()
         self._handler.forget()
 
     def rest(self) -> None:
-        """There are no more leases."""
+        """Restore Kazoo's normal connect behaviour. Call this when the client has no leases left."""
         self._dialer.first_timeout_s, self._position = math.inf, None
         self._drops.clear()
         self._handler.forget()
 
     def check(self, now_s: float, timeout_s: float, is_waiting: bool) -> float:
-        """`is_waiting`: for a reply or a connection. Returns when to check again."""
+        """Poll the connection, and drop it if the server has been silent too long. Return the time of the next check.
+
+        `timeout_s` is the session timeout. `is_waiting` says whether a reply or a reconnect is pending.
+        """
         client = self._client
         is_connected, stream = client.connected, client._connection._socket
         usual_s = timeout_s * PATIENCE * (1 if len(client.hosts) > 1 else 2)
@@ -120,7 +124,7 @@ class Failover:
         self._looks += 1
         if is_connected:
             self._longest_silence_s = max(self._longest_silence_s, patience_s * self._looks / LOOKS)
-        with suppress(OSError, RuntimeError):  # it has been closed meanwhile; there are no more threads
+        with suppress(OSError, RuntimeError):  # the socket was closed meanwhile, or no thread can be started
             address = stream.getpeername()[:2]
             if self._looks >= LOOKS and self._alternatives:
                 self._drop(stream, address, is_connected)
@@ -129,7 +133,7 @@ class Failover:
         return self._look_s
 
     def _oldest_request(self) -> int | None:
-        """The xid of the next reply."""
+        """Return the xid of the oldest unanswered request, or None if there is none."""
         try:
             return int(self._client._pending[0][2])
         except IndexError:
@@ -140,7 +144,7 @@ class Failover:
         self._drops[is_connected] += 1
         self._position, self._longest_silence_s = None, 0.0
         self._handler.skip(address, len(self._client.hosts))
-        if isinstance(stream, socket.SocketType):  # a TLS socket's own method would drop its state under Kazoo's thread
+        if isinstance(stream, socket.SocketType):  # SSLSocket.shutdown would clear state that Kazoo's thread still uses
             socket.SocketType.shutdown(stream, socket.SHUT_RDWR)
         else:
             stream.shutdown(socket.SHUT_RDWR)
@@ -149,7 +153,7 @@ class Failover:
         def probe(host: str, address: Address) -> None:
             with suppress(Exception), closing(connect(self._client, host, address, timeout_s)) as stream:
                 stream.sendall(b"ruok")
-                if stream.recv(1024):  # a refusal of the word is an answer too
+                if stream.recv(1024):  # even a refusal of `ruok` shows that the server is responsive
                     answering.append(address)
 
         for host, ip, port in self._client._connection._expand_client_hosts():

@@ -12,18 +12,18 @@ from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher
 from znoded.recipes.errors import LeaseLost
 
-#: Nobody sets the data of a lock's znode. Who does takes its place from the holder.
+#: The version of a lock's znode, whose data is never set. If another client sets it, guarded transactions fail.
 HELD_VERSION = 0
 
 
 def check_process(origin: Origin, node: str) -> None:
-    """Raises LeaseLost in a forked process."""
+    """Raise LeaseLost if this process is a fork of the process that acquired the lock."""
     if origin.is_inherited:
         raise LeaseLost(f"{node} belongs to the process from which this one was forked: acquire the lock here")
 
 
 class GuardedTransaction:
-    """Kazoo's transaction, with a check of the lock in front. As a context manager it commits at the block's end."""
+    """A Kazoo transaction that succeeds only while the lock is held. As a context manager it commits on exit."""
 
     def __init__(self, client: Any, node: str, token: int) -> None:
         self._client: KazooLike = client
@@ -48,14 +48,14 @@ class GuardedTransaction:
         self._transaction.set_data(path, value, version)
 
     def check(self, path: str, version: int) -> None:
-        """Check the version of another znode."""
+        """Make the transaction fail unless the znode at `path` has this version."""
         self._transaction.check(path, version)
 
     def commit(self) -> list[Any]:
-        """Carry out all of it, or nothing: the results, without that of the check.
+        """Commit the operations atomically, and return their results. The lock check's result is left out.
 
-        Raises LeaseLost if the lock is not held any more, and what Kazoo raises for the operation that failed else.
-        After a ConnectionLoss nobody knows whether it was carried out.
+        Raises LeaseLost if the lock is no longer held, or else Kazoo's error for the operation that failed. After a
+        ConnectionLoss, the transaction may or may not have been applied.
         """
         check_process(self._origin, self._node)
         results = per_client(self._client, Dispatcher).call(lambda: [self._transaction.commit_async()])

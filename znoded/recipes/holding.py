@@ -1,7 +1,7 @@
-"""What is known of one held lock: its tenure, and whether its znodes are still there.
+"""Tracks the state of one held lock: how long it is certain to be held, and whether its znodes still exist.
 
-A confirmation proves that the session was alive. That the znodes were not deleted is proved by watches that have not
-fired before its reply, or else by reading them after it.
+A confirmation (an answered `sync`) proves only that the session was alive. The znodes are known to exist if their
+watches had not fired before the confirmation's reply, or if a later read finds them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from znoded.recipes.session import ENDED, UNANSWERED
 
 
 class Confirmation(NamedTuple):
-    """A `sync` that was answered: when and in which epoch it was sent, and that connection's session timeout."""
+    """An answered `sync`, which proves the session alive: its send time, connection epoch and session timeout."""
 
     sent_s: float
     epoch: int
@@ -32,7 +32,7 @@ class Confirmation(NamedTuple):
 
 
 class Holding:
-    """Any thread may call it. `on_change` is called when the standing may have changed other than by time."""
+    """The thread-safe state of one held lock. Calls `on_change` when an event (not a timeout) may have changed it."""
 
     def __init__(
         self,
@@ -59,11 +59,11 @@ class Holding:
 
     @property
     def timeout_s(self) -> float:
-        """The session timeout under which it was last confirmed."""
+        """The session timeout that applied when the lock was last confirmed."""
         return self._tenure.session_timeout_s
 
     def look(self) -> tuple[Standing, float, float]:
-        """The standing, for how long it stays if nothing happens, and for how long the lock is certain."""
+        """Return the lock's state, the seconds until its next deadline, and the seconds for which it is surely held."""
         with self._guard:
             now_s = self._clock.now_s()
             standing = self._standing(now_s)
@@ -71,15 +71,15 @@ class Holding:
             return standing, self._tenure.changes_in_s(now_s), remaining_s
 
     def end(self) -> None:
-        """The lock is released, or known to be gone."""
+        """Mark the lock as lost, because it was released or is known to be gone."""
         with self._guard:
             self._tenure.end()
         self._on_change(self)
 
     def confirm(self, confirmation: Confirmation) -> None:
-        """The session was alive."""
+        """Extend the lease after a successful `sync`. If the znodes' watches are no longer set, re-read the znodes."""
         self._confirmation = confirmation
-        # Kazoo's table is exact. The watch's own callback may wait behind a slow one of the application.
+        # Check Kazoo's watch table directly. A slow callback of the application may delay our watch callback.
         watchers = self._client._data_watchers
         is_watched = all(self._node_changed in watchers.get(path, ()) for path in self._watched_paths)
         self._heard(confirmation, has_nodes=is_watched)
@@ -87,7 +87,7 @@ class Holding:
             self.read()
 
     def read(self) -> None:
-        """Read and watch the znodes. Each keeps out another kind of contender, so all of them must be there."""
+        """Read and watch the lock's znodes. All must exist, since each excludes a different kind of contender."""
         with self._guard:
             if self._is_reading or self._standing(self._clock.now_s()) is Standing.LOST:
                 return
@@ -110,7 +110,7 @@ class Holding:
             if confirmation := after[0]:
                 self._heard(confirmation, has_nodes=True)
                 self._on_change(self)
-        elif self._may_watch and not isinstance(reply.error, UNANSWERED + ENDED):  # as at a limit on watches
+        elif self._may_watch and not isinstance(reply.error, UNANSWERED + ENDED):  # perhaps a watch limit
             self._may_watch = False
             self.read()
 
@@ -129,7 +129,7 @@ class Holding:
                 (self._tenure.heard if has_nodes else self._tenure.session_heard)(confirmation.sent_s, now_s)
 
     def _standing(self, now_s: float) -> Standing:
-        """It asks the client, so that it depends on no other thread."""
+        """Return the lock's state. Checks the client's connection directly, so as not to rely on another thread."""
         epoch, session = self._dispatcher.epoch, session_id(self._client)
         if session not in (self.session, None) or self._client.state == KazooState.LOST:
             self._tenure.end()

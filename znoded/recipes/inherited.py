@@ -1,4 +1,4 @@
-"""Kazoo clients that a forked process inherits: their session stays with the parent."""
+"""Detects and disables the Kazoo clients that a forked child inherits, since their sessions belong to the parent."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from znoded.common.kazoo_types import KazooLike
 
 _used: WeakSet[KazooLike] = WeakSet()
 _inherited: WeakSet[KazooLike] = WeakSet()
-#: By the thread of a client's connection, for forks that run no hooks.
+#: The process that owns each client's connection thread. This detects forks that run no at-fork hooks.
 _origins: WeakKeyDictionary[Any, Origin] = WeakKeyDictionary()
 _SILENT = logging.Logger("inherited", logging.CRITICAL)
 
 
 def note_use(client: KazooLike) -> None:
-    """A recipe relies on this client's session, so no forked child may use it or keep it alive."""
+    """Register a client that a recipe uses, so that a forked child can neither use its session nor keep it alive."""
     if isinstance(client, KazooClient):
         _used.add(client)
         if (thread := client._connection._connection_routine) is not None:
@@ -35,13 +35,13 @@ def note_use(client: KazooLike) -> None:
 
 
 def is_inherited(client: KazooLike) -> bool:
-    """Whether the client was started in a process from which this one was forked."""
+    """Return whether the client was started in an ancestor of this process, before a fork."""
     if not isinstance(client, KazooClient):
         return False
     thread = client._connection._connection_routine
     if client in _inherited or (thread in _origins and _origins[thread].is_inherited):
         return True
-    # No recipe used it before the fork. A thread has vanished since, but a greenlet runs on.
+    # The client was not registered before any fork. A fork kills a connection thread, but a greenlet survives it.
     if thread is None or client._connection.connection_stopped.is_set():
         return False
     if isinstance(thread, threading.Thread):
@@ -50,7 +50,7 @@ def is_inherited(client: KazooLike) -> bool:
 
 
 def refuse() -> NoReturn:
-    """Raises the error for any use of an inherited client."""
+    """Raise ForkError, for an attempt to use a client that was started before a fork."""
     raise ForkError(
         "this KazooClient was started before a fork, and its session belongs to the parent process: "
         'make a new KazooClient after the fork, or give the recipe "HOST:PORT"'
@@ -58,7 +58,7 @@ def refuse() -> NoReturn:
 
 
 def _creator_of(pair_end: Any) -> int:
-    """The id of the process that made a socket pair; 0 where the system does not tell."""
+    """Return the pid of the process that created a socket pair, or 0 if the OS does not report it."""
     if option := getattr(socket, "SO_PEERCRED", None):
         with suppress(OSError, struct.error):
             return int(struct.unpack_from("i", pair_end.getsockopt(socket.SOL_SOCKET, option, 12))[0])
@@ -74,7 +74,7 @@ def _detach_all() -> None:
         threads = set(getattr(threading, "_dangling", ())).difference(threading.enumerate())
         for thread in threads.union(getattr(sys.modules.get("eventlet.green.threading"), "_dangling", ())):
             vars(thread)["_delete"] = lambda: None
-        # Both keep the parent's epoll object. The child's events would reach the parent, and hang its client.
+        # gevent and eventlet keep the parent's epoll object. The child's events would hang the parent's client.
         if any(getattr(client.handler, "name", "") == "sequential_gevent_handler" for client in _inherited):
             sys.modules["gevent"].reinit()  # only gevent's patched fork does this by itself
         if hubs := sys.modules.get("eventlet.hubs"):
@@ -92,10 +92,10 @@ def _unshare_epoll(hub: Any) -> None:
 
 
 def _detach(client: KazooLike) -> None:
-    """Stop the child's copy without a word to the server. Under gevent and eventlet it would go on running."""
+    """Stop a forked child's copy of a client without contacting the server. Its greenlets would otherwise run on."""
     client._state, client.state = KeeperState.CLOSED, KazooState.LOST
     client.state_listeners = set()
-    # Both would wait for the parent's connection thread to end.
+    # The original methods would wait for the parent's connection thread to end.
     client.start_async, client.close = refuse, lambda: None
     client._reset_session()
     client._live, client._stopped = client.handler.event_object(), client.handler.event_object()

@@ -1,4 +1,4 @@
-"""Keeps all leases of one Kazoo client, with one thread and one confirmation for all of them."""
+"""Renews all leases of one Kazoo client with one thread and one shared, periodic `sync`: the confirmation."""
 
 from __future__ import annotations
 
@@ -20,18 +20,21 @@ from znoded.recipes.failover import Failover
 from znoded.recipes.holding import Confirmation, Holding
 from znoded.recipes.session import SessionTimeout
 
-#: How often within a session timeout the holder makes sure that it holds the lock.
+#: The number of lease confirmations per session timeout.
 CONFIRMATIONS = 4
-#: The pause between two reviews of all leases, for each lease. Their deadlines may all differ.
+#: The minimum pause between two scans of all leases, per lease. It bounds the work when all deadlines differ.
 REVIEW_PAUSE_S = 20e-6
-#: Before the session timeout is asked for again. In a process that cannot start a thread, asking fails at once.
+#: The delay before the session timeout query is retried. The query fails at once if no thread can be started.
 RETRY_PAUSE_S = 0.1
 
 log = logging.getLogger("znoded.recipes")
 
 
 class Keeper:
-    """Its thread runs while there are leases. It neither sends nor runs the application's code, so it never blocks."""
+    """Confirms a client's leases periodically, and reports changes of their state.
+
+    Its thread runs while there are leases. That thread never blocks: others send the requests and run user callbacks.
+    """
 
     def __init__(self, client: KazooLike, clock: Clock) -> None:
         self._client = client
@@ -48,12 +51,12 @@ class Keeper:
         self._epoch = self._dispatcher.epoch
         self._timeout_s = 0.0
         self._rounds = 0
-        #: The session timeout or the confirmation that is waited for, and what is to be done with it.
+        #: The pending timeout query or confirmation, with the handler for its reply.
         self._asked: tuple[Reply, Callable[[Reply], None]] | None = None
         client.add_listener(self._poke)
 
     def add(self, holding: Holding, report: Callable[[Standing], object], confirm_in_s: float) -> None:
-        """Keep it until it is lost. `report` gets its standing whenever that may have changed, and must not block."""
+        """Keep confirming a lock until it is lost. `report` gets each possibly changed state, and must not block."""
         is_safe = holding.look()[0] is Standing.SAFE
         with self._guard:
             self._holdings[holding] = report
@@ -63,7 +66,7 @@ class Keeper:
         if not was_running:
             try:
                 self._client.handler.spawn(self._run)
-            except RuntimeError:  # no more threads
+            except RuntimeError:  # cannot start a thread
                 self._is_running = False
                 holding.end()
                 raise
@@ -72,7 +75,7 @@ class Keeper:
         self._wake.set()
 
     def review(self, holding: Holding) -> None:
-        """Report its standing, and see to it that the next change is reported in time."""
+        """Report a lock's current state to its callback, and schedule a check at its next deadline."""
         standing, changes_in_s, _ = holding.look()
         changes_s = self._clock.now_s() + changes_in_s
         with self._guard:
@@ -87,11 +90,11 @@ class Keeper:
             report(standing)
 
     def _poke(self, *_cause: object) -> None:
-        """Also on Kazoo's connection thread."""
+        """Wake the keeper's thread. Any thread may call this, including Kazoo's connection thread."""
         self._wake.set()
 
     def _run(self) -> None:
-        # This also keeps the dispatcher's thread, so that a release needs no new one.
+        # This also keeps the dispatcher's thread alive, so that a release need not start a thread.
         with self._dispatcher.after_each_loss(partial(self._poke)):
             while self._has_work():
                 self._step()
@@ -143,7 +146,7 @@ class Keeper:
         reply.then(self._poke)
 
     def _confirm(self, granted: Reply) -> None:
-        """Sync, and read a znode of some lease. A member that is cut off may answer reads, but no sync."""
+        """Confirm all leases with a sync and one znode read. A partitioned member may answer reads, but no sync."""
         if isinstance(granted.error, SessionTimeoutUnknown):
             log.warning("leases are not confirmed: %s", granted.error)
             self._confirm_s = self._clock.now_s() + RETRY_PAUSE_S

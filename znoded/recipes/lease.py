@@ -1,4 +1,4 @@
-"""A lease: what acquiring a lock gives. It has the token, says how sure the lock is, and guards writes."""
+"""The lease that acquiring a lock returns. It carries the fencing token, reports the lock's state and guards writes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from znoded.recipes.removal import remove_in_background
 from znoded.recipes.workers import Workers
 
 RELEASE_PATIENCE_S = 5.0
-#: The default of arguments that are required, but follow one that has two names.
+#: A sentinel default for required arguments. They need a default because `connection` may be passed as `client`.
 _REQUIRED: Any = object()
 
 log = logging.getLogger("znoded.recipes")
@@ -29,11 +29,11 @@ OnStanding = Callable[["Lease", Standing], object]
 
 
 class Lease:
-    """A lock that is held. Made by the recipes only; as a context manager it releases at the end of the block.
+    """A held lock. Only the recipes create leases. As a context manager, it releases the lock on exit.
 
-    `token` is the fencing token: greater than that of every holder before. `node` is the znode that holds the lock.
-    `on_standing` is called with each new standing, in order, on a background thread. In a forked process the lease is
-    LOST, and nothing that is done with it there affects the parent. `client` is another name for `connection`.
+    `token` is the fencing token, greater than that of every earlier holder. `node` is the znode that holds the lock.
+    `on_standing` is called with each new state (SAFE, JEOPARDY or LOST), in order, on a background thread. In a forked
+    process the lease is LOST, and using it does not affect the parent. `client` is an alias of `connection`.
     """
 
     def __init__(
@@ -68,12 +68,12 @@ class Lease:
         self._grace_s = tenure.grace_s
         self._guard = threading.Lock()
         self._told = Standing.SAFE
-        #: A jeopardy is told even if it is over by then. SAFE is told only while it is true.
+        #: Whether JEOPARDY must still be reported, even if it has passed. SAFE is reported only while it is true.
         self._owes_jeopardy = False
         self._is_telling = False
         self._is_released = False
         self._is_over: Event = client.handler.event_object()
-        #: One for each thread in `wait_until_safe`.
+        #: An event for each thread that is blocked in `wait_until_safe`.
         self._paused: set[Event] = set()
         self._delay = LockDelay(client, path, nodes, clock)
         self._removal: Event | None = None
@@ -86,33 +86,33 @@ class Lease:
 
     @property
     def standing(self) -> Standing:
-        """Whether the lock is held, as far as can be known at this moment. LOST once it was released."""
+        """The lock's state as known now: SAFE, JEOPARDY (unconfirmed) or LOST. It is LOST after a release."""
         return Standing.LOST if self._origin.is_inherited else self._holding.look()[0]
 
     @property
     def remaining_s(self) -> float:
-        """For how long the lock is certain to be held, whatever happens from here on; 0 if it is not certain."""
+        """The seconds for which the lock is guaranteed to be held, whatever happens; 0 unless the lease is SAFE."""
         if self._origin.is_inherited:
             return 0.0
         remaining_s = self._holding.look()[2]
-        if remaining_s > self._grace_s:  # after a broken connection the lease would be lost sooner
+        if remaining_s > self._grace_s:  # a disconnect would end the lease sooner, so the znodes must outlast it
             self._delay.promised_s = max(self._delay.promised_s, self._clock.now_s() + remaining_s)
         return remaining_s
 
     @property
     def session_timeout_s(self) -> float:
-        """The session timeout that the server granted, which may differ from the one that was asked for."""
+        """The negotiated session timeout, which may differ from the requested timeout."""
         return self._holding.timeout_s
 
     def guarded(self) -> GuardedTransaction:
-        """A transaction whose first operation checks that the lock is held. Raises LeaseLost if it surely is not."""
+        """Return a transaction that commits only while the lock is held. Raises LeaseLost if the lease has ended."""
         check_process(self._origin, self.node)
         if self.standing is Standing.LOST:
             raise LeaseLost(f"the lease of {self.path} with token {self.token} has ended")
         return GuardedTransaction(self._client, self.node, self.token)
 
     def wait_until_safe(self, timeout_s: float | None = None) -> bool:
-        """Wait while the lease is in jeopardy; whether it is safe then."""
+        """Block while the lease is in jeopardy, for at most `timeout_s`. Return whether the lease is safe."""
         ends_s = None if timeout_s is None else self._clock.now_s() + timeout_s
         changed: Event = self._client.handler.event_object()
         self._paused.add(changed)
@@ -128,14 +128,14 @@ class Lease:
         return standing is Standing.SAFE
 
     def wait_until_over(self, timeout_s: float | None = None) -> bool:
-        """Wait until the lease is lost or released; whether it is."""
+        """Block until the lease is lost or released. Return False on timeout."""
         if self._origin.is_inherited:
             return True
         self._clock.wait(self._is_over, timeout_s)
         return self._is_over.is_set()
 
     def release(self) -> None:
-        """Give the lock back; without a connection, as soon as there is one. Raises nothing, and does it once."""
+        """Release the lock. If disconnected, its znodes are deleted after the reconnect. Idempotent; never raises."""
         if self._is_released or self._origin.is_inherited:
             return
         self._is_released = True
@@ -146,7 +146,7 @@ class Lease:
         self._await_removal()
 
     def abandon(self) -> None:
-        """End the lease as a loss, for work that was interrupted: the lock is free only after its lock-delay."""
+        """End the lease as lost, for interrupted work. Unlike `release`, this keeps others out for the lock-delay."""
         if not self._origin.is_inherited:
             self._delay.promised_s = -math.inf
             self._holding.end()
@@ -161,10 +161,10 @@ class Lease:
     def __repr__(self) -> str:
         return f"<Lease of {self.path}, token {self.token}, {self.standing.value}>"
 
-    # ---- telling the application
+    # ---- notifying the application
 
     def _report(self, standing: Standing) -> None:
-        """From the keeper, on any thread."""
+        """Handle a possible state change: wake the waiters and schedule `on_standing`. May run on any thread."""
         for changed in self._paused.copy():
             changed.set()
         if self._origin.is_inherited:  # greenlets survive a fork
@@ -178,7 +178,7 @@ class Lease:
         per_client(self._client, Workers).run(self._tell_all)
 
     def _tell_all(self) -> None:
-        """After LOST, and only then, the remaining znodes are given up: they keep others out until it returns."""
+        """Pass each pending state change to `on_standing`. After LOST, the znodes keep others out until it returns."""
         try:
             while (standing := self._next_to_tell()) is not None:
                 self._tell(standing)
@@ -186,7 +186,7 @@ class Lease:
                     break
             else:
                 return
-        except BaseException:  # as a SystemExit of `on_standing`: nobody would be told of a loss any more
+        except BaseException:  # such as SystemExit from `on_standing`; a later loss could not be reported
             self._give_up()
             raise
         self._give_up()
@@ -209,7 +209,7 @@ class Lease:
                 log.exception("on_standing failed for the lease of %s", self.path)
 
     def _give_up(self) -> None:
-        """The session may go on, as when the grace was over, so its place must not block the others."""
+        """End a lost lease and delete its znodes, which would block other contenders if the session is still alive."""
         if self._origin.is_inherited:
             return
         self._holding.end()
@@ -219,7 +219,10 @@ class Lease:
         self._is_over.set()
 
     def _remove(self) -> Event:
-        """Begin the removal, once. Until a release, it waits for the lock-delay: the application may be at work."""
+        """Start deleting the lock's znodes, at most once, and return the completion event.
+
+        Unless the lease is released, the deletion waits for the lock-delay: the application may still be working.
+        """
         with self._removing:
             if self._removal is None:
                 nodes = self._holding.nodes
@@ -227,7 +230,7 @@ class Lease:
             return self._removal
 
     def _await_removal(self) -> None:
-        """Wait until the znodes are gone and an own session is closed, but not for a connection or a lock-delay."""
+        """Wait for the znodes' deletion, and close an owned client. Never waits for a reconnect or a lock-delay."""
         is_gone, timeout_s = self._remove(), RELEASE_PATIENCE_S if self._client.connected else 0.0
         self._clock.wait(self._delay.is_decided, timeout_s)
         if self._delay.is_over:

@@ -11,13 +11,13 @@ from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.names import Queue
 
-#: For so many paths with more than `LONG` children, the process keeps the latest queue, to parse only new names.
+#: To parse only new names, the last queue is cached for CACHED_QUEUES paths with more than LONG_QUEUE children.
 REMEMBERED, LONG = 8, 100
 
 
 @lru_cache(REMEMBERED)
 def _latest(_path: str) -> list[Queue]:
-    """A cell for one queue. It needs no mutex, since any queue serves as the earlier one."""
+    """Return a one-item list that caches a path's last queue. It needs no mutex: a stale queue only costs parsing."""
     return [Queue(())]
 
 
@@ -30,7 +30,7 @@ def _parsed(path: str, children: list[str]) -> Queue:
 
 
 class Listings:
-    """At most one listing of a path is under way, and one more waits for it."""
+    """Coalesces getChildren requests for lock paths. Each path has at most one in flight and one queued."""
 
     def __init__(self, client: KazooLike) -> None:
         self._client = client
@@ -40,7 +40,7 @@ class Listings:
         self._busy: set[str] = set()
 
     def ask(self, path: str) -> Reply:
-        """The `Queue` at `path`, from a request that is sent after this call has begun."""
+        """Return a future for the lock queue at `path`. The listing is never older than this call."""
         with self._guard:
             reply = self._unsent.setdefault(path, Reply())
             is_busy = path in self._busy

@@ -1,4 +1,4 @@
-"""Locks whose holders get a fencing token, and that cannot be held without one."""
+"""Exclusive and shared locks that give every holder a fencing token."""
 
 from __future__ import annotations
 
@@ -24,17 +24,18 @@ _entered: ContextVar[tuple[Lease, ...]] = ContextVar("entered", default=())
 
 
 class FencedLock:
-    """An exclusive, fair lock at `path`; it excludes Kazoo's locks and Curator's InterProcessMutex there as well.
+    """An exclusive, fair lock at `path`. It also excludes Kazoo's locks and Curator's InterProcessMutex at that path.
 
-    `client` is a started KazooClient, or "HOST:PORT,...": then each acquire has a session of its own, which ends with
-    its lease. `identifier` is what `contenders` and Kazoo's locks show of this one.
-    `on_standing(lease, standing)` is told of jeopardy, safe again, and lost. `grace_s` is how long jeopardy may last.
-    The session timeout bounds it, unless `survive_outage` is set: such a holder must pause in jeopardy.
+    `client` is a started KazooClient, or "HOST:PORT,...". With a string, each acquire opens its own session, which ends
+    with the lease. `identifier` names this contender in `contenders` and in Kazoo's locks.
+    `on_standing(lease, standing)` is called when the lease is in jeopardy (unconfirmed), safe again, or lost. `grace_s`
+    is how long jeopardy may last. The session timeout also limits that time, unless `survive_outage` is set, in which
+    case the holder must pause its work during jeopardy.
     `curator_read_write` also excludes Curator's InterProcessReadWriteLock, at the cost of a third znode. An acquire
     that had to wait waits `handover_s` longer, so that a holder whose znodes were deleted by hand can stop.
 
     `with lock as lease` acquires without a timeout, and releases at the end of the block.
-    One object may be acquired by many threads; each acquire queues for itself, so the lock is not reentrant.
+    Many threads may share one object. Each acquire queues separately, so the lock is not reentrant.
     """
 
     _is_shared = False
@@ -88,36 +89,36 @@ class FencedLock:
                 return
 
     def acquire(self, timeout_s: float | None = None) -> Lease:
-        """Wait for the lock: its lease, which has the token and is to be released.
+        """Block until the lock is acquired, and return its lease. The caller must release the lease.
 
         Raises AcquireTimeout after `timeout_s`, AcquireCancelled after `cancel`, SessionTimeoutUnknown if the server
-        does not tell its limits, and KazooException if the client is closed or its rights do not suffice; in each case
-        nothing stays in the queue. Lost connections and sessions are waited out. With "HOST:PORT", it raises
-        ConnectionError if there is no first connection within 15 s. A client from before a fork raises ForkError.
+        does not report the session timeout, and KazooException if the client is closed or lacks permission. No failure
+        leaves a znode in the queue. Lost connections and sessions are retried. With "HOST:PORT", raises ConnectionError
+        if there is no first connection within 15 s. A client from before a fork raises ForkError.
         """
         lease = self._run(timeout_s, waits=True)
         assert lease is not None, "an attempt that waits has the lock or raises"
         return lease
 
     def try_acquire(self, timeout_s: float = TRY_PATIENCE_S) -> Lease | None:
-        """The lease if the lock is free, else None.
+        """Acquire the lock and return its lease if the lock is free; otherwise return None.
 
-        Raises AcquireTimeout if that is not known after `timeout_s`, and otherwise as `acquire`.
+        Raises AcquireTimeout if the outcome is unknown after `timeout_s`, and the other errors of `acquire`.
         """
         return self._run(timeout_s, waits=False)
 
     def cancel(self) -> None:
-        """End every `acquire` that waits, with AcquireCancelled; one that has yet to begin is not among them."""
+        """Make every `acquire` that is now waiting raise AcquireCancelled. Later calls are not affected."""
         for attempt in self._attempts.copy():
             attempt.cancel()
 
     def close(self) -> None:
-        """Have every `acquire`, whether it waits or is yet to come, raise AcquireCancelled. Leases stay."""
+        """Make all waiting and future `acquire` calls raise AcquireCancelled. Existing leases remain valid."""
         self._is_closed = True
         self.cancel()
 
     def contenders(self) -> list[str]:
-        """The identifiers of all that hold the lock or wait for it, in order. Raises KazooException."""
+        """Return the identifiers of the lock's holders and waiters, in queue order. Raises KazooException."""
         with connected(self._client) as client:
             try:
                 names = [each.name for each in queue(client.get_children(self.path))]
@@ -134,7 +135,7 @@ class FencedLock:
         self._attempts.add(attempt)
         lease = None
         try:
-            if self._is_closed:  # meanwhile
+            if self._is_closed:  # `close` may have run before the attempt was registered
                 attempt.cancel()
             lease = attempt.run()
             return lease
@@ -153,14 +154,14 @@ def _identifier_of(client: KazooLike, node: str) -> str | None:
 
 
 class FencedWriteLock(FencedLock):
-    """The exclusive side of a lock that a FencedReadLock at the same path shares; it is a FencedLock."""
+    """The write side of a read-write lock: a FencedLock, which excludes FencedReadLocks at the same path."""
 
 
 class FencedReadLock(FencedLock):
-    """The shared side: any number of readers hold it together, and nobody whom a FencedLock excludes.
+    """The read side of a read-write lock. Any number of readers may hold it together, and they exclude writers.
 
-    A reader queues behind a writer that waits, which is not starved so. The tokens of readers that hold the lock
-    together differ; that of every writer behind them is greater.
+    A reader queues behind a waiting writer, so writers do not starve. Concurrent readers have different tokens, and
+    every later writer has a greater token.
     """
 
     _is_shared = True

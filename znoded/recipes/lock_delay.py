@@ -1,7 +1,7 @@
-"""Applies the lock-delay to a lease that is lost while its session lives on, as after an outage.
+"""Applies the lock-delay, the time for which a lost lock stays blocked, when the holder's session is still alive.
 
-The server delays a lock only when a session expires. So the client does as the server would: it renames the znodes,
-which then block the queue without holding the lock.
+That can happen after an outage. The server applies the delay only when a session expires, so the client imitates the
+server: it renames the znodes, which then block the queue without holding the lock.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import per_client, send_request
 from znoded.recipes.dispatcher import Dispatcher, Reply, Steps
 
-#: It differs from the server's prefix, since what the server keeps is not the client's to delete.
+#: The prefix of renamed znodes. It differs from the server's prefix, since the client must not delete the server's.
 _PREFIX = f"{KEPT.decode()}lost-"
 
 
 class LockDelay:
-    """The delay of one lost lease, whose znodes are `nodes`."""
+    """Keeps the znodes of one lost lease in the lock's queue until the lock-delay has passed."""
 
     def __init__(self, client: KazooLike, path: str, nodes: Sequence[str], clock: Clock) -> None:
-        #: Set when the delay has begun, or there is none.
+        #: Set once the delay has begun, or is known not to apply.
         self.is_decided: Event = client.handler.event_object()
-        #: The new names, which exist if the renaming succeeded.
+        #: The znodes' new paths. They exist only if the renaming succeeded.
         self.kept: list[str] = []
-        #: The znodes are kept at least until this time, which the application has from `Lease.remaining_s`.
+        #: The znodes are kept at least until this time, which `Lease.remaining_s` has promised to the application.
         self.promised_s = -math.inf
         self._client = client
         self._path = path
@@ -52,7 +52,7 @@ class LockDelay:
         self.is_decided.set()
 
     def wait(self) -> Steps:
-        """Keep the znodes that are left until the delay is over. If renaming is refused, they keep their names."""
+        """Rename the lease's remaining znodes, and wait out the delay. If renaming fails, they keep their names."""
         if self.is_over:
             return
         delay_ms = _delay_ms((yield self._read_delay))
@@ -61,7 +61,7 @@ class LockDelay:
             reply = yield partial(self._read, node)
             if not isinstance(reply.error, NoNodeError):
                 left[node] = b"" if reply.error else reply.result()[0]
-        if len(left) < len(self._nodes):  # whoever deleted one wants the lock freed
+        if len(left) < len(self._nodes):  # a znode was deleted, which is a request to free the lock
             self.promised_s = -math.inf
         if left and (delay_ms or self._is_promised) and not self.is_over:
             self.kept = [f"{self._path}/{_PREFIX}{node.rpartition('/')[2]}" for node in left]
@@ -82,7 +82,7 @@ class LockDelay:
             per_client(self._client, Dispatcher).retry_later(partial(self._end_at, ends_s))
 
     def _read_delay(self) -> list[Any]:
-        """Read the setting, which is outside the client's chroot."""
+        """Request the znode that configures this lock's delay. It lies outside the client's chroot."""
         request = GetData(DELAY_ROOT.decode() + _prefix_root(self._client.chroot, self._path), None)
         return [send_request(self._client, request.type, request.serialize(), request.deserialize)]
 
@@ -98,7 +98,7 @@ class LockDelay:
 
 
 def _delay_ms(setting: Reply) -> int:
-    """The delay in a reply. One that cannot be read counts as the longest."""
+    """Return the lock-delay from a getData reply: 0 if none is configured, or the maximum if the read failed."""
     if setting.error:
         return 0 if isinstance(setting.error, NoNodeError) else MAX_DELAY_MS
     return parse_delay_ms(setting.result()[0] or b"")

@@ -1,14 +1,14 @@
-"""How contenders are named, so that Kazoo, Curator and these recipes queue in one line.
+"""Names the znodes of lock contenders so that Kazoo, Curator and these recipes share one queue.
 
-A contender of ours makes two znodes in one transaction, with neighbouring sequence numbers and one czxid:
+Each of our contenders creates two znodes in one transaction, with consecutive sequence numbers and the same czxid:
 
     fenced-ID__lock__0000000007           which Kazoo's locks look for (`__rlock__` when it is shared)
     fenced-ID__lock__lock-0000000008      which Curator's InterProcessMutex sorts by what follows the last `lock-`
 
-Kazoo takes no notice of the second, whose number does not follow `__lock__`. Curator sorts the first by its whole name,
-behind every number, since it begins with a letter. So for each of them there is one znode, in the right place.
+Kazoo ignores the second znode, whose number does not follow `__lock__`. Curator sorts the first by its whole name,
+after every number, since it begins with a letter. So each library sees one znode at the right position.
 
-Curator's InterProcessReadWriteLock needs a third one, which is made on request and which the other two ignore likewise:
+Curator's InterProcessReadWriteLock needs an optional third znode, which the other two locks likewise ignore:
 
     fenced-ID__lock__lock-__WRIT__0000000009      (`__READ__` when it is shared)
 """
@@ -19,15 +19,15 @@ from collections.abc import Iterable
 
 from znoded.common.lock_queue import Contender, LockQueue, parse
 
-#: What stands in a name in front of the sequence number, as in Kazoo's recipes.
+#: The markers that Kazoo's recipes expect before the sequence number.
 EXCLUSIVE, SHARED = "__lock__", "__rlock__"
-#: What Curator looks for.
+#: The markers that Curator expects.
 FOR_CURATOR = "lock-"
 CURATOR_WRITE, CURATOR_READ = "__WRIT__", "__READ__"
 
 
 def prefixes(own_id: str, is_shared: bool, curator_read_write: bool = False) -> tuple[str, ...]:
-    """The names of the znodes of a contender, without the numbers that the server gives them."""
+    """Return the names of a contender's znodes, without the sequence numbers that the server appends."""
     first = f"fenced-{own_id}{SHARED if is_shared else EXCLUSIVE}"
     second = first + FOR_CURATOR
     third = second + (CURATOR_READ if is_shared else CURATOR_WRITE)
@@ -35,24 +35,24 @@ def prefixes(own_id: str, is_shared: bool, curator_read_write: bool = False) -> 
 
 
 def queue(children: Iterable[str]) -> list[Contender]:
-    """All contenders in order, one znode of each: those of ours that Curator looks for are left out."""
+    """Return a lock's contenders in queue order, leaving out the extra znodes that we create for Curator."""
     return [each for each in Queue(children) if not each.is_second]
 
 
 def holder(children: Iterable[str]) -> Contender | None:
-    """The first contender that holds the lock."""
+    """Return the first contender that holds the lock, or None if there is no holder."""
     return next(Queue(children).holders(), None)
 
 
 def own(children: Iterable[str], own_id: str) -> list[Contender]:
-    """The znodes of the contender with this id, in order; none if it is not in the queue."""
+    """Return the znodes of the contender `own_id`, in order. The list is empty if it is not in the queue."""
     return list(Queue(name for name in children if own_id in name))
 
 
 class Queue(LockQueue):
-    """The children of a lock, sorted once for all who look for their predecessor among them.
+    """A lock's contenders, parsed and sorted once so that many waiters can look up their predecessors.
 
-    `earlier` may be any other queue. It does not change the result, but names that it has are not parsed again.
+    `earlier` is any other queue, used only as a cache of parsed names. It does not affect the result.
     """
 
     def __init__(self, children: Iterable[str], earlier: Queue | None = None) -> None:
@@ -64,6 +64,6 @@ class Queue(LockQueue):
         super().__init__(sorted(contenders))
 
     def predecessor(self, mine: Contender) -> str | None:
-        """The name of the last znode that has to be gone before `mine` has the lock; None if it has it."""
+        """Return the name of the nearest znode that blocks `mine`, or None if `mine` holds the lock."""
         blocker = self.blocker_of(mine)
         return None if blocker is None else blocker.name

@@ -1,4 +1,4 @@
-"""Taking a contender out of the queue, whatever happened to it: no acquire leaves one behind."""
+"""Deletes a contender's znodes from a lock's queue, with retries, so that no acquire leaves an orphan behind."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ log = logging.getLogger("znoded.recipes")
 def remove_in_background(
     client: KazooLike, path: str, own_id: str, nodes: Sequence[str] = (), delay: LockDelay | None = None
 ) -> Event:
-    """Begin to take the contender with this id out of the queue at `path`; the event is set by a server's answer.
+    """Start deleting the contender `own_id` from the lock at `path`. Return an event set when the server has answered.
 
-    It is repeated after lost connections and refusals, until the contender or its session is gone.
-    `nodes` are its znodes if they are known. The request that made them must have been sent. They stay for `delay`.
+    The deletion is retried after lost connections and errors, until the contender or its session is gone. `nodes` are
+    its znodes, if known. Their create request must already have been sent. `delay` postpones the deletion.
     """
     dispatcher, unanswered = per_client(client, Dispatcher), per_client(client, Removals).unanswered
     is_answered: Event = client.handler.event_object()
@@ -74,14 +74,14 @@ def remove_in_background(
 def _find_and_delete(client: KazooLike, path: str, own_id: str) -> Steps:
     listed = yield lambda: [client.sync_async(path), client.get_children_async(path)]
     with suppress(NoNodeError):
-        # What a lock-delay keeps of an earlier session has to stay.
+        # Leave the znodes of an expired session that the server keeps for a lock-delay.
         names = [each.name for each in own(listed.result(), own_id) if not each.path.startswith(KEPT)]
         if names:
             yield from _delete(client, [f"{path}/{name}" for name in names])
 
 
 def _delete(client: KazooLike, nodes: Sequence[str]) -> Steps:
-    """In one transaction, unless one of them is gone or somebody has set its data."""
+    """Delete the znodes in one transaction, or one by one if any of them is missing or was modified."""
 
     def together() -> list[Any]:
         transaction = client.transaction()

@@ -1,4 +1,4 @@
-"""A Kazoo client's session: how long it lasts, and when a request has to be repeated."""
+"""Finds out a Kazoo client's negotiated session timeout, and classifies errors by whether the session survives."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.errors import SessionTimeoutUnknown
 
-#: Nobody knows whether the request was carried out; the session goes on.
+#: Errors after which the request may or may not have been applied. The session continues.
 UNANSWERED: Final = (ConnectionLoss, OperationTimeoutError, SessionMovedError)
-#: The session is over, and its ephemeral znodes with it.
+#: Errors that mean that the session has ended, and its ephemeral znodes with it.
 ENDED: Final = (SessionExpiredError, ConnectionClosedError, AuthFailedError)
 
-#: A server that does not tell its limits is asked again so often, after pauses.
+#: The number of attempts to query the session timeout, and the pause between them.
 TRIES, PAUSE_S = 3, 0.5
 
 CONF_BYTES_MOST = 64 * 1024
@@ -43,7 +43,7 @@ _PASSWORD_BYTES = 16
 
 
 class SessionTimeout:
-    """Kazoo keeps the timeout that it asked for, not the one it was granted. So the server is asked, once for all."""
+    """Queries the negotiated session timeout once per connection. Kazoo stores only the requested timeout."""
 
     def __init__(self, client: KazooLike) -> None:
         self._client = client
@@ -52,9 +52,9 @@ class SessionTimeout:
         self._latest = Reply()
 
     def ask(self) -> Reply:
-        """The timeout of the present connection in seconds. Each connection has its own.
+        """Return a future for the session timeout in seconds. Each connection negotiates its own timeout.
 
-        The errors are SessionTimeoutUnknown, and ConnectionLoss if there is no connection or it has changed.
+        The future fails with SessionTimeoutUnknown, or with ConnectionLoss if the connection is down or has changed.
         """
         with self._guard:
             if self._latest.epoch == self._dispatcher.epoch and self._latest.error is None:
@@ -68,7 +68,7 @@ class SessionTimeout:
         return reply
 
     def _learn(self, reply: Reply) -> None:
-        """This may take as long as a session: the server is asked on a connection of its own."""
+        """Query the timeout on a separate connection, and complete `reply`. May block as long as a session timeout."""
 
         def is_outdated() -> bool:
             if reply.epoch != self._dispatcher.epoch or not self._client.connected:
@@ -88,12 +88,12 @@ class SessionTimeout:
 
 
 def granted_timeout_ms(client: KazooLike) -> int | None:
-    """The timeout of the client's present connection; None if the server does not tell. Blocks.
+    """Ask the connected server which session timeout it grants this client. Blocks; returns None without an answer.
 
-    The word `conf` costs the server nothing. A trial session costs it two writes, but is never disallowed.
+    Tries the four-letter word `conf`, which is cheap. A trial session costs two writes, but is never disallowed.
     """
     for ask in (_from_conf, _from_trial_session):
-        with suppress(Exception), closing(_connect(client)) as connection:  # whatever it is, there is no answer
+        with suppress(Exception), closing(_connect(client)) as connection:  # any error counts as no answer
             if timeout_ms := ask(connection, int(client._session_timeout)):
                 return timeout_ms
     return None
@@ -120,7 +120,7 @@ def _from_trial_session(connection: socket.socket, wanted_ms: int) -> int | None
             return None
         response += part
     timeout_ms: int = _CONNECT_RESPONSE_START.unpack_from(response)[2]
-    with suppress(OSError):  # then it expires
+    with suppress(OSError):  # if the close fails, the trial session expires
         connection.sendall(_CLOSE_SESSION)
         connection.recv(CONF_BYTES_MOST)
     return timeout_ms if timeout_ms > 0 else None
@@ -133,7 +133,7 @@ def _connect(client: KazooLike) -> socket.socket:
 
 
 def connect(client: KazooLike, host: str, address: tuple[str, int], timeout_s: float) -> socket.socket:
-    """A socket with the client's TLS settings. `client.command` would look for the port in the certificate."""
+    """Open a socket with the client's TLS settings. `client.command` would match the certificate against the port."""
     return client.handler.create_connection(
         address,
         hostname=host,

@@ -1,4 +1,4 @@
-"""A copy of a subtree as it was at one moment, read with ordinary requests and one-time watches."""
+"""Reads a consistent snapshot of a subtree, using only ordinary requests and one-time watches."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from znoded.recipes.errors import ConfigUnavailable
 
 MAX_ZNODES = 10_000
 MAX_BYTES = 16 << 20
-#: Of reading what changed, before a subtree counts as too busy.
+#: How many times a read fetches the changed znodes before it gives up on a subtree that keeps changing.
 MAX_ROUNDS = 20
 #: Reads of values in flight at once, which bounds what is fetched beyond MAX_BYTES.
 WINDOW = 64
@@ -25,7 +25,7 @@ class _Znode(NamedTuple):
 
 
 class Subtree:
-    """`watch` is set on every znode that is read. `result` waits for the answer to one of Kazoo's `_async` calls."""
+    """A cached copy of a subtree. It sets `watch` on each znode, and calls `result` to await Kazoo's async results."""
 
     def __init__(
         self, client: KazooLike, root: str, watch: Callable[[Any], None], result: Callable[[Any], Any]
@@ -34,17 +34,18 @@ class Subtree:
         self._root = root
         self._watch = watch
         self._result = result
-        #: By the path relative to the root, which is "". Each had both watches set when it had this Stat.
+        #: Keyed by relative path; the root is "". Each znode had its data and child watches set at the cached Stat.
         self._znodes: dict[str, _Znode] = {}
 
     def forget(self) -> None:
-        """The watches are gone, as after a reconnect: read everything again."""
+        """Clear the cache, so that the next read sets all watches again. Call this after a reconnect."""
         self._znodes = {}
 
     def read(self) -> dict[str, bytes]:
-        """The data by relative path; the root's only if it has any. Raises ConfigUnavailable and KazooException.
+        """Return the data of each znode by its relative path. The root is included only if it has data.
 
-        The copy counts once no Stat differs from it, so it never shows a part of a transaction.
+        Re-reads until no Stat has changed, so the result never shows part of a transaction.
+        Raises ConfigUnavailable or KazooException.
         """
         self._result(self._client.sync_async(self._root))
         self._drop_changed()
@@ -61,7 +62,7 @@ class Subtree:
         raise ConfigUnavailable(f"{self._root} changed during each of {MAX_ROUNDS} reads")
 
     def _drop_changed(self) -> bool:
-        """Forget the znodes that changed. Returns whether there were any."""
+        """Evict the cached znodes whose Stat has changed on the server. Return whether there were any."""
         answers = {name: self._client.exists_async(self._path(name)) for name in self._znodes}
         changed = [name for name, answer in answers.items() if self._result(answer) != self._znodes[name].stat]
         for name in changed:
@@ -69,7 +70,7 @@ class Subtree:
         return bool(changed)
 
     def _walk(self) -> dict[str, _Znode]:
-        """The znodes that can be reached from the root. Reads those that are not known."""
+        """Return all znodes that are reachable from the root, fetching those that are not cached."""
         names, size_bytes, done = [""], 0, 0
         while batch := names[done : done + WINDOW]:
             done += len(batch)

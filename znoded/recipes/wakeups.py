@@ -17,7 +17,7 @@ AT_A_TIME = 4
 
 
 class Wakeups:
-    """Each waiter that has woken lets the next one wake."""
+    """Limits how many waiting threads wake at once. Each thread that has woken lets the next thread wake."""
 
     def __init__(self, _client: KazooLike) -> None:
         self._guard = threading.Lock()
@@ -27,7 +27,7 @@ class Wakeups:
 
     @contextmanager
     def taking_part(self, event: Event) -> Iterator[None]:
-        """In the block, the waiter calls `woke` after each wait for the event, and before it looks for news."""
+        """Register a waiter's event for the block. Call `woke` after each wait, before checking for changes."""
         self._present.add(event)
         try:
             yield
@@ -37,14 +37,14 @@ class Wakeups:
             self.woke(event)
 
     def wake(self, event: Event) -> None:
-        """Set the event, now or when it is its turn."""
+        """Set a waiter's event as soon as fewer than MAX_WAKING other waiters are waking."""
         with self._guard:
             if event in self._present and event not in self._waking:
                 self._due[event] = None
         self._pass_on()
 
     def woke(self, event: Event) -> None:
-        """Clear the event."""
+        """Acknowledge a wake-up: clear the event, and wake the next queued waiter."""
         event.clear()
         with self._guard:
             self._waking.discard(event)

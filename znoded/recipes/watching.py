@@ -1,7 +1,7 @@
-"""One watch for all recipes of a client.
+"""One watch callback that all recipes of a client share.
 
-Kazoo keeps what watches a znode until that changes, and the same one only once: those that gave up must not leave one
-each behind, however many there were.
+Kazoo keeps each distinct callback until its znode changes. With separate callbacks, every waiter that gave up would
+leak one.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from znoded.common.kazoo_types import KazooLike
 
 
 class Watching:
-    """Gives events to whoever listens when they come; `happened` is what Kazoo is given as the watch."""
+    """Forwards watch events to the currently registered listeners. Pass `on_event` to Kazoo as the watch."""
 
     def __init__(self, _client: KazooLike) -> None:
         self._listeners: dict[str | None, set[Callable[[Any], None]]] = {}
@@ -23,7 +23,7 @@ class Watching:
 
     @contextmanager
     def listening(self, listener: Callable[[Any], None], name: str | None = None) -> Iterator[None]:
-        """Have `listener` called on one of Kazoo's threads: with every event, or those of znodes with this name."""
+        """During the block, call `listener` on a Kazoo thread with all events, or those of znodes named `name`."""
         with self._guard:
             self._listeners.setdefault(name, set()).add(listener)
         try:
@@ -35,7 +35,7 @@ class Watching:
                     del self._listeners[name]
 
     def happened(self, event: Any) -> None:
-        """A znode that somebody watches has changed, or the connection."""
+        """Pass a znode or connection event to the matching listeners."""
         names = {None, event.path and event.path.rpartition("/")[2]}
         with self._guard:
             listeners = [listener for name in names for listener in self._listeners.get(name, ())]

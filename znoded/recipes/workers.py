@@ -1,4 +1,4 @@
-"""Runs the application's callbacks, so that a slow one delays no other."""
+"""Runs the application's callbacks on a thread pool, so that a slow callback delays no other."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ IDLE_S = 1.0
 
 
 class Workers:
-    """A pool of threads, in which the last idle one starts another before it takes up a job. Idle ones end."""
+    """A thread pool that grows on demand: the last idle thread starts a spare before its job. Idle threads time out."""
 
     def __init__(self, client: KazooLike) -> None:
         self._handler = client.handler
@@ -21,7 +21,7 @@ class Workers:
         self._idle = 0
 
     def run(self, job: Callable[[], object]) -> None:
-        """Run the job on another thread, or on this one if the system has no more."""
+        """Run the job on a pool thread, or on the calling thread if no thread can be started."""
         self._jobs.put(job)
         if not self._provide_idle():
             with suppress(self._handler.queue_empty):

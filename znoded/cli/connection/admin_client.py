@@ -1,4 +1,4 @@
-"""The client of a cluster's admin listeners. It stays with one, and goes on to the next when that fails."""
+"""The HTTP client for a cluster's admin listeners. It uses one listener until that fails, and then tries the next."""
 
 from __future__ import annotations
 
@@ -14,12 +14,15 @@ from znoded.cli.connection.credentials import authorization_of
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 
 T = TypeVar("T")
-#: As `AdminDiscovery.listeners`.
+#: A function that yields usable listeners with their cluster ids, like `AdminDiscovery.listeners`.
 Listeners = Callable[[float, list[AdminError]], Iterable[tuple[Listener, str]]]
 
 
 class AdminClient:
-    """Each request first checks the cluster's id, on the same connection. Methods raise AdminError or OtherCluster."""
+    """Sends requests to a cluster's admin listeners, with failover. Methods raise AdminError or OtherCluster.
+
+    Each request first checks the cluster's id, on the same connection.
+    """
 
     def __init__(
         self, listeners: Listeners, timeout_s: float = TIMEOUT_S, on_change: Callable[[], None] = lambda: None
@@ -30,7 +33,7 @@ class AdminClient:
         self._current: tuple[Listener, str] | None = None
 
     def find(self, timeout_s: float | None = None) -> Listener:
-        """The listener in use. The first call looks for one."""
+        """Return the listener in use, discovering one on the first call."""
         failures: list[AdminError] = []
         self._current = self._current or next(iter(self._listeners(timeout_s or self._timeout_s, failures)), None)
         if self._current is None:
@@ -39,33 +42,33 @@ class AdminClient:
 
     @property
     def url(self) -> str:
-        """Of the listener in use."""
+        """The URL of the listener in use."""
         return self.find().url
 
     @property
     def host(self) -> str:
-        """Of the listener in use."""
+        """The host of the listener in use."""
         return self.find().host
 
     @property
     def cluster_id(self) -> str:
-        """What the listener in use has shown; empty for znoded 0.5."""
+        """The cluster id that the listener in use reported; empty for znoded 0.5."""
         self.find()
         return self._current[1] if self._current else ""
 
     @contextmanager
     def open(self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S) -> Iterator[HTTPResponse]:
-        """The 2xx response to a request with a JSON body or none. `timeout_s` limits each silence."""
+        """Send a request with an optional JSON body, and yield its 2xx response. `timeout_s` is an idle timeout."""
         with ExitStack() as held:
             yield self._request(held, method, path, body, timeout_s, lambda _, response: held.enter_context(response))
 
     def json(self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S) -> Any:
-        """The decoded answer to a request."""
+        """Send a request, and return its decoded JSON response."""
         with ExitStack() as held:
             return self._request(held, method, path, body, timeout_s, lambda at, response: at.decode(response, path))
 
     def json_if_found(self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S) -> Any:
-        """As `json`, but None for the status 404, as from a release or a kind of server that lacks the route."""
+        """Like `json`, but return None for a 404, as when the server's release or role lacks the route."""
         try:
             return self.json(method, path, body, timeout_s)
         except AdminError as error:
@@ -117,19 +120,19 @@ class AdminClient:
         raise _summary(failures)
 
     def _choices(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[tuple[Listener, str], float]]:
-        """The listeners to try, each with its timeout. One that is only slow comes again after the search."""
+        """Yield (listener, timeout) pairs to try. The current listener gets a short try first, and may come again."""
         if self._current:
             yield self._current, min(timeout_s, DIAGNOSIS_TIMEOUT_S)
         yield from ((each, timeout_s) for each in self._listeners(timeout_s, failures))
 
 
 def _summary(failures: list[AdminError]) -> AdminError:
-    """The first answer, or else why each listener gave none."""
+    """Return the first failure with an HTTP status, or else one error that joins all the messages."""
     answers = (each for each in failures if each.status)
     return next(answers, AdminError("; ".join(dict.fromkeys(each.message for each in failures))))
 
 
 def admin_client(url: str, auth: str | None, data_dir: str | None) -> AdminClient:
-    """A client of exactly one listener without TLS, for routes that are about that process."""
+    """Return a client for exactly one listener, without TLS or failover, for routes that concern that process."""
     listener = Listener(url, authorization_of(auth, data_dir), (), "--admin")
     return AdminClient(lambda *_: [(listener, "")])

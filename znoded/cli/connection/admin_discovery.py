@@ -1,4 +1,4 @@
-"""Chooses among the admin listeners that the user and the servers name: only those of the cluster, the best first."""
+"""Finds and ranks a cluster's admin listeners, among those that the user gave and those that servers advertise."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from znoded.process.threads import in_background
 
 
 class NamedBy(Enum):
-    """Which option says what cluster is meant: the one from the stronger source, such as a flag."""
+    """Which option selects the cluster. A flag takes precedence over a profile or an environment variable."""
 
     HOSTS = auto()
     ADMIN = auto()
@@ -33,7 +33,7 @@ class NamedBy(Enum):
 
 
 class AdminDiscovery:
-    """Finds the admin listeners of one command. `token_member` is the member whose operator token it has."""
+    """Finds the admin listeners that a command may use. `token_member` is the member that issued its operator token."""
 
     def __init__(
         self,
@@ -55,9 +55,9 @@ class AdminDiscovery:
         self._open_session = open_session
 
     def listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
-        """Each listener that may be used, with its cluster id. `failures` gets why others may not.
+        """Yield each usable listener with its cluster id, best first. Append the other listeners' errors to `failures`.
 
-        A slow one is passed over at first, and waited for when the others have failed. Raises OtherCluster.
+        A slow listener is skipped at first, and awaited only after the others have failed. Raises OtherCluster.
         """
         end_s = time.monotonic() + timeout_s
         slow: dict[Future[Server], Listener] = {}
@@ -89,7 +89,7 @@ class AdminDiscovery:
 
         if self._named_by in (NamedBy.HOSTS, NamedBy.BOTH):
             self._cluster.ask_hosts(timeout_s if self._named_by is NamedBy.HOSTS else DIAGNOSIS_TIMEOUT_S)
-        yield from list(judged(prompt(self._given)))  # all are compared before one is used
+        yield from list(judged(prompt(self._given)))  # compare all their cluster ids before using any
         if self._named_by is not NamedBy.ADMIN:
             self._cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S if second_best else end_s - time.monotonic())
         yield from judged(prompt(self._announced()))
@@ -99,7 +99,7 @@ class AdminDiscovery:
             yield from remaining()
 
     def _announced(self) -> Iterator[Listener]:
-        """The listeners that the servers name."""
+        """Yield the admin listeners that the servers advertise, starting with servers that have a leader."""
         sources = sorted(self._cluster.sources.values(), key=lambda each: each.is_proxy)
         servers = sorted([*sources, *self._cluster.members], key=lambda each: not each.has_leader)
         for url in dict.fromkeys(url for each in servers for url in each.admin_urls()):
@@ -107,7 +107,7 @@ class AdminDiscovery:
                 yield self._listener_at(url)
 
     def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
-        """What speaks for another listener, the gravest first. Raises AdminError if this one must not be used."""
+        """Check a listener, and return its drawbacks as a sort key, worst first. Raise AdminError if it is unusable."""
         cluster = self._cluster
         names_cluster = listener.is_given and self._named_by is not NamedBy.HOSTS
         try:
@@ -134,7 +134,7 @@ class AdminDiscovery:
         return not is_proven, self._token_member not in (None, server.member), not server.has_leader
 
     def _is_proven(self, listener: Listener, server: Server, names_cluster: bool) -> bool:
-        """Whether it is certain to be of the cluster. Raises OtherCluster if it is certain not to be."""
+        """Return whether the listener provably belongs to the cluster. Raise OtherCluster if it provably does not."""
         cluster = self._cluster
         cluster.check(listener.url, server)
         if (server.cluster_id and cluster.cluster_id) or cluster.pinned_id:
@@ -155,7 +155,7 @@ def _identity(listener: Listener, timeout_s: float) -> Server:
 
 
 def _describe(listener: Listener, identity: Server) -> Server:
-    """The server with its listeners and the other members, as far as it tells. Of 0.5 it has the client ports."""
+    """Fetch a server's listeners and fellow members, or else return `identity`. znoded 0.5 gives only client ports."""
     with suppress(AdminError, AttributeError, TypeError):
         if identity.is_znoded:
             return parse_server(json.dumps(listener.get("/cluster/listeners")).encode(), listener.host) or identity

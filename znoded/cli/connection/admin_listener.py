@@ -27,13 +27,13 @@ from znoded.common.addresses import Address
 DEFAULT_URL = "http://127.0.0.1:8080"
 MAX_ANSWER_BYTES = 1 << 24
 TIMEOUT_S = 10.0
-#: Like a GET, these may be sent again when no answer comes.
+#: POST routes that, like a GET, are safe to retry when no response arrives.
 REPEATABLE_POSTS = ("/znode/counters", "/rebalance/count", "/tenant-move/")
 REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 
 class AdminError(click.ClickException):
-    """A request failed. `status` is that of the answer, 0 if none came; `code` its error code, if it has one."""
+    """An admin request failed. `status` is the HTTP status, or 0 without a response. `code` is the API's error code."""
 
     def __init__(self, message: str, status: int = 0, code: str = "", reason: str = "") -> None:
         super().__init__(printable(message, "\n"))
@@ -44,12 +44,12 @@ class AdminError(click.ClickException):
 
 
 class Listener:
-    """One admin listener. `option` is the one that names it, and is empty if a server named it."""
+    """An HTTP client for one admin listener. `option` is the flag that gave its URL; empty if it was discovered."""
 
     def __init__(
         self, url: str, authorization: str | None, tls: Sequence[TlsSettings], option: str, timeout_s: float = TIMEOUT_S
     ) -> None:
-        """`tls` are tried in order. Raises click.BadParameter if `url` is no HTTP URL. The scheme may be left out."""
+        """Parse `url`, whose scheme is optional, or raise click.BadParameter. The `tls` settings are tried in order."""
         self.is_given, self._option = bool(option), option or "--admin"
         try:
             parts = urlsplit(url if "://" in url else f"http://{url}")
@@ -62,14 +62,14 @@ class Listener:
         self._tls = list(tls) if self.has_tls else []
         self._timeout_s = max(timeout_s, TIMEOUT_S)
         self._prefix = parts.path.rstrip("/")
-        #: Empty if the user has credentials that are kept from this listener.
+        #: The Authorization header. None without credentials; empty if they are withheld from this listener.
         self.authorization = authorization
         self.has_token = (authorization or "").startswith("Bearer")
         self.host = parts.hostname
         self.url = f"{parts.scheme}://{parts.netloc}{self._prefix}"
 
     def connect(self, timeout_s: float) -> tuple[HTTPConnection, Server]:
-        """An open connection, and what the server said on it of its cluster. Sends no credential. Raises AdminError."""
+        """Connect without logging in, and return the connection and the server's identity. Raises AdminError."""
         try:
             return self._identify(self._tls[0] if self._tls else None, timeout_s)
         except AdminError as error:
@@ -97,7 +97,7 @@ class Listener:
     def request(
         self, connection: HTTPConnection, method: str, path: str, body: object, timeout_s: float, login: bool = True
     ) -> HTTPResponse:
-        """The response to a request with a JSON body or none. Raises AdminError unless its status is 2xx."""
+        """Send a request with an optional JSON body, and return the response. Raise AdminError unless it is 2xx."""
         headers = {} if body is None else {"Content-Type": "application/json"}
         if login and self.authorization:
             headers["Authorization"] = self._ticket() if self.authorization == NEGOTIATE else self.authorization
@@ -116,7 +116,7 @@ class Listener:
         raise AdminError(f"{self.url}{route} answers {response.status}: {reason}", response.status, code, reason)
 
     def get(self, path: str, login: bool = True) -> Any:
-        """The JSON of a route that answers at once. Raises AdminError."""
+        """GET `path` on a new connection with a short timeout, and return the decoded JSON. Raises AdminError."""
         with closing(self.connect(DIAGNOSIS_TIMEOUT_S)[0]) as connection:
             return self.decode(self.request(connection, "GET", path, None, DIAGNOSIS_TIMEOUT_S, login), path)
 
@@ -126,7 +126,7 @@ class Listener:
         if connection.sock is None:
             connection.connect()
         connection.sock.settimeout(connection.timeout)
-        if not self.is_given:  # the protection against DNS rebinding allows each address, but not each name
+        if not self.is_given:  # the server's DNS rebinding check accepts any IP address, but not any name
             headers["Host"] = str(Address(*connection.sock.getpeername()[:2]))
         connection.request(method, self._prefix + path, body, headers)
         if method == "GET" or path.startswith(REPEATABLE_POSTS):
@@ -134,7 +134,7 @@ class Listener:
         return connection.getresponse()
 
     def _wait_while_alive(self, stream: socket.socket, timeout_s: float) -> None:
-        """Wait for an answer that may take long, but raise TimeoutError once the server answers nothing else."""
+        """Wait for a slow response, probing the server meanwhile. Raise TimeoutError early if a probe times out."""
         if timeout_s <= 2 * self._timeout_s:
             return
         deadline_s = time.monotonic() + timeout_s
@@ -149,7 +149,7 @@ class Listener:
         stream.settimeout(min(timeout_s, 3 * self._timeout_s))
 
     def decode(self, response: HTTPResponse, path: str) -> Any:
-        """The JSON in a response. Raises AdminError."""
+        """Read and close a response, and return its decoded JSON. Raises AdminError."""
         with self._errors(path), closing(response):
             return json.loads(response.read(MAX_ANSWER_BYTES))
 

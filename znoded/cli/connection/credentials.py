@@ -13,18 +13,18 @@ from znoded.cli.connection.servers import Server
 from znoded.common.input_files import read_text
 from znoded.common.login_schemes import DIGEST, SASL
 
-#: In place of a header: each request gets a new Kerberos token.
+#: A placeholder for the Authorization header. Each request replaces it with a new Kerberos token.
 NEGOTIATE = "Negotiate"
 
 
 def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
-    """The Authorization header for the values of `--auth` and `--data-dir`."""
+    """Return the Authorization header for the values of `--auth` and `--data-dir`, or None if neither is set."""
     if data_dir is not None:
         return "Bearer " + operator_token(data_dir)
     if auth is None:
         return None
     if auth == "kerberos":
-        from znoded.config.kerberos import NEEDS_EXTRA, has_library  # it loads Twisted
+        from znoded.config.kerberos import NEEDS_EXTRA, has_library  # imported late: it loads Twisted
 
         if not has_library():
             raise click.ClickException(NEEDS_EXTRA)
@@ -36,7 +36,7 @@ def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
 
 
 def operator_token(data_dir: str) -> str:
-    """The token in the directory that `--data-dir` names. Raises ClickException."""
+    """Read the operator token from a member's data directory. Raises ClickException."""
     from znoded.access.operator import TOKEN_FILE, read_token  # it loads Twisted, which most commands do not need
 
     path = os.path.join(data_dir, TOKEN_FILE)
@@ -54,9 +54,12 @@ def operator_token(data_dir: str) -> str:
 
 
 def token_owner(data_dir: str | None) -> Server:
-    """The cluster and the member of a data directory, if it says so. The storage cannot be imported on Windows."""
+    """Return the cluster id and member number of a data directory, or an empty `Server` if they are unknown.
+
+    This parses the `meta` file itself, because the storage package cannot be imported on Windows.
+    """
     with suppress(OSError):
         meta = read_text(os.path.join(data_dir, "meta")) if data_dir else ""
         if found := re.search(r"^cell ([0-9a-f]{32})\nmember (\d+)$", meta, re.MULTILINE):
-            return Server(found[1], member=int(found[2]), is_migrating=True)  # it may be: `meta` does not say
+            return Server(found[1], member=int(found[2]), is_migrating=True)  # assumed, since `meta` does not say
     return Server()

@@ -1,4 +1,4 @@
-"""Finds out why client ports do not serve, by four-letter words."""
+"""Diagnoses failed connections to client ports by probing the ports with four-letter words."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ NOT_SERVING = "it is not serving"
 
 
 def connect_causes(addresses: list[Address], problems: Problems, context: ssl.SSLContext | None) -> str:
-    """Why Kazoo gets no session at these hosts."""
+    """Return a message that explains why Kazoo cannot open a session at these hosts."""
     seen = {each: problems.unresolved.get(each.host) or problems.causes.get(each, "no answer") for each in addresses}
     return _explained(seen, context)
 
 
 def failure_causes(failures: dict[Address, BaseException], context: ssl.SSLContext | None) -> str:
-    """Why these hosts did not answer a four-letter word."""
+    """Return a message that explains why these hosts did not answer a four-letter word."""
     seen = {each: cause_in(str(getattr(error, "strerror", None) or error)) for each, error in failures.items()}
     return _explained(seen, context)
 
 
 def _explained(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
-    """`HOST:PORT,...: cause; ...`. A server that is not serving is the likeliest cause, and comes first."""
+    """Diagnose each host, and return `HOST:PORT,...: cause; ...`. "Not serving", the likeliest cause, comes first."""
 
     def cause(address: Address) -> str:
         return diagnosis(address, seen[address], context) if seen[address] in (CLOSED, "no answer") else seen[address]
@@ -45,7 +45,7 @@ def _explained(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
 
 
 def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | None) -> str:
-    """Why a port gave no service, as `seen`. A server closes a connection without a reason, but answers `srvr`."""
+    """Probe a port with `srvr`, and return the likely cause of `symptom`. Servers drop clients without a reason."""
     answer = ""
     try:
         answer = ask_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S, context)
@@ -73,7 +73,7 @@ def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | Non
 
 
 def why_not_serving(address: tuple[str, int], context: ssl.SSLContext | None) -> str:
-    """The server's own reason. ZooKeeper gives none, nor does znoded up to 0.6.0 or where `conf` is not allowed."""
+    """Ask a server why it is not serving. ZooKeeper, znoded up to 0.6.0 and servers that forbid `conf` do not say."""
     with suppress(OSError):
         server = parse_server(ask_word(address, ASK_MEMBERS, DIAGNOSIS_TIMEOUT_S, context).encode(), address[0])
         if server and server.not_serving:
@@ -82,7 +82,7 @@ def why_not_serving(address: tuple[str, int], context: ssl.SSLContext | None) ->
 
 
 def _speaks_tls(address: tuple[str, int]) -> bool:
-    """A certificate that fails the check against no CA at all proves it. Raises OSError."""
+    """Return whether the port speaks TLS, by provoking a certificate verification error. Raises OSError."""
     with socket.create_connection(address, DIAGNOSIS_TIMEOUT_S) as plain:
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_socket(plain, server_hostname=address[0]).close()

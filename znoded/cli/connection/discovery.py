@@ -1,4 +1,4 @@
-"""Finds out which cluster a command was pointed at, and keeps the command from any other."""
+"""Identifies the cluster that a command's options select, and stops the command from using any other cluster."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from znoded.common.addresses import Address
 from znoded.common.word_client import ASK_IDENTITY, ASK_MEMBERS, connect
 from znoded.process.threads import in_background
 
-#: How long the other hosts are waited for after the first has answered.
+#: How long to wait for the other hosts after the first has answered.
 STRAGGLER_WAIT_S = 0.5
 
 
 class Discovery:
-    """What is known of the cluster. `pinned_id` is the id that each server must show, if the user gave one."""
+    """Collects the servers' identities, and checks that all are in one cluster. `pinned_id` is from `--cluster-id`."""
 
     def __init__(
         self, hosts: Sequence[Address], tls: Callable[[], ssl.SSLContext | None], timeout_s: float, pinned_id: str
@@ -31,45 +31,45 @@ class Discovery:
         self._tls = tls
         self._timeout_s = timeout_s
         self.pinned_id = pinned_id
-        #: The hosts, admin listeners and files that the user named and that were accepted, by their names in messages.
+        #: The accepted identities of the user's hosts, admin listeners and data directory, keyed by display name.
         self.sources: dict[str, Server] = {}
-        #: The client ports that `recognize` has seen in the cluster.
+        #: The client ports that `recognize` has confirmed to be in the cluster.
         self.recognized: set[Address] = set()
-        #: What a new start has found, if the latest connection was allowed only for that.
+        #: The replacement cluster, if the latest connection was allowed only because rediscovery found that cluster.
         self._successor: Discovery | None = None
         self._answers: dict[Address, Future[Server]] = {}
 
     @property
     def cluster_id(self) -> str:
-        """Empty if no source has one."""
+        """The cluster's id, as given by the user or reported by a server or data directory; empty if unknown."""
         return max([self.pinned_id, *(each.cluster_id for each in self.sources.values())])
 
     @property
     def servers(self) -> dict[Address, Server]:
-        """Those of the hosts that have answered so far."""
+        """The identity of each configured host that has answered so far."""
         return {each: self.sources[str(each)] for each in self._hosts if str(each) in self.sources}
 
     @property
     def members(self) -> list[Server]:
-        """The members that the sources name, and that are not among them."""
+        """The other members: those known only from the member lists of the servers that have answered."""
         sources = self.sources.values()
         found = {each.member: each for source in sources for each in source.members}
         return [each for number, each in found.items() if all(number != s.member or not s.listeners for s in sources)]
 
     def check(self, name: str, server: Server) -> None:
-        """Raises OtherCluster if a server is known to be of another cluster than a source."""
+        """Raise OtherCluster if the server's cluster differs from `--cluster-id` or from that of an accepted server."""
         pinned = [("--cluster-id", Server(self.pinned_id))]
         for other_name, other in (*pinned, *self.sources.items()):
             if server.differs_from(other):
                 raise OtherCluster(_with_id(other_name, other), _with_id(name, server))
 
     def add(self, name: str, server: Server) -> None:
-        """Accept a source. Raises OtherCluster."""
+        """Record a server's identity under `name`. Raise OtherCluster if it belongs to a different cluster."""
         self.check(name, server)
-        self.sources = self.sources | {name: server}  # Kazoo's thread reads it too
+        self.sources = self.sources | {name: server}  # copy on write, since Kazoo's thread reads the dict
 
     def ask_hosts(self, wait_s: float) -> None:
-        """Ask all hosts at once, unless one has answered before. Raises OtherCluster."""
+        """Query all hosts in parallel for their identity, unless a host has already answered. Raises OtherCluster."""
         if not self.servers:
             if all(each.done() and each.exception() for each in self._answers.values()):
                 self._answers = {each: in_background(partial(self._ask, each, self._tls())) for each in self._hosts}
@@ -85,24 +85,24 @@ class Discovery:
                 check_by_probe(address, server, dial, self.cluster_id)
 
     def _ask(self, address: Address, tls: ssl.SSLContext | None) -> Server:
-        """One name may stand for all members, so the first of its addresses to answer counts."""
+        """Query all IP addresses of a host, and return the first identity. One name may resolve to all members."""
         places = {Address(str(each[4][0]), address.port) for each in socket.getaddrinfo(*address)}
         dials = (partial(connect, each, self._timeout_s, tls, address.host) for each in places)
         answers = [in_background(partial(ask_server, dial, address.host, ASK_MEMBERS)) for dial in dials]
         return next((each for each in as_completed(answers) if not each.exception()), answers[0]).result()
 
     def recognize(self, address: Address) -> None:
-        """Note a client port that a server has named, if it shows the cluster's id from here. Raises OSError."""
+        """Query an advertised client port, and remember it if it reports this cluster's id. Raises OSError."""
         if address not in self.recognized and self._ask(address, self._tls()).cluster_id == self.cluster_id:
             self.recognized.add(address)
 
     def failures(self) -> dict[Address, BaseException]:
-        """Why each of the hosts that were asked has not answered."""
+        """Return the error of each queried host that has not answered."""
         silent = {address: each for address, each in self._answers.items() if address not in self.servers}
         return {address: (each.done() and each.exception()) or TimeoutError() for address, each in silent.items()}
 
     def verify(self, address: Address, dial: Dial, rediscover: Callable[[Address], Discovery | None] | None) -> None:
-        """Raise OSError unless a client port may get the login. Called before each connection of a session.
+        """Raise OSError unless a client port can be trusted with the login. Called before each connect of a session.
 
         A port of another cluster passes if `rediscover` finds that the command's options now lead to that cluster.
         """
@@ -124,7 +124,7 @@ class Discovery:
             raise ConnectionRefusedError(0, "refused: it shows no cluster id")
 
     def on_connected(self) -> None:
-        """Change to the cluster that has accepted the session. Until one does, the old one may still return."""
+        """Switch to the replacement cluster, if any, once it accepts the session. Until then the old one may return."""
         if found := self._successor:
             old_id = self.cluster_id
             self.pinned_id, self.sources, self._answers = found.pinned_id, found.sources, found._answers
@@ -132,7 +132,7 @@ class Discovery:
 
 
 def without_remnants(answers: dict[Address, Server], host_count: int) -> dict[Address, Server]:
-    """Leave out a leaderless minority of the hosts if another cluster serves, as after a recovery."""
+    """Filter out a leaderless minority of hosts whose cluster differs from a serving host's, as after a recovery."""
     serving = [each for each in answers.values() if each.has_leader]
     kept = {at: each for at, each in answers.items() if each.has_leader or not any(map(each.differs_from, serving))}
     return kept if 2 * (len(answers) - len(kept)) < host_count else answers

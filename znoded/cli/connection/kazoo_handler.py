@@ -1,4 +1,4 @@
-"""How Kazoo dials and waits for the command line."""
+"""Adapts Kazoo to the command line: connect and request timeouts, TLS, and capture of connection errors."""
 
 from __future__ import annotations
 
@@ -24,13 +24,16 @@ from znoded.common.addresses import Address
 from znoded.common.dialer import Dialer, doubled
 from znoded.common.kazoo_types import KazooLike
 
-#: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
+#: The initial timeout of a TCP connect to an address, and of a handshake. It doubles with each timeout.
 FIRST_CONNECT_TIMEOUT_S = 1.0
 CLOSED = "it closes the connection"
 
 
 class Handler(SequentialThreadingHandler):  # type: ignore[misc]
-    """Kazoo's own spends the whole timeout on one dead host, and adds the system's CAs to the configured ones."""
+    """A Kazoo handler that verifies each server, and connects with short timeouts and the command's TLS context.
+
+    Kazoo's default handler spends the whole timeout on one dead host, and also trusts the system's CAs.
+    """
 
     def __init__(
         self,
@@ -50,7 +53,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         #: The host and port of the latest attempt.
         self.dialled: tuple[str, int] | None = None
         self.answered_s = 0.0
-        #: The server refuses one request for that reason, and closes the connection on those behind it.
+        #: Whether the server demanded a login. Only one request gets that error; the rest see a closed connection.
         self.needs_login = False
 
     def create_connection(self, address: tuple[str, int], hostname: str, timeout: float, **_: object) -> socket.socket:
@@ -74,7 +77,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         return context.wrap_socket(stream, server_hostname=hostname) if (context := self._context()) else stream
 
     def select(self, readers: list[Any], writers: list[Any], others: list[Any], timeout: float) -> Any:
-        """The kernel accepts connections for a frozen server, so the wait for its first answer is short too."""
+        """Wait for sockets, with a short timeout in a handshake: the kernel accepts connections for a frozen server."""
         if len(readers) != 1 or readers[0] not in self._in_handshake:
             return super().select(readers, writers, others, timeout)
         self._in_handshake.discard(readers[0])
@@ -83,11 +86,11 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         return ready
 
     def _handshake_s(self, most_s: float) -> float:
-        """Timeouts count across the hosts, since a slow leader delays all of them."""
+        """Return the handshake timeout. It doubles with a timeout at any host, since a slow leader delays all hosts."""
         return doubled(FIRST_CONNECT_TIMEOUT_S, self._silent_handshakes, most_s) if self._host_count > 1 else most_s
 
     def spawn(self, function: Callable[..., object], *arguments: object, **options: object) -> Any:
-        """Kazoo logs the error that ends its connection thread, and then raises it. `Problems` has it by then."""
+        """Run `function` on a thread, suppressing Kazoo's errors. `ConnectErrors` already has them from the log."""
 
         def work() -> None:
             with suppress(KazooException):
@@ -105,7 +108,7 @@ def dialled_by(client: KazooLike) -> tuple[str, int]:
 
 
 class _Result(AsyncResult):  # type: ignore[misc]
-    """Its timeout counts from the server's latest answer: under a tenant's rate, a request waits for those ahead."""
+    """An AsyncResult whose timeout restarts with any reply, since requests queue up under a tenant's rate limit."""
 
     def __init__(self, handler: Handler) -> None:
         super().__init__(handler)
@@ -134,12 +137,12 @@ class _Result(AsyncResult):  # type: ignore[misc]
 
 
 class Problems(logging.Handler):
-    """Keeps what Kazoo logs while it tries to connect."""
+    """A log handler that collects the causes of connection and login failures from Kazoo's log."""
 
     def __init__(self, handler: Handler) -> None:
         super().__init__()
         self._handler = handler
-        #: The latest of each host and port.
+        #: The latest cause of failure for each host and port.
         self.causes: dict[tuple[str, int], str] = {}
         self.unresolved: dict[str, str] = {}
         self.refusals = 0
@@ -158,7 +161,7 @@ class Problems(logging.Handler):
 
 
 def cause_in(message: str) -> str:
-    """Why a connection failed, from the message of its error."""
+    """Translate a connection error's message into a cause to show to the user."""
     if any(sign in message for sign in ("broken", "Broken", "reset by peer", "EOF", "WRONG_VERSION")):
         return CLOSED
     if message in ("", "None") or "timed out" in message or "time-out" in message:

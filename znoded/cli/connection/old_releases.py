@@ -1,4 +1,4 @@
-"""The proofs of a server's cluster for znoded 0.5 and earlier, which show no id."""
+"""Checks which cluster a server belongs to for znoded 0.5 and earlier, which report no cluster id."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FIRST_WITH_PROBE = (0, 4, 0)
 
 
 def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str) -> None:
-    """Raise OtherCluster if a client port answers the probe for this cluster as a stranger does. Raises OSError."""
+    """Probe an old release's client port, and raise OtherCluster if it does not know `cluster_id`. Raises OSError."""
     if cluster_id and server.release >= FIRST_WITH_PROBE:
         from znoded.server.cluster_probe import question_for
 
@@ -28,12 +28,12 @@ def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str
 
 
 def session_route(client: KazooLike) -> str:
-    """The route that shows a Kazoo client's session, and answers 404 at any other cluster."""
+    """Return the admin route that looks up the client's session. Any other cluster answers it with 404."""
     return f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}"
 
 
 def knows_session(listener: Listener, host: Address, open_session: OpenSession) -> bool:
-    """Whether a listener shows a new session of the hosts. Raises OtherCluster if it denies that."""
+    """Open a session at the hosts, and return whether the listener finds it. Raise OtherCluster on "no_session"."""
     try:
         with open_session() as client:
             route = session_route(client)
@@ -45,7 +45,10 @@ def knows_session(listener: Listener, host: Address, open_session: OpenSession) 
 
 
 def is_vouched_for(listener: Listener, hosts: Mapping[Address, Server], has_data_dir: bool) -> bool:
-    """Whether a host without an id names this listener at its own address, or on the machine of the data directory."""
+    """Return whether a host without a cluster id advertises this listener's port, and both are on the same machine.
+
+    With a data directory, a loopback listener counts as being on the host's machine.
+    """
     port = urlsplit(listener.url).port
     for address, each in hosts.items():
         is_here = is_loopback(listener.host) and (is_loopback(address.host) or has_data_dir)

@@ -1,4 +1,4 @@
-"""The options of every remote command, and how flags, a profile and variables make one `Connection`."""
+"""Defines the connection options, and merges flags, a profile and environment variables into a `Connection`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _cluster_id(text: str) -> str:
 
 
 _FLAG, _FILE = {"is_flag": True}, {"metavar": "FILE"}
-#: By its key in a profile: the help of each option, and what else click needs.
+#: The help text and click settings of each option, by its key in a profile.
 _OPTIONS: dict[str, tuple[str, Mapping[str, Any]]] = {
     "profile": (
         "A file with the options below: ~/.config/znoded/NAME.toml, or a path.",
@@ -64,7 +64,7 @@ _OPTIONS: dict[str, tuple[str, Mapping[str, Any]]] = {
     **{f"admin_{each}": (f"For admin listeners, in place of --tls-{each}.", _FILE) for each in ("ca", "cert", "key")},
 }
 _RENAMED = {"admin": "admin_urls", "data_dir": "token_dir", "timeout": "timeout_s"}
-#: By the field of `Connection`.
+#: The flag for each field of `Connection`.
 FLAGS = {_RENAMED.get(key, key): "--" + key.replace("_", "-") for key in _OPTIONS}
 _VARIABLES = {
     _RENAMED.get(key, key): f"ZNODED_{key.upper()}"
@@ -72,12 +72,12 @@ _VARIABLES = {
     if key not in ("cluster_id", "add_auth", "data_dir", "timeout", "tls_any_name")
 }
 _ADDRESSES = {"hosts", "admin_urls"}
-#: What is left out of a profile, or of the variables below it, when a stronger source gives the first.
+#: Setting one of these keys also discards the listed options from sources of lower precedence.
 _COMPANIONS = {"tls_cert": ("tls_key",), "admin_cert": ("admin_key",), "auth": ("token_dir",)}
 
 
 def given_flags(context: click.Context | None = None) -> dict[str, Any]:
-    """The connection flags of the running command and of the groups above it, by the fields of `Connection`."""
+    """Return the connection flags passed to the running command and its parent groups, keyed by `Connection` field."""
     context = context or click.get_current_context()
     flags: dict[str, Any] = context.meta.setdefault(__name__, {})
     if (profile := context.find_root().params.get("profile")) is not None:
@@ -91,7 +91,7 @@ def _keep(context: click.Context, option: click.Parameter, value: object) -> Non
 
 
 def connection_flags(*left_out: str) -> Callable[[Any], Any]:
-    """Give a click command or group the options. Their values are in `given_flags`."""
+    """Return a decorator that adds the connection flags to a command or group. `given_flags` returns their values."""
     option = partial(click.option, cls=ConnectionOption, expose_value=False, callback=_keep)
     options = []
     for name, (text, settings) in zip(FLAGS, _OPTIONS.values(), strict=True):
@@ -103,7 +103,7 @@ def connection_flags(*left_out: str) -> Callable[[Any], Any]:
 
 
 def connection_of(flags: Mapping[str, Any]) -> Connection:
-    """Flags go before the profile, and that before variables. Raises ClickException."""
+    """Build a `Connection`. Flags override the profile, which overrides the environment. Raises ClickException."""
     variables: dict[str, Any] = {name: text for name, each in _VARIABLES.items() if (text := os.environ.get(each))}
     if "tls" in variables:
         variables["tls"] = click.BOOL(variables["tls"], click.Option(["--tls"]))
@@ -121,7 +121,7 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
     if foreign := [
         _VARIABLES[each] for each in sorted(_ADDRESSES) if variables.get(each) not in (None, profile.get(each))
     ]:
-        variables = {}  # they are for another cluster, and so is their login
+        variables = {}  # the variables, including any login, are meant for another cluster
         if "profile" not in flags:
             warn(f"ZNODED_PROFILE names the cluster; ignoring {', '.join(foreign)} and the other variables")
     stored = _overlaid(variables, profile | {"profile": name, "from_profile": frozenset(profile.keys() - flags)})
@@ -158,20 +158,20 @@ def _named_by(*sources: Mapping[str, Any]) -> NamedBy:
 
 
 def by_hosts(connection: Connection) -> Connection:
-    """The connection of a command that needs only a session: hosts, also the default ones, go before ZNODED_ADMIN."""
+    """Return the connection for a session-only command, preferring the hosts, even the default, to ZNODED_ADMIN."""
     if not (connection.is_admin_variable and connection.admin_urls):
         return connection
     hosts, is_found = connection.afresh(named_by=NamedBy.HOSTS), False
     if not connection.is_named_by_admin_variable:
         return hosts
-    with suppress(OtherCluster):  # than that of --data-dir or --cluster-id
+    with suppress(OtherCluster):  # the hosts may not match --data-dir or --cluster-id
         hosts.ask_cluster_id()
     if not hosts.cluster.servers:
         return connection
     with suppress(OtherCluster):
         is_found = connection.admin_if_found() is not None
     if is_found and connection.token_dir:
-        return connection  # it names the token's member
+        return connection  # ZNODED_ADMIN points to the member that issued the token
     if not is_found or connection.cluster.cluster_id != hosts.cluster.cluster_id:
         why = "names another cluster" if is_found else "cannot be used"
         warn(f"using the server at {hosts.addresses[0]}; ZNODED_ADMIN ({connection.admin_urls}) {why}")
@@ -179,7 +179,7 @@ def by_hosts(connection: Connection) -> Connection:
 
 
 def by_admin(connection: Connection) -> Connection:
-    """The connection of a command that needs no session. ZNODED_ADMIN or `--data-dir` goes before ZNODED_HOSTS."""
+    """Return the connection for an admin-only command, preferring ZNODED_ADMIN or `--data-dir` to ZNODED_HOSTS."""
     is_hosts_variable = connection.hosts and connection.is_admin_variable and "hosts" not in given_flags()
     if is_hosts_variable and (connection.admin_urls or connection.token_dir):
         try:
@@ -194,7 +194,7 @@ def by_admin(connection: Connection) -> Connection:
 
 
 def connection_options(command: Command) -> Command:
-    """Give a click command the options. It gets a `Connection` as its parameter `connection`."""
+    """Add the connection options to a click command, which receives a `Connection` as its `connection` parameter."""
 
     @connection_flags()
     @wraps(command)
@@ -206,7 +206,7 @@ def connection_options(command: Command) -> Command:
 
 
 def session_options(command: Command) -> Command:
-    """As `connection_options`, for a command that can do without an admin listener."""
+    """Add the connection options to a command that needs a ZooKeeper session but no admin listener."""
 
     @connection_options
     @wraps(command)
@@ -217,7 +217,7 @@ def session_options(command: Command) -> Command:
 
 
 def admin_options(command: Command) -> Command:
-    """As `connection_options`, for a command that needs only the `AdminClient`, as its parameter `admin`."""
+    """Add the connection options to a command that needs only an `AdminClient`, which it receives as `admin`."""
 
     @connection_options
     @wraps(command)
@@ -246,7 +246,7 @@ def _complete_path(context: click.Context, _parameter: click.Parameter, typed: s
 def path_argument(
     default: str | None = None, name: str = "path", metavar: str | None = None
 ) -> Callable[[Command], Command]:
-    """The argument PATH: checked, and completed from the server by the shell."""
+    """Return a click argument for a znode path, with validation and with shell completion from the server."""
 
     def check(context: click.Context, _parameter: click.Parameter, text: str) -> str:
         return text if context.resilient_parsing else checked_path(text)

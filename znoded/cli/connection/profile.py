@@ -20,19 +20,19 @@ from znoded.common.input_files import read_tables
 
 INSTALLED = "/etc/znoded/znoded.toml"
 _PATHS = ("FILE", "DIRECTORY")
-#: A list stands for its items with commas between them.
+#: The keys that accept a list in place of a comma-separated string.
 _LISTS = ("hosts", "admin")
 
 
 def profile_path(name: str) -> Path:
-    """The file of a profile. A name with a slash or with `.toml` at its end is a path."""
+    """Return the file of a profile. A name that contains a slash or ends in `.toml` is itself the path."""
     if name.endswith(".toml") or os.path.dirname(name):
         return Path(os.path.expanduser(name))
     return _directory() / f"{name}.toml"
 
 
 def profile_names() -> list[str]:
-    """Those in the user's configuration directory."""
+    """Return the names of the profiles in the user's configuration directory."""
     return sorted(each.stem for each in _directory().glob("*.toml"))
 
 
@@ -42,7 +42,7 @@ def _directory() -> Path:
 
 
 def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, Any]:
-    """The values of a profile by the names of their options. `options` are by their keys. Raises ClickException."""
+    """Read a profile, and return its values by option name. `options` is keyed by TOML key. Raises ClickException."""
     path = profile_path(name)
     try:
         if not os.path.lexists(path):
@@ -67,8 +67,8 @@ def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, An
 
 
 def _server_profile(config: Any, directory: Path) -> dict[str, object]:
-    """The keys of a profile for the server with these tables. Raises ValueError or OSError."""
-    from znoded.config.values import places_of  # these imports take long
+    """Derive a profile for connecting to a server from that server's configuration. Raises ValueError or OSError."""
+    from znoded.config.values import places_of  # imported late: these modules load slowly
     from znoded.net.tls.certificate_hosts import host_names
     from znoded.net.tls.key_stores import pem_certificates
 
@@ -88,7 +88,10 @@ def _server_profile(config: Any, directory: Path) -> dict[str, object]:
 
 
 def is_installed_default(default: Address) -> bool:
-    """Whether the installed server lacks the default client port, and nothing, not even a hung server, is a default."""
+    """Return whether to use the locally installed server's configuration in place of the default addresses.
+
+    True if that server lacks the default client port, and no server, even a hung one, is at a default address.
+    """
     with suppress(ValueError, LookupError, TypeError, OSError):
         config: Any = read_tables(INSTALLED)
         _server_profile(config, Path(INSTALLED).parent)
@@ -106,7 +109,7 @@ def is_installed_default(default: Address) -> bool:
 
 
 def _value(key: str, value: object, option: click.Option, directory: Path) -> object:
-    """Raises ValueError. The message does not repeat a text, which may be a password."""
+    """Validate and convert a profile value. Raises ValueError without quoting text that may be a password."""
     if option.is_flag:
         if not isinstance(value, bool):
             raise ValueError(f"{key} must be true or false")
@@ -125,7 +128,7 @@ def _value(key: str, value: object, option: click.Option, directory: Path) -> ob
     if key in _LISTS:
         return ",".join(filter(None, map(str.strip, text.split(","))))
     if option.metavar in _PATHS:
-        os.fsencode(text)  # the locale may lack a character
+        os.fsencode(text)  # raises if the locale cannot encode the path
         return str(directory / os.path.expanduser(text))
     try:
         return option.type(text)

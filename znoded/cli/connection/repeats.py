@@ -1,4 +1,4 @@
-"""A long series of requests: it goes on across lost connections, in transactions that fit the timeout."""
+"""Retries long series of requests across lost connections, and sizes their transactions to fit the timeout."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from znoded.common.kazoo_types import KazooLike
 
 T = TypeVar("T")
 
-#: Of the values in flight. A server that delays requests stops reading at about 1 MiB.
+#: The limit on the bytes of values in flight. A server that throttles requests stops reading at about 1 MiB.
 WINDOW_BYTES = 512 * 1024
-#: How often one request is sent again after the connection was lost.
+#: How many times a request is resent after lost connections.
 MAX_REPEATS = 5
 
 
@@ -31,7 +31,7 @@ def repeated(
     send: Callable[[T], list[Any]],
     size: Callable[[T], int] = lambda _: 0,
 ) -> Iterator[tuple[T, list[Any], bool]]:
-    """As `pipelined`, but after a lost connection all that is unconfirmed is sent again, in order.
+    """Pipeline the requests for each item. After a lost connection, resend all unconfirmed requests in order.
 
     Yields each item, its answered requests, and whether it was sent more than once. `size` gives an item's bytes.
     """
@@ -59,7 +59,7 @@ def repeated(
 
 
 def repeated_result(connection: Connection, client: KazooLike, send: Callable[[], Any]) -> Any:
-    """The result of one request, which is sent again after a lost connection."""
+    """Send one request, retrying after lost connections, and return its result."""
     ((_, (request,), _),) = repeated(connection, client, [None], lambda _: [send()])
     return connection.result(request)
 
@@ -71,7 +71,7 @@ def _is_lost(connection: Connection, request: Any) -> bool:
 
 
 def wait_for_reconnect(connection: Connection, client: KazooLike) -> None:
-    """Raises ConnectionLoss after the timeout."""
+    """Block until the client is connected again. Raise ConnectionLoss on timeout, or if the client is closed."""
     deadline_s = time.monotonic() + connection.timeout_s
     while not client.connected:
         if time.monotonic() >= deadline_s or client.client_state in ("AUTH_FAILED", "CLOSED"):
@@ -80,7 +80,7 @@ def wait_for_reconnect(connection: Connection, client: KazooLike) -> None:
 
 
 def when_available(connection: Connection, ask: Callable[[], T]) -> T:
-    """Repeats a read from an admin listener that is unavailable, as during an election, until the timeout."""
+    """Return the result of an admin read, retrying until the timeout while it gets a 503, as during an election."""
     deadline_s = time.monotonic() + connection.timeout_s
     while True:
         try:
@@ -93,14 +93,15 @@ def when_available(connection: Connection, ask: Callable[[], T]) -> T:
 
 # ---- the size of transactions
 
-#: A rate may delay a transaction for the size of the one before it, so the size overshoots by a few doublings.
+#: The target duration of a transaction, as a fraction of the timeout. It is small because a rate limit may delay only
+#: the next transaction, so the size overshoots by a few doublings.
 TIMEOUT_SHARE = 1 / 20
 
 
 class BatchSize:
-    """The size of a transaction that is answered in time, also under a tenant's rate.
+    """Adapts the size of transactions so that each finishes within the timeout, even under a tenant's rate limit.
 
-    It starts at one, doubles while batches are quick and halves when one is slow.
+    The size starts at one, doubles after a quick batch and halves after a slow batch.
     """
 
     def __init__(self, largest: int, timeout_s: float) -> None:
@@ -110,7 +111,7 @@ class BatchSize:
         self._start_s = time.monotonic()
 
     def adjust(self) -> None:
-        """Call it after each batch."""
+        """Double or halve the size, depending on how long the last batch took. Call this after each batch."""
         start_s, self._start_s = self._start_s, time.monotonic()
         is_quick = self._start_s - start_s < self._target_s
         self.size = max(min(self.size * 2 if is_quick else self.size // 2, self._largest), 1)

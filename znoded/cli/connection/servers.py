@@ -1,4 +1,4 @@
-"""What a server says of itself before any login: its cluster, its listeners and the other members."""
+"""Queries a server's identity without logging in: its cluster, its listeners and the other members."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _NO_HOSTS = ("", "0.0.0.0", "::")
 
 
 class OtherCluster(click.ClickException):
-    """Two addresses or files that a command would join are of different clusters."""
+    """Two servers or files that a command would use together belong to different clusters."""
 
     def __init__(self, first: str, second: str) -> None:
         super().__init__(printable(f"different clusters: {second} is not of the cluster of {first}"))
@@ -31,35 +31,38 @@ class OtherCluster(click.ClickException):
 
 @dataclass(frozen=True)
 class Server:
-    """A member, a proxy or ZooKeeper. `cluster_id` is empty for ZooKeeper, for znoded 0.5, and before a join."""
+    """The identity and addresses that a member, a proxy or a ZooKeeper server reports.
+
+    `cluster_id` is empty for ZooKeeper, for znoded 0.5, and for a server that has not joined a cluster yet.
+    """
 
     cluster_id: str = ""
     is_znoded: bool = False
     is_zookeeper: bool = False
     is_proxy: bool = False
     is_migrating: bool = False
-    #: The version of a znoded that gave a plain `srvr`: before 0.6, or if the question arrived split.
+    #: The version of a znoded that sent a plain `srvr` response: before 0.6, or if the request arrived in pieces.
     release: tuple[int, ...] = ()
     member: int | None = None
     has_leader: bool = True
     history_limit_bytes: int | None = None
-    #: The host by which it was reached, if it was, and those in its server line.
+    #: The server's host names: the name that was dialled, if any, and the names in its `server.N` line.
     names: tuple[str, ...] = ()
     #: The interface and the port, by `client`, `client_tls`, and for the admin listener `http` or `https`.
     listeners: dict[str, Address] = field(default_factory=dict)
     admin_path: str = ""
     members: tuple[Server, ...] = ()
-    #: Why it does not serve, if it says so.
+    #: The reason that the server gives for not serving, if any.
     not_serving: str = ""
 
     def differs_from(self, other: Server) -> bool:
-        """Whether the two are known to be of different clusters. In a migration, ZooKeeper counts as the same."""
+        """Return whether two servers are known to be in different clusters. A migrating cluster matches ZooKeeper."""
         if self.is_zookeeper or other.is_zookeeper:
             return any(each.cluster_id and not each.is_migrating for each in (self, other))
         return bool(self.cluster_id and other.cluster_id) and self.cluster_id != other.cluster_id
 
     def addresses(self, kind: str) -> list[Address]:
-        """Where a listener may be reached. With TLS its names come first, since a certificate often has no other."""
+        """Return the candidate addresses of a listener. With TLS, names come first: certificates often lack the IP."""
         if kind not in self.listeners:
             return []
         interface, port = self.listeners[kind]
@@ -70,12 +73,12 @@ class Server:
         return [Address(host, port) for host in dict.fromkeys(hosts) if host not in _NO_HOSTS]
 
     def admin_urls(self) -> Iterator[str]:
-        """Where its admin listener may be reached."""
+        """Yield the candidate URLs of the server's admin listener."""
         return (f"{kind}://{each}{self.admin_path}" for kind in ("https", "http") for each in self.addresses(kind))
 
 
 def parse_server(text: bytes, host: str) -> Server | None:
-    """The server in an answer of its directory; None for any other text."""
+    """Parse a server's JSON description of itself. Return None for any other text."""
     with suppress(ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return _from_entry(json.loads(text), host)
     return None
@@ -99,8 +102,8 @@ def _from_entry(entry: Any, host: str) -> Server:
 
 
 def ask_server(dial: Dial, host: str, question: bytes) -> Server:
-    """Ask at a client port. ZooKeeper and znoded 0.5 take the question for a plain `srvr`. Raises OSError."""
-    # A member that has just lost its leader closes all connections, also one whose answer waits for the others.
+    """Query a client port for the server's identity. ZooKeeper and znoded 0.5 answer as to `srvr`. Raises OSError."""
+    # Retry once: a member that loses its leader closes all connections, even while it gathers this response.
     answer = ask_port(dial, question) or ask_port(dial, question)
     if server := parse_server(answer, host):
         return server
@@ -128,7 +131,7 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
 
 
 def ask_port(dial: Dial, question: bytes) -> bytes:
-    """A client port's answer, up to its end or a reset: ZooKeeper resets a connection with unread bytes."""
+    """Send a request to a client port, and read until EOF or a reset. ZooKeeper resets if it has unread bytes."""
     answer = bytearray()
     with dial() as stream, suppress(ConnectionError):
         for part in answer_parts(stream, question, stream.gettimeout() or 0):

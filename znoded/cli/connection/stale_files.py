@@ -1,4 +1,4 @@
-"""Names the file of the operator's that makes a command fail, and the remedy."""
+"""Adds advice to connection errors that a local file may have caused, such as an outdated profile or certificate."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from znoded.cli.output import printable
 
 
 def remedy(connection: Connection, cause: str) -> str:
-    """What to do about the cause of a failure; empty if no file can be behind it."""
+    """Return advice for the error message `cause`, or "" if no profile or TLS file can be at fault."""
     path, is_down = profile_path(connection.profile or ""), re.search("cannot connect to|client port:", cause)
     is_running = "not serving" in cause or "certificate" in cause
     if connection.tls_cert and re.search(r"your client certificate (has|was|is not from)[^(]*\(--tls-cert", cause):
@@ -36,10 +36,10 @@ def remedy(connection: Connection, cause: str) -> str:
 
 @contextmanager
 def with_remedy(connection: Connection) -> Iterator[Connection]:
-    """Add the remedy to the error of a block that uses the connection."""
+    """Append advice about outdated profiles or TLS files to a ClickException raised in the block."""
     try:
         yield connection
     except click.ClickException as error:
         if advice := remedy(connection, error.message):
-            vars(error)["message"] += printable(f"; {advice}")  # its class has the exit status
+            vars(error)["message"] += printable(f"; {advice}")  # in place, since the class sets the exit status
         raise

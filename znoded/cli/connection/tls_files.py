@@ -1,4 +1,4 @@
-"""Makes the command line's TLS contexts from the files that the server takes too: PEM, PKCS12 and JKS."""
+"""Builds the command line's TLS contexts from the same file formats that the server accepts: PEM, PKCS12 and JKS."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from znoded.net.tls.key_stores import (
 
 
 def client_context(ca: str | None, ca_password: str) -> ssl.SSLContext:
-    """It trusts only `ca`, or without one the system's CAs. Raises TlsFilesError."""
+    """Create a TLS client context that trusts only `ca`, or the system's CAs if `ca` is None. Raises TlsFilesError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, a trusted certificate need not be a root
     if ca is None:
@@ -43,7 +43,7 @@ def client_context(ca: str | None, ca_password: str) -> ssl.SSLContext:
 
 
 def load_identity(context: ssl.SSLContext, certificate: str, key: str | None, password: str) -> None:
-    """Give the context the client's certificate and key. Raises TlsFilesError."""
+    """Load the client's certificate and private key into the context. Raises TlsFilesError."""
     if is_binary_store(certificate):
         entry = choose_keys(load_keys(certificate, password), AS_CLIENT, datetime.now(UTC))[0]
         password = secrets.token_hex(32)
@@ -94,9 +94,9 @@ def _pem(certificates: Iterable[Certificate]) -> bytes:
 
 @contextmanager
 def _as_file(content: bytes) -> Iterator[str]:
-    """`ssl` loads keys only from a path. With /dev/fd the file has no name, so nothing stays behind.
+    """Yield the path of a temporary file with `content`, since `ssl` loads keys only from paths.
 
-    It is good for one read: on macOS, opening it does not go back to its start.
+    With /dev/fd the file has no name, so nothing is left behind. Read it only once: macOS does not rewind it on open.
     """
     if os.path.isdir("/dev/fd"):
         with tempfile.TemporaryFile() as file:

@@ -1,4 +1,4 @@
-"""The TLS files of a command, and a context that follows their renewal."""
+"""A command's TLS settings, and a TLS context that is reloaded when their files change."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ class Store(NamedTuple):
 
 @dataclass(frozen=True)
 class TlsSettings:
-    """The CAs to trust, which without a path are the system's, and the client's own certificate."""
+    """The trusted CAs and the client certificate of a connection. If `ca` has no path, the system's CAs are trusted."""
 
     ca: Store
     own: Store
     any_name: bool = False
 
     def context(self) -> ssl.SSLContext:
-        """The context of the newest files that were usable. Raises ClickException if none ever were."""
+        """Return a TLS context from the latest valid version of the files. Raise ClickException if none was valid."""
         if self.own.key and not self.own.path:
             raise click.ClickException(f"{self.own.option.removesuffix('cert')}key needs {self.own.option}")
         try:

@@ -1,4 +1,4 @@
-"""Decides whether a command uses a server, and whether that gets its password, token or ticket."""
+"""Decides whether a command may use a server, and whether to send it the user's password, token or ticket."""
 
 from __future__ import annotations
 
@@ -9,29 +9,29 @@ from typing import NamedTuple
 class Origin(Enum):
     """Where a server's address comes from."""
 
-    #: The option that names the cluster.
+    #: The option that selects the cluster.
     NAMED = auto()
-    #: A weaker option, such as ZNODED_ADMIN beside the flag `--hosts`.
+    #: An option of lower precedence, such as ZNODED_ADMIN when `--hosts` is passed.
     GIVEN = auto()
-    #: Another server.
+    #: Another server advertised the address.
     DISCOVERED = auto()
-    #: A flag that replaces the addresses of the profile that has the login.
+    #: A flag that overrides the addresses of the profile from which the login comes.
     OUTSIDE_PROFILE = auto()
 
 
 class Proof(Enum):
-    """What shows that a server is of the command's cluster. One that shows another id is refused before."""
+    """The evidence that a server belongs to the command's cluster. Servers with another id are rejected earlier."""
 
     CERTAIN = auto()
-    #: It has no id, but an accepted server names the address as its own.
+    #: The server reports no cluster id, but an accepted server advertises the address as its own.
     VOUCHED = auto()
     NONE = auto()
 
 
 class PlainHttp(NamedTuple):
-    """The circumstances of a login at an admin listener without TLS."""
+    """The facts that decide whether credentials may be sent to an admin listener without TLS."""
 
-    #: A digest password or a token, which a client port gets as it is too. Not so with SASL or Kerberos.
+    #: True for a digest password or a token, which are also sent verbatim to client ports, unlike SASL or Kerberos.
     is_plain_secret: bool
     is_on_this_machine: bool
     user_chose_tls: bool
@@ -46,7 +46,10 @@ class Trust(Enum):
 
 
 def trust(origin: Origin, proof: Proof, is_pinned: bool, http: PlainHttp | None = None) -> Trust:
-    """Judge a client port or an admin listener. `is_pinned` says that the user gave the cluster's id."""
+    """Decide whether to log in to a server, use it anonymously or reject it.
+
+    `is_pinned` means that the user gave the cluster's id. `http` is set for an admin listener without TLS.
+    """
     if proof is not Proof.CERTAIN:
         if origin is Origin.OUTSIDE_PROFILE:
             return Trust.ANONYMOUS

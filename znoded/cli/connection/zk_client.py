@@ -49,9 +49,9 @@ Command = Callable[..., int | None]
 DEFAULT_HOSTS = "127.0.0.1:2181"
 CLOSE_TIMEOUT_S = 3.0
 WORD_TIMEOUT_S = 3.0
-#: A waiting command without a connection looks for the cause at this interval.
+#: How often a long-running command diagnoses an outage while it is disconnected.
 OUTAGE_NOTICE_S = 10
-#: Connecting is given up early after so many refusals per host.
+#: Connecting fails early after this many refusals in total, once every host has failed.
 REFUSALS_PER_HOST = 4
 #: Requests in flight at once.
 WINDOW = 128
@@ -76,7 +76,7 @@ _REASONS = {
     exceptions.SessionExpiredError: "the session expired or was closed",
     KazooTimeoutError: "no answer within --timeout; a write may have been applied",
 }
-#: What a request can fail with.
+#: The exceptions that a Kazoo request can raise.
 ERRORS = (exceptions.KazooException, KazooTimeoutError)
 
 
@@ -90,14 +90,14 @@ class RequestFailed(click.ClickException):
 
 
 def failure(path: str, error: BaseException) -> RequestFailed:
-    """The one line for a request about `path` that failed."""
+    """Convert Kazoo's error for a request on `path` into an exception with a one-line message."""
     known = (reason for kind, reason in _REASONS.items() if isinstance(error, kind))
     return RequestFailed(path, error, next(known, f"the server answers {type(error).__name__}"))
 
 
 @contextmanager
 def about(path: str) -> Iterator[None]:
-    """Turns Kazoo's errors in the block into one line that names `path`."""
+    """Convert Kazoo's errors in the block into RequestFailed, with a one-line message that names `path`."""
     try:
         yield
     except ERRORS as error:
@@ -105,7 +105,7 @@ def about(path: str) -> Iterator[None]:
 
 
 def checked_path(text: str) -> str:
-    """A path as typed, without trailing slashes. Raises ClickException."""
+    """Validate a znode path from the user, and return it without trailing slashes. Raises ClickException."""
     path = text if text == "/" else text.rstrip("/")
     if not check_path(path.encode(errors="surrogatepass")):
         rule = "it must start with / and have no empty, . or .. part, no control characters and no emoji"
@@ -115,7 +115,7 @@ def checked_path(text: str) -> str:
 
 @dataclass(frozen=True)
 class Connection:
-    """The values of the connection options."""
+    """A command's connection options, with methods that open ZooKeeper sessions and reach the admin listeners."""
 
     hosts: str | None = None
     auth: str | None = None
@@ -129,7 +129,7 @@ class Connection:
     tls_ca_password_file: str | None = None
     add_auth: tuple[str, ...] = ()
     kerberos_service: str = "zookeeper"
-    #: Of a member among the hosts, whose operator token makes the session a superuser's.
+    #: The data directory of a member among the hosts. Its operator token gives the session superuser rights.
     token_dir: str | None = None
     admin_urls: str | None = None
     admin_ca: str | None = None
@@ -137,14 +137,14 @@ class Connection:
     admin_key: str | None = None
     cluster_id: str = ""
     profile: str | None = None
-    #: The fields that the profile gives, and no flag.
+    #: The fields that come from the profile and that no flag overrides.
     from_profile: Container[str] = ()
-    #: Whether `profile` is this machine's server only because nothing else is named or answers.
+    #: Whether `profile` fell back to the locally installed server, because no other server was given or answered.
     is_implied: bool = False
-    #: The profile's own addresses, if flags replace them and `cluster_id` was learned there.
+    #: A connection to the profile's own addresses, if flags override them and `cluster_id` was learned there.
     profile_cluster: Connection | None = None
     named_by: NamedBy = NamedBy.HOSTS
-    #: Whether only ZNODED_ADMIN gives `admin_urls`.
+    #: Whether `admin_urls` can come only from ZNODED_ADMIN: neither `--admin` nor a profile is in use.
     is_admin_variable: bool = False
     #: The option that gives `admin_urls`, and the fields that were given by options with that prefix.
     admin_option: str = "--admin"
@@ -157,7 +157,7 @@ class Connection:
 
     @cached_property
     def chroot(self) -> str:
-        """The chroot; empty if there is none."""
+        """The chroot at the end of `hosts`; empty if there is none."""
         chroot = checked_path(self._parsed()[1] or "/")
         return "" if chroot == "/" else chroot
 
@@ -187,14 +187,14 @@ class Connection:
 
     @property
     def tls_context(self) -> ssl.SSLContext | None:
-        """None without TLS. Raises ClickException if a file cannot be used."""
+        """The TLS context for client ports, or None without TLS. Raises ClickException if a file is unusable."""
         return self._tls.context() if self.uses_tls or self.tls_key else None
 
     # ---- the cluster
 
     @cached_property
     def cluster(self) -> Discovery:
-        """What the servers have said of the cluster."""
+        """The cluster's identity and members, as discovered so far."""
         cluster = Discovery(self.addresses, lambda: self.tls_context, self.timeout_s, self.cluster_id)
         if self.token_dir is not None:
             cluster.add(f"--data-dir {self.token_dir}", token_owner(self.token_dir))
@@ -202,11 +202,11 @@ class Connection:
 
     @property
     def is_znoded(self) -> bool:
-        """Whether a server has shown that it is no ZooKeeper. They are asked when a session is opened."""
+        """Whether any server has identified itself as znoded, not ZooKeeper. Opening a session queries the servers."""
         return any(each.is_znoded for each in self.cluster.sources.values())
 
     def ask_cluster_id(self) -> str:
-        """The cluster's id; empty if no server shows one soon."""
+        """Query the servers for the cluster's id. Return "" if none reports an id within a short timeout."""
         if self.named_by is not NamedBy.ADMIN:
             self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
         else:
@@ -214,17 +214,17 @@ class Connection:
         return self.cluster.cluster_id
 
     def afresh(self, **changes: Any) -> Connection:
-        """A copy that has to find its cluster, as at a new start of the command. Raises ClickException."""
+        """Return a copy with `changes` applied that discovers its cluster from scratch. Raises ClickException."""
         profile_id = self.profile_cluster and self.profile_cluster.afresh().ask_cluster_id()
         copy = replace(self, cluster_id=profile_id or self.cluster_id, **changes)
-        vars(copy).update(_tls=self._tls)  # its files may be pipes, which are read once
+        vars(copy).update(_tls=self._tls)  # the TLS files may be pipes, which can be read only once
         return copy
 
     def _rediscover(self, everywhere: list[Address], dialled: Address) -> Discovery | None:
-        """The cluster that the options name now, which a recovery, a restore or a growth changes; None if several."""
+        """Rediscover the cluster, whose id a recovery, restore or growth changes. None if the hosts disagree."""
         with suppress(click.ClickException):
             fresh = self.afresh()
-            if not fresh.ask_cluster_id() and dialled in self.cluster.recognized:  # the named members were lost
+            if not fresh.ask_cluster_id() and dialled in self.cluster.recognized:  # the configured hosts are gone
                 fresh = self.afresh(hosts=",".join(map(str, everywhere)), named_by=NamedBy.HOSTS)
                 fresh.ask_cluster_id()
             return fresh.cluster
@@ -232,12 +232,12 @@ class Connection:
 
     @property
     def is_named_by_admin_variable(self) -> bool:
-        """Whether ZNODED_ADMIN has the only address."""
+        """Whether the cluster is selected by ZNODED_ADMIN alone."""
         return self.named_by is NamedBy.ADMIN and self.is_admin_variable
 
     @cached_property
     def announce_change(self) -> Callable[[], None]:
-        """Call it for a change: once, it names a cluster that only ZNODED_ADMIN chose, which is easily forgotten."""
+        """A callback for writes. It warns once if only ZNODED_ADMIN, which is easily forgotten, selects the cluster."""
 
         def announce() -> None:
             if self.is_named_by_admin_variable:
@@ -247,7 +247,10 @@ class Connection:
         return cache(announce)
 
     def before_write(self) -> None:
-        """Announce a change of znodes. Raises ClickException if it may be meant for a default server that is down."""
+        """Guard against writing to the wrong cluster: warn if only ZNODED_ADMIN selects it.
+
+        Raises ClickException after a fallback to the installed server: the user may mean a default server that is down.
+        """
         if self.is_implied:
             raise click.ClickException(f"to change znodes of this machine's cluster, give --profile {self.profile}")
         self.announce_change()
@@ -260,7 +263,7 @@ class Connection:
         return AdminClient(self._admin_listeners, self.timeout_s, self.announce_change)
 
     def admin_if_found(self) -> AdminClient | None:
-        """`admin` if a listener answers soon, for a command that can do without. Raises OtherCluster."""
+        """Return the admin client, or None if no admin listener answers within a short timeout. Raises OtherCluster."""
         try:
             self.admin.find(min(self.timeout_s, WORD_TIMEOUT_S))
         except (AdminError, click.BadParameter):
@@ -306,7 +309,7 @@ class Connection:
 
     @cached_property
     def _admin_tls(self) -> list[TlsSettings]:
-        """The client port's files stand in for those that are not given, as far as a listener works with them."""
+        """The TLS settings to try at admin listeners. Each `--tls-*` file is tried where no `--admin-*` file is set."""
         ca_option, option = (
             self.admin_option if each in self.prefixed else "--admin" for each in ("admin_ca", "admin_cert")
         )
@@ -321,7 +324,7 @@ class Connection:
         return [client if each == client else each for each in choices]
 
     def require_same_cluster(self, client: KazooLike) -> None:
-        """Raise OtherCluster unless `admin` is of the session's cluster. 0.5 has no id, but knows the session."""
+        """Raise OtherCluster unless `admin` is in the client's cluster. Without ids (0.5), look up the session."""
         servers = self.cluster.servers.values()
         if self.admin.cluster_id and servers and all(each.cluster_id for each in servers):
             return
@@ -331,12 +334,12 @@ class Connection:
     # ---- the client ports
 
     def session_addresses(self, tries_default_hosts: bool = True) -> list[Address]:
-        """Where to open a session: at the hosts, or at the server of the admin listener. Raises ClickException."""
+        """Return the addresses for a session: the hosts, or the admin server's client ports. Raises ClickException."""
         cluster = self.cluster
         if self.named_by is NamedBy.ADMIN:
             self.admin.find()
         elif self.named_by is NamedBy.BOTH and not self.is_admin_variable:
-            self.admin_if_found()  # which compares the two
+            self.admin_if_found()  # raises if --hosts and --admin are different clusters
         tries_default_hosts = tries_default_hosts and self.is_admin_variable and not self.token_dir
         if self.named_by is not NamedBy.ADMIN or self.hosts or tries_default_hosts:
             cluster.ask_hosts(FIRST_CONNECT_TIMEOUT_S)
@@ -350,11 +353,11 @@ class Connection:
         )
 
     def probed_addresses(self) -> list[Address]:
-        """Where a drill connects: at the hosts, and without any at all members."""
+        """Return the client ports that a drill or probe tests: the hosts if given, or else all members' ports."""
         return [*self.session_addresses(tries_default_hosts=False), *(() if self.hosts else self._other_addresses())]
 
     def _other_addresses(self) -> list[Address]:
-        """The client ports of the other members. A user of a proxy, a tunnel or a load balancer stays with that."""
+        """Return the other members' client ports; none when connecting through a proxy, tunnel or load balancer."""
         kind, cluster = self._port_kind, self.cluster
         for address, server in cluster.servers.items():
             if all(each.port != address.port for each in server.addresses(kind)):
@@ -368,7 +371,7 @@ class Connection:
         return "client_tls" if self.uses_tls else "client"
 
     def check(self) -> None:
-        """Raises ClickException if an option is wrong."""
+        """Raise ClickException if the hosts, TLS or login options are invalid."""
         _ = self.chroot, self.tls_context, self._auth_options()
 
     def _auth_options(self) -> dict[str, Any]:
@@ -397,13 +400,13 @@ class Connection:
     def open(
         self, at: Sequence[Address] = (), *, any_member: bool = True, writes: bool = False, waits: bool = False
     ) -> Iterator[KazooLike]:
-        """A connected `KazooClient` for the block. Its session is closed afterwards, also on Ctrl-C and SIGTERM.
+        """Yield a connected `KazooClient`. Its session is closed after the block, also on Ctrl-C and SIGTERM.
 
-        With `any_member` it may also go on at a member that is not among the hosts. With `at` it tries just these, in
-        their order, and without the operator token. Raises ClickException, also for Kazoo's errors in the block.
+        `any_member` allows failover to members that are not among the hosts. With `at`, only those addresses are tried,
+        in order and without the operator token. Raises ClickException, also for Kazoo's errors in the block.
 
-        A command that `waits` reports outages, and goes on at a cluster that replaces this one. Any other fails there,
-        since what it has read or written may be lost.
+        `waits` marks a long-running command, which reports outages and reconnects to a cluster that replaces this one.
+        Other commands fail in that case, since the data that they have read or written may be lost.
         """
         self.check()
         with interrupted_by_sigterm():
@@ -415,7 +418,7 @@ class Connection:
             else:
                 session = self._as_operator(everywhere, waits)
             with session as client:
-                if not at and addresses == self.addresses and not self.cluster.servers:  # they were slow, or down
+                if not at and addresses == self.addresses and not self.cluster.servers:  # hosts were slow or down
                     self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
                 if self.named_by is NamedBy.ADMIN and self.cluster.servers:
                     with suppress(AdminError):
@@ -426,7 +429,7 @@ class Connection:
 
     @contextmanager
     def _as_operator(self, addresses: list[Address], waits: bool) -> Iterator[KazooLike]:
-        """Each member has a token of its own, so the hosts are tried until one accepts it."""
+        """Yield a session logged in with the operator token. Tries each host, since only one member accepts it."""
         assert self.token_dir is not None
         token, causes = operator_token(self.token_dir), []
         member, servers = token_owner(self.token_dir).member, self.cluster.servers
@@ -515,10 +518,10 @@ class Connection:
                 raise click.ClickException(f"cannot connect to {connect_causes(addresses, problems, self.tls_context)}")
 
     def _report_outages(self, client: KazooLike, problems: Problems, is_over: threading.Event) -> None:
-        """Say why a connection stays lost, and again when the cause changes."""
+        """Print the cause of a lasting disconnect, and print it again whenever it changes."""
         reported, lost_s = "", 0
         while not is_over.wait(1):
-            lost_s += 1  # not by the clock: a pause of this process is no outage
+            lost_s += 1  # count iterations, not clock time: a pause of this process is no outage
             if client.connected:
                 reported, lost_s = "", 0
             elif lost_s % OUTAGE_NOTICE_S == 0:
@@ -542,7 +545,10 @@ class Connection:
         return self.explained(client, failed)
 
     def explained(self, client: KazooLike, failed: RequestFailed) -> RequestFailed:
-        """A tenant that is moving or has moved is refused with the error codes of other causes."""
+        """Return a clearer error if a tenant move caused the failure, or else `failed`.
+
+        A server rejects requests to a moving or moved tenant with error codes that usually mean something else.
+        """
         kinds = (exceptions.NoAuthError, exceptions.NoNodeError, exceptions.NotReadOnlyCallError)
         tenant = (self.chroot + failed.path).split("/")[1:2]
         if not isinstance(failed.error, kinds) or not any(tenant):
@@ -559,11 +565,11 @@ class Connection:
         return failed
 
     def result(self, request: AsyncResult[T]) -> T:
-        """The answer to one of Kazoo's `_async` calls. Its plain calls wait for ever for a server that is down."""
+        """Wait for a Kazoo async result, up to the timeout. Kazoo's blocking calls wait forever for a dead server."""
         return request.get(timeout=self.timeout_s)
 
     def word(self, address: tuple[str, int], word: bytes) -> str:
-        """A server's answer to a four-letter word. Raises OSError."""
+        """Send a four-letter word to a server, and return the response. Raises OSError."""
         return ask_word(address, word, min(self.timeout_s, WORD_TIMEOUT_S), self.tls_context)
 
 
@@ -574,7 +580,7 @@ def _close(client: KazooLike) -> None:
 
 
 def pipelined(items: Iterable[T], send: Callable[[T], Any]) -> Iterator[tuple[T, Any]]:
-    """Each item, in order, with what `send` returned for it. `send` runs up to `WINDOW` items ahead."""
+    """Yield `(item, send(item))` for each item in order, calling `send` up to `WINDOW` items ahead."""
     sent: deque[tuple[T, Any]] = deque()
     for item in items:
         sent.append((item, send(item)))
@@ -597,10 +603,10 @@ _PHASES = {
 
 
 def is_notice(value: Any) -> bool:
-    """Whether a JSON value is the notice of an unsettled tenant. Before the first move, anybody can write there."""
+    """Return whether a JSON value is a valid tenant move notice. Before the first move, any client can write one."""
     return isinstance(value, dict) and str(value.get("phase")) in _PHASES and isinstance(value.get("peer"), str)
 
 
 def notice_text(notice: dict[str, Any]) -> str:
-    """Where the tenant of a notice is."""
+    """Describe the state of a tenant's move in words, such as "moved to PEER"."""
     return _PHASES[notice["phase"]].format(peer=notice["peer"])

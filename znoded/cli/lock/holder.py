@@ -1,4 +1,4 @@
-"""The holder of `znoded lock`: it waits for the lock, and keeps it while the command runs. Linux only."""
+"""The holder process of `znoded lock`: it acquires the lock, and keeps it while the command runs. Linux only."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ from znoded.recipes.keeper import CONFIRMATIONS
 
 assert sys.platform == "linux"
 
-#: The shares of the session timeout that are left at SIGTERM and at SIGKILL. A follower of ZooKeeper that is cut off
-#: may not have reported the last confirmation to its leader, so SIGKILL must be in time for the one before.
+#: The fractions of the session timeout that remain at SIGTERM and at SIGKILL. A partitioned ZooKeeper follower may not
+#: have reported the last lease confirmation to its leader, so SIGKILL must meet the previous confirmation's deadline.
 TERM_SHARE, KILL_SHARE = 0.4, 1 / CONFIRMATIONS
-#: How often in a session timeout the watchdog gets its deadlines.
+#: How many times per session timeout the holder sends new deadlines to the watchdog.
 RENEWALS = 40
 
 CUT_OFF = "the cluster did not confirm the lock in time"
@@ -50,7 +50,10 @@ class CommandStopped(Exception):
 
 
 class LeasedCommand:
-    """`run` is called once, in a process without other children. The other methods may be called by any thread."""
+    """Runs a command under a watchdog process for as long as a lease is valid.
+
+    Call `run` once, in a process without other children. Any thread may call the other methods.
+    """
 
     def __init__(self, command: Sequence[str], caller: holder_process.Caller, grace_s: float) -> None:
         self._command = command
@@ -60,13 +63,13 @@ class LeasedCommand:
         self._orders: int | None = None
         self._watchdog: subprocess.Popen[bytes] | None = None
         self._reason: str | None = None
-        #: The signal that came before the start, which is then given up.
+        #: The signal that arrived before the command started and so cancels the start; 0 if none.
         self.early_signal = 0
         self.has_stopped_daemon = False
         self.has_lost_lock = False
 
     def run(self, lease: Lease) -> int:
-        """The exit status as a shell reports it. Raises CommandStopped. Either way, all its processes are gone."""
+        """Run the command, and return its shell-style exit status or raise CommandStopped. No descendant survives."""
         with self._mutex:
             if self.early_signal:
                 return watchdog.SIGNALLED + self.early_signal
@@ -95,7 +98,7 @@ class LeasedCommand:
                 self.early_signal = number
 
     def stop(self) -> None:
-        """Have the watchdog terminate the command, or give up the start."""
+        """Tell the watchdog to terminate the command, or cancel the start if the command is not running yet."""
         with self._mutex:
             self.early_signal = self.early_signal or signal.SIGTERM
             self._close_orders()
@@ -105,13 +108,13 @@ class LeasedCommand:
         with self._mutex:
             self._reason = self._reason or reason
             if self._watchdog:
-                self._watchdog.kill()  # at once, and with it the command's process group
+                self._watchdog.kill()  # this immediately kills the command's process group too
                 watchdog.kill_descendants()
                 self._watchdog.wait()
                 self._close_orders()
 
     def _start(self, token: int) -> int:
-        """Returns the pipe on which the watchdog reports."""
+        """Start the watchdog process, and return the descriptor of the pipe on which it reports."""
         watchdog.restore_locale()
         watchdog.adopt_orphans(True)
         (their_orders, orders), (reports, their_reports) = os.pipe(), os.pipe()
@@ -130,14 +133,14 @@ class LeasedCommand:
         return reports
 
     def _renew_until_over(self, lease: Lease, reports: int) -> bytes:
-        """The watchdog's last report; empty if it was killed."""
+        """Keep extending the watchdog's deadlines, and return its final report; empty if the watchdog was killed."""
         poll = select.poll()
         poll.register(reports, select.POLLIN)
         kill_s = watchdog.now_s() + lease.session_timeout_s
         while True:
             now_s = watchdog.now_s()
             remaining_s, timeout_s = lease.remaining_s, lease.session_timeout_s
-            if now_s >= kill_s and not self._is_in_grace(now_s - kill_s):  # the watchdog may be stopped
+            if now_s >= kill_s and not self._is_in_grace(now_s - kill_s):  # the watchdog may be suspended
                 self.kill(CUT_OFF)
             elif remaining_s:
                 term_s, kill_s = (now_s + remaining_s - share * timeout_s for share in (TERM_SHARE, KILL_SHARE))
@@ -166,15 +169,15 @@ class LeasedCommand:
 
 Outcome = holder_process.Outcome
 NOT_ACQUIRED, STOPPED = 75, 76
-#: For a holder to kill its command after all its znodes were deleted at once, or its session was expired by hand.
+#: Time for the previous holder to kill its command if all its znodes were deleted, or its session expired, by hand.
 HANDOVER_S = 0.25
-#: How long the holder outlives `znoded lock` to release the lock after an outage. Then the session has to expire.
+#: How long the holder outlives `znoded lock` to release the lock after an outage. After that, only expiry frees it.
 RELEASE_TIMEOUT_S = 300.0
 
 
 @dataclass(frozen=True)
 class LockHolder:
-    """The options of `znoded lock`."""
+    """Acquires a lock and runs a command under it. The fields are the options of `znoded lock`."""
 
     connection: Connection
     path: str
@@ -184,7 +187,7 @@ class LockHolder:
     grace_s: float
 
     def run(self, command: Sequence[str]) -> int:
-        """The exit status of `znoded lock`."""
+        """Run the command under the lock, and return the exit status for `znoded lock`."""
         return holder_process.run_holder(
             lambda caller: self._hold(command, caller), self._stopped("the holder process was killed")
         )
@@ -213,13 +216,13 @@ class LockHolder:
 
         caller.listen(on_signal, on_killed)
         connection = by_hosts(self.connection)
-        # A member that cannot be reached from here would use up the time in which the lock can be kept.
+        # Stay with the given hosts: dialling an unreachable member would use up the lease's remaining time.
         with connection.open(any_member=not connection.hosts, writes=True, waits=True) as client, about(self.path):
             fenced = (FencedReadLock if self.is_shared else FencedLock)(
                 client,
                 self.path,
                 self.owner,
-                grace_s=math.inf,  # the watchdog counts it
+                grace_s=math.inf,  # the watchdog enforces the grace period
                 survive_outage=self.grace_s > 0,
                 on_standing=on_standing,
                 curator_read_write=True,
@@ -239,7 +242,7 @@ class LockHolder:
             try:
                 status = leased.run(lease)
             finally:
-                if leased.has_lost_lock:  # what the command began elsewhere may go on
+                if leased.has_lost_lock:  # keep the lock-delay: work that the command began elsewhere may continue
                     lease.abandon()
                 else:
                     lease.release()
@@ -256,7 +259,7 @@ class LockHolder:
         return Outcome(status, note if leased.has_stopped_daemon else "")
 
     def _acquire(self, fenced: FencedLock) -> Lease | None:
-        """`--wait` limits the wait for other holders. The requests that take a free lock have `--timeout`."""
+        """Acquire the lock. `--wait` limits the wait for other holders; `--timeout` limits taking a free lock."""
         if self.wait_s is None:
             return fenced.acquire()
         ends_s = time.monotonic() + self.wait_s

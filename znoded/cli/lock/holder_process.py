@@ -1,8 +1,8 @@
-"""Splits `znoded lock` in two: the process that the caller waits for, and the holder, which has the session.
+"""Forks `znoded lock` into a parent, which the calling shell waits for, and the holder, which owns the session.
 
-As with `flock`, the first can be suspended, or exit before the command's background processes, while the lock is kept.
-It passes signals to the holder, and ends as the holder tells it to. The holder leaves the caller's process group, so
-that it can release the lock when that group is killed. Linux only.
+As with `flock`, the lock is kept if the parent is suspended, or exits before the command's background processes. The
+parent forwards signals to the holder, and exits with the status that the holder reports. The holder leaves the caller's
+process group, so that it can release the lock when that group is killed. Linux only.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from znoded.cli.output import warn
 
 assert sys.platform == "linux"
 
-#: What the kernel sends to the whole foreground process group of a terminal.
+#: The signals that the kernel sends to a terminal's whole foreground process group.
 _TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 _STDERR = 2
 
-#: Gets a signal, and whether the terminal sent it.
+#: A callback that gets a signal number, and whether the terminal sent the signal.
 OnSignal = Callable[[int, bool], None]
 
 
@@ -42,20 +42,20 @@ class Outcome(NamedTuple):
 
 
 class Caller:
-    """The holder's view of the process that the caller waits for."""
+    """The lock holder's link to its parent, the `znoded lock` process that the calling shell waits for."""
 
     def __init__(self, channel: socket.socket, blocked: Collection[int]) -> None:
         #: The signals that the caller has blocked, and the descriptors that it passed on.
         self.blocked = blocked
         self.descriptors = watchdog.inherited_descriptors()
-        #: The process group for the command. 0, without a terminal, stands for one of its own.
+        #: The process group for the command. Without a terminal it is 0, which means a new group.
         self.group = os.getpgrp() if _has_terminal() else 0
         self._channel = channel
         if not self.group:  # on a terminal, Ctrl-Z must suspend the wait for the lock
             os.setpgid(0, 0)
 
     def listen(self, on_signal: OnSignal, on_killed: Callable[[], None]) -> None:
-        """Both are called on a thread of their own."""
+        """Start a thread that calls `on_signal` for each forwarded signal, and `on_killed` when the parent dies."""
 
         def work() -> None:
             with suppress(ConnectionError):
@@ -66,16 +66,19 @@ class Caller:
         threading.Thread(target=work, daemon=True).start()
 
     def step_aside(self) -> None:
-        """Once the command has what it inherits: keep no pipe of the caller's open, and work on after Ctrl-Z."""
+        """Leave the caller's process group, to keep running after Ctrl-Z, and close the inherited descriptors.
+
+        Call this only after the command has inherited those descriptors.
+        """
         os.setpgid(0, 0)
         watchdog.let_go_of(self.descriptors)
 
     def detach(self, status: int) -> None:
-        """Let `znoded lock` exit while the holder goes on."""
+        """Make `znoded lock` exit with `status` while the holder process keeps running."""
         self._report(Outcome(status), is_detached=True)
 
     def finish_after(self, outcome: Outcome, clean_up: Callable[[], object]) -> NoReturn:
-        """End `znoded lock` now, and the holder after `clean_up` or at SIGTERM."""
+        """Make `znoded lock` exit now. Then run `clean_up`, which SIGTERM may interrupt, and exit this process."""
         self.step_aside()
         self._report(outcome, is_detached=True)
         self._report(Outcome(outcome.status), is_detached=False)
@@ -85,7 +88,7 @@ class Caller:
         os._exit(0)
 
     def finish(self, outcome: Outcome) -> NoReturn:
-        """End `znoded lock` and the holder."""
+        """Make `znoded lock` exit with `outcome`, and exit this process."""
         self._report(outcome, is_detached=False)
         os._exit(0)
 
@@ -95,14 +98,14 @@ class Caller:
 
 
 def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
-    """Call `hold` in a child process. Returns its exit status, or dies of the signal that ended it."""
+    """Run `hold` in a child process and return its status. Re-raise a forwarded signal that ended the command."""
     watchdog.reserve_standard_descriptors()
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())
     passed_on = {*watchdog.GROUP_SIGNALS, *watchdog.COMMAND_SIGNALS} - blocked
     passed_on = {each for each in passed_on if signal.getsignal(each) != signal.SIG_IGN}
     passed_on |= {signal.SIGWINCH, signal.SIGCONT}
     received: set[tuple[int, bool]] = set()
-    spared = set(watchdog.descendants())  # those of a shell that became this process by `exec`
+    spared = set(watchdog.descendants())  # children of a shell that became this process by `exec`
     ours, theirs = socket.socketpair()
 
     def pass_on(number: int, is_from_terminal: bool) -> None:
@@ -115,7 +118,7 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
             ours.send(bytes((number, is_from_terminal)), socket.MSG_DONTWAIT)
 
     def await_report() -> tuple[int, str, bool] | None:
-        """None if the holder was killed."""
+        """Wait for the holder's (status, message, is_detached), forwarding signals. None if the holder was killed."""
         with _signals_to(pass_on, passed_on), suppress(ConnectionError):
             if line := reports.readline():
                 status, message, is_detached = json.loads(line)
@@ -151,7 +154,7 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
 
 
 def _go_on_in_background(await_message: Callable[[], str]) -> None:
-    """A child takes this process's place, so that signals to the caller's process group still reach the job."""
+    """Fork a child that keeps forwarding the process group's signals to the job after this process exits."""
     if os.fork():
         return
     try:
@@ -171,7 +174,10 @@ def _tell(message: str) -> None:
 
 
 def _has_terminal() -> bool:
-    """There the command stays in the caller's job, so that input, Ctrl-C, Ctrl-Z and pipelines work as ever."""
+    """Return whether there is a controlling terminal.
+
+    If so, the command stays in the caller's process group, so that input, Ctrl-C, Ctrl-Z and pipelines work as usual.
+    """
     try:
         os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK))
     except OSError:
@@ -192,7 +198,10 @@ def _be_holder(hold: Callable[[Caller], Outcome], caller: Caller) -> NoReturn:
 
 @contextmanager
 def _signals_to(receive: OnSignal, numbers: Collection[int]) -> Iterator[None]:
-    """A thread takes the signals, since a handler cannot tell who sent one. They are blocked, and include SIGWINCH."""
+    """During the block, pass the signals to `receive` from a thread, since a signal handler cannot see the sender.
+
+    `numbers` must be blocked already, and must include SIGWINCH, which wakes the thread at the end.
+    """
     mutex, is_over = threading.Lock(), False
 
     def work() -> None:

@@ -43,7 +43,7 @@ def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
 
 
 def _queue(tree: TreeReader, lock: str, names: list[str]) -> list[tuple[Znode, str]]:
-    """The contenders in order, readable or not, each with its state; none if the znode is no lock."""
+    """Return a lock's contenders in order with their states, even unreadable ones. Empty if the znode is not a lock."""
     if not any(recipe_of(name.encode()) for name in names):
         return []
     states = {child_path(lock, each.name): state for each, state in Queue(names).states()}

@@ -1,8 +1,8 @@
 """Runs one command, and kills it with all its descendants by a deadline. Linux only.
 
-The holder starts this file as a process of its own, the watchdog, so that the deadline holds when the holder is killed
-or stopped. It therefore imports only the standard library. The watchdog reads orders from one pipe and writes reports
-to another. As a subreaper it inherits every orphan, so no descendant leaves its sight.
+The lock holder runs this file as a separate process, so that the deadline is enforced even if the holder is killed or
+suspended. It therefore imports only the standard library. The watchdog reads orders (signals and new deadlines) from
+one pipe, and writes reports to another. As a subreaper it inherits every orphan, so no descendant escapes.
 """
 
 from __future__ import annotations
@@ -24,16 +24,18 @@ from typing import NamedTuple, NoReturn
 
 assert sys.platform == "linux"
 
-#: A signal to pass on and whether the terminal sent it; or 0, and the times for SIGTERM (or the pause) and SIGKILL.
+#: A message from the holder: a signal to forward and whether the terminal sent it, or else signal 0 and the new
+#: deadlines for SIGTERM (or the pause) and SIGKILL.
 ORDER = struct.Struct("=B?dd")
-#: From SIGTERM to SIGKILL, for a daemon and when `znoded lock` is gone.
+#: The delay from SIGTERM to SIGKILL when a leftover daemon is stopped, or when `znoded lock` has died.
 KILL_AFTER_S = 2.0
 #: How long the caller waits for the processes that outlive the command, such as a filter of its output.
 LINGER_S = 1.0
-#: A timeout does not count the time for which the machine is suspended, so the clock is read this often.
+#: The longest wait between reads of the clock, since a poll timeout does not count time in system suspend.
 CLOCK_POLL_S = 0.25
 NOT_EXECUTABLE, NOT_FOUND, SIGNALLED = 126, 127, 128
-#: These go to the command's process group, as from a terminal. The others would end its children by accident.
+#: Signals forwarded to the command's whole process group, as a terminal would send them.
+#: COMMAND_SIGNALS go only to the command itself, since they would kill its children by accident.
 GROUP_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM)
 COMMAND_SIGNALS = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGWINCH)
 
@@ -42,19 +44,19 @@ _KILL_POLL_S = 0.005
 
 
 class Report(IntEnum):
-    """The first byte of a report. The second is the command's exit status."""
+    """The first byte of the watchdog's message to the lock holder. The second byte is the command's exit status."""
 
-    #: The command has exited, and its background processes go on. Another report follows.
+    #: The command has exited, but its background processes are still running. Another report follows.
     IN_BACKGROUND = 0
     ENDED = 1
     #: As ENDED, but a daemon had to be stopped.
     STOPPED_DAEMON = 2
-    #: The deadline came, or the orders ended.
+    #: The deadline passed, or the holder closed its pipe.
     STOPPED = 3
 
 
 class Process(NamedTuple):
-    """From /proc/PID/stat."""
+    """A process's parent pid, process group, session and state, from /proc/PID/stat."""
 
     parent: int
     group: int
@@ -63,19 +65,19 @@ class Process(NamedTuple):
 
 
 def now_s() -> float:
-    """The clock of the deadlines, which is the same in every process."""
+    """Return the time on the clock used for deadlines, which is the same in every process."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 def adopt_orphans(adopts: bool) -> None:
-    """Whether descendants whose parent exits become children of this process. Raises OSError."""
+    """Set whether this process is a subreaper, which adopts its orphaned descendants. Raises OSError."""
     arguments = map(ctypes.c_ulong, (adopts, 0, 0, 0))
     if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, *arguments):
         raise OSError(ctypes.get_errno(), "cannot become a subreaper")
 
 
 def restore_locale() -> None:
-    """In the C locale, as under cron, Python sets LC_CTYPE for itself. The command must not inherit that."""
+    """Restore the original LC_CTYPE for the command. Python overrides it in the C locale, as under cron."""
     with open("/proc/self/environ", "rb") as environment:
         given = dict(entry.partition(b"=")[::2] for entry in environment.read().split(b"\0"))
     os.environb.pop(b"LC_CTYPE", None)
@@ -84,31 +86,31 @@ def restore_locale() -> None:
 
 
 def reserve_standard_descriptors() -> None:
-    """Keep new files from the numbers 0 to 2. Those that the caller closed are closed again by `exec`."""
+    """Open /dev/null on any closed descriptor from 0 to 2, so that no new file lands there. `exec` closes it again."""
     while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
         pass
     os.close(descriptor)
 
 
 def inherited_descriptors() -> list[int]:
-    """Those that `exec` passes on."""
+    """Return the open file descriptors that survive `exec`."""
     found = []
     for descriptor in map(int, os.listdir("/proc/self/fd")):
-        with suppress(OSError):  # that of the listing itself
+        with suppress(OSError):  # the descriptor that `listdir` used is closed by now
             if os.get_inheritable(descriptor):
                 found.append(descriptor)
     return found
 
 
 def let_go_of(descriptors: Collection[int]) -> None:
-    """Close the files, but keep their numbers in use."""
+    """Point the descriptors at /dev/null, which closes their files but keeps their numbers in use."""
     with open(os.devnull, "r+b") as nothing:
         for descriptor in descriptors:
             os.dup2(nothing.fileno(), descriptor, inheritable=False)
 
 
 def descendants(spared: Collection[int] = ()) -> dict[int, Process]:
-    """Each descendant by its id, parents first. Not the `spared` ones and their descendants."""
+    """Return this process's descendants by pid, parents first, excluding `spared` and their descendants."""
     children: defaultdict[int, dict[int, Process]] = defaultdict(dict)
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         if pid not in spared and (process := _process(pid)):
@@ -127,9 +129,10 @@ def _process(pid: int) -> Process | None:
 
 
 def _is_background_child(pid: int) -> bool:
-    """Any child but a daemon, such as gpg-agent, which has left the session and has no standard output.
+    """Return whether `pid` is a child of this process and not a daemon.
 
-    A zombie counts until it is collected, so that the children that it leaves are not missed.
+    A daemon, such as gpg-agent, has left the session and has no standard output. A zombie counts as a child until it is
+    reaped, so that its orphans are not missed.
     """
     process = _process(pid)
     if process is None or process.parent != os.getpid():
@@ -142,7 +145,7 @@ def _is_background_child(pid: int) -> bool:
 
 
 def kill_descendants(spared: Collection[int] = ()) -> None:
-    """Return when all are gone. One that this user may not kill is waited for."""
+    """Kill all descendants except `spared`, and wait until they are gone, even those that this user may not kill."""
     pause_s = _KILL_POLL_S
     while pids := descendants(spared):
         for pid in pids:
@@ -155,7 +158,7 @@ def kill_descendants(spared: Collection[int] = ()) -> None:
 
 
 def is_command_paused(watchdog_pid: int) -> bool:
-    """Whether no descendant but the watchdog can run. One that waits for a disk stops when that wait ends."""
+    """Return whether all descendants but the watchdog are stopped. Disk sleep counts, since the stop follows it."""
     return all(process.state in b"TtDZX" for pid, process in descendants().items() if pid != watchdog_pid)
 
 
@@ -165,9 +168,10 @@ def _send(target: int, number: int) -> None:
 
 
 class _Watchdog:
-    """`group` is the process group for the command; 0 gives it one of its own. `blocked` is its signal mask.
+    """Runs the command, forwards signals to it, and stops it when the lock holder's deadline passes.
 
-    With `grace_s`, the command is paused at its deadline, and killed only if no new deadline comes for that long.
+    `group` is the command's process group, or 0 for a new group. `blocked` is its signal mask. With `grace_s`, the
+    command is paused at its deadline, and killed only if no new deadline arrives within that time.
     """
 
     def __init__(
@@ -179,7 +183,7 @@ class _Watchdog:
         self._blocked = blocked
         self._command = command
         self._grace_s = grace_s
-        #: Not those that the user had suspended, which stay so.
+        #: The pids that the watchdog paused. Processes that the user had suspended are left out, and stay suspended.
         self._paused: set[int] = set()
         self._pid = 0
         self._status: int | None = None
@@ -233,7 +237,7 @@ class _Watchdog:
         return Report.ENDED
 
     def _pause(self) -> None:
-        """Stop every descendant, also those that are forked meanwhile."""
+        """Send SIGSTOP to every descendant, including those that are forked meanwhile."""
         sent: set[int] = set()
         while running := [pid for pid, process in descendants().items() if process.state != b"T" and pid not in sent]:
             for pid in running:
@@ -242,7 +246,7 @@ class _Watchdog:
         self._paused |= sent
 
     def _resume(self) -> None:
-        """Continue children before their parents, so that a shell does not see a stopped job."""
+        """Resume the paused processes, children first, so that a shell does not see a stopped job."""
         for pid in reversed(descendants() if self._paused else {}):
             if pid in self._paused:
                 _send(pid, signal.SIGCONT)
@@ -253,18 +257,18 @@ class _Watchdog:
             os.write(self._reports, bytes((report, self._status or 0)))
 
     def _start(self) -> None:
-        # When one end of this pipe closes, as when the watchdog is killed, the kernel kills the other end's owner.
+        # If this pipe closes, as when the watchdog is killed, the kernel sends SIGKILL to the command (see `_execute`).
         ends = os.pipe()
         self._tripwire = ends[1]
         self._pid = os.fork()
         if not self._pid:
             _execute(self._command, self._group, self._blocked, ends)
-        with suppress(OSError):  # whichever of the two comes first
+        with suppress(OSError):  # the child makes the same call, and either may run first
             os.setpgid(self._pid, self._group)
         let_go_of(inherited_descriptors())
 
     def _wait(self, until_s: float) -> None:
-        """Until then, or until a child exits or orders come. Carries out all orders that have come."""
+        """Wait for `until_s`, a child's exit or a message from the holder, and handle all pending messages."""
         poll = select.poll()
         poll.register(self._child_exited, select.POLLIN)
         if self._orders is not None:
@@ -288,7 +292,7 @@ class _Watchdog:
             if number != signal.SIGWINCH:
                 self._status = SIGNALLED + number
         elif is_from_terminal and self._group:
-            pass  # the command got the signal as `znoded lock` did
+            pass  # the terminal has already sent the signal to the command
         elif number not in GROUP_SIGNALS:
             if self._status is None:
                 _send(self._pid, number)
@@ -313,7 +317,7 @@ class _Watchdog:
 
 
 def _execute(command: list[str], group: int, blocked: list[int], tripwire: tuple[int, int]) -> NoReturn:
-    """In the child: become the command, or exit as a shell does."""
+    """Exec the command in the forked child. On failure, exit with 126 or 127 as a shell does."""
     status = NOT_EXECUTABLE
     try:
         os.setpgid(0, group)
@@ -321,7 +325,7 @@ def _execute(command: list[str], group: int, blocked: list[int], tripwire: tuple
             fcntl.fcntl(end, fcntl.F_SETOWN, os.getpid() if group else -os.getpid())
             fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
             fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
-        for number in signal.valid_signals():  # Python's own settings; what the caller ignores stays ignored
+        for number in signal.valid_signals():  # undo Python's handlers; signals that the caller ignores stay ignored
             if callable(signal.getsignal(number)) or number in (signal.SIGPIPE, signal.SIGXFSZ):
                 signal.signal(number, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
