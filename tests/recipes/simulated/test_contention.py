@@ -12,12 +12,12 @@ from znoded.common.tenure import Tenure
 PLANTED = {
     "lock-lets-everybody-in": ("recipes.names.Queue.predecessor", lambda *_: None, "one holder|tokens rise"),
     "lease-is-trusted-too-long": (
-        "tenure.Tenure.certain_until_s",
+        "common.tenure.Tenure.certain_until_s",
         property(lambda self, real=Tenure.certain_until_s: real.fget(self) + self.session_timeout_s),
         "the session outlasts",
     ),
     "confirmation-counts-from-its-reply": (
-        "tenure.Tenure.heard",
+        "common.tenure.Tenure.heard",
         lambda self, _sent_s, now_s, real=Tenure.heard: real(self, now_s, now_s),
         "the session outlasts",
     ),
