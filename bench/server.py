@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
-from znoded.common.word_client import ask_word
+from znoded.common.word_client import send_word
 from znoded.testing.ports import HOST
 from znoded.testing.process import Process
 
@@ -113,5 +113,5 @@ def cpu_seconds(pid: int) -> float:
 def four_letter_word(port: int, word: bytes, timeout_s: float = 2.0) -> bytes:
     """What the server on a loopback port answers to a four-letter word; b"" while nothing answers there."""
     with contextlib.suppress(OSError):
-        return ask_word((LOOPBACK, port), word, timeout_s).encode()
+        return send_word((LOOPBACK, port), word, timeout_s).encode()
     return b""

@@ -14,7 +14,7 @@ from znoded.config import data_warnings, load_toml, load_zoo_cfg, parse
 from znoded.config.options import MEMBER_OPTIONS
 from znoded.config.protections import protection_warnings
 from znoded.config.zoo_cfg.sasl import jaas_file
-from znoded.daemon.newcomer import MemberOrGuest
+from znoded.daemon.newcomer import MemberOrProxy
 from znoded.daemon.options import FrontEndOptions, parameters
 from znoded.daemon.service import ServerService, process_service
 
@@ -67,5 +67,5 @@ def _hold_level(text: str) -> int:
 
 def makeService(options: Options) -> MultiService:
     """Create the service that runs one member and its admin listener."""
-    features = MemberOrGuest(options["zoo-cfg"], options["config"]).features
+    features = MemberOrProxy(options["zoo-cfg"], options["config"]).features
     return process_service(options, partial(ServerService, "member", options.config, features))

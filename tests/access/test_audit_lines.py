@@ -16,7 +16,7 @@ from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, EmptyRecord, SetAclRequest, SetDataRequest
 from znoded.tree.acl import SUPER, digest_id
 from znoded.tree.commands import TXN, encode_command, encode_identities
-from znoded.tree.proposals import made_reconfig, refused_reconfig
+from znoded.tree.proposals import accepted_reconfig, refused_reconfig
 from znoded.tree.txn_records import NONE_FAILED, Kind, OpResult, TxnOp, TxnReply, TxnRequest
 
 ADDRESS = b"ip", b"192.0.2.7"
@@ -52,7 +52,7 @@ def test_a_line_names_each_identity_without_its_secret():
 
 def test_a_reconfig_is_logged_for_the_client_that_asked_for_it():
     asked, start = command(Op.RECONFIG, None, [ADDRESS]), "user=192.0.2.7 ip=192.0.2.7 operation=reconfig"
-    assert lines(made_reconfig(asked, b"members", b"text")) == [f"{start} znode=/zookeeper/config result=success"]
+    assert lines(accepted_reconfig(asked, b"members", b"text")) == [f"{start} znode=/zookeeper/config result=success"]
     assert lines(refused_reconfig(asked, DENIED), DENIED) == [f"{start} znode=/zookeeper/config result=failure"]
 
 

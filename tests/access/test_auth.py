@@ -80,9 +80,9 @@ def test_only_the_scheme_reads_sets_the_read_mode():
 def test_an_identity_is_held_and_counted_once():
     held, gained, together = (ADDRESS, APP), (APP, OPS), (ADDRESS, APP, OPS)
     assert auth.with_identities(held, gained) == (together, encode_identities(together))
-    auth.require_room(held, gained, 25)
+    auth.check_identity_limit(held, gained, 25)
     with pytest.raises(auth.AuthFailed, match="25.*24.*limits.identity_bytes_per_connection"):
-        auth.require_room(held, gained, 24)
+        auth.check_identity_limit(held, gained, 24)
 
 
 def test_who_is_a_superuser_and_who_depends_on_the_list_of_users():
@@ -97,7 +97,7 @@ def test_who_is_a_superuser_and_who_depends_on_the_list_of_users():
         ((b"x509", b"super"), False, [], False),
     ]:
         assert logins.with_superuser(identity, CONFIG) == (identity, *[SUPER] * is_super)
-        assert auth.withdrawable_superusers((ADDRESS, identity), CONFIG) == withdrawable
+        assert auth.revocable_superusers((ADDRESS, identity), CONFIG) == withdrawable
         assert logins.has_removed_user((ADDRESS, APP, identity), CONFIG) == is_removed
     assert [logins.sasl_identities(each, CONFIG) for each in (b"\xff:", b"eve:", b"app", b"app:a")] == [
         (),
@@ -110,7 +110,7 @@ def test_who_is_a_superuser_and_who_depends_on_the_list_of_users():
 def test_one_of_the_required_schemes_is_enough():
     config = AuthConfig(require=("x509", "sasl"))
     assert [logins.has_required((ADDRESS, each), config) for each in (APP, SUPER)] == [True, False]
-    assert "x509 or sasl" in logins.what_is_required(config)
+    assert "x509 or sasl" in logins.login_required_text(config)
 
 
 def test_a_connection_may_log_in_again_and_gets_a_new_nonce():

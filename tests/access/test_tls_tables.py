@@ -17,7 +17,7 @@ from twisted.internet.testing import AccumulatingProtocol, StringTransport
 from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from tests.support.waiting import wait_until
-from znoded.access.tls import secured, settings_of
+from znoded.access.tls import settings_of, with_tls
 from znoded.config import ConfigError
 from znoded.config.tls_tables import TLS_1_2_SUITES, ServerTlsConfig
 from znoded.net.tls import transport as tls_transport
@@ -162,8 +162,8 @@ def test_an_http_listener_with_tls_takes_plain_requests_only_on_a_shared_port(pk
     wrapped, transport = Factory.forProtocol(AccumulatingProtocol), StringTransport()
     wrapped.protocolConnectionMade = None
     table = ServerTlsConfig(certificate=str(pki.issue("server").pem), port_unification=is_shared)
-    transport.protocol = secured(table, wrapped, Clock()).buildProtocol(transport.getPeer())
+    transport.protocol = with_tls(table, wrapped, Clock()).buildProtocol(transport.getPeer())
     transport.protocol.makeConnection(transport)
     transport.protocol.dataReceived(b"GET / HTTP/1.1")
     assert (isinstance(transport.protocol, AccumulatingProtocol), transport.disconnecting) == (is_shared, not is_shared)
-    assert secured(None, wrapped, Clock()) is wrapped
+    assert with_tls(None, wrapped, Clock()) is wrapped

@@ -14,7 +14,7 @@ ALARMS = [{"subject": "member 3", "log_index": 77, "time_ms": ANY}]
 def alarmed(is_stored):
     server = ApiHarness()
     server.replica.reaches_leader = is_stored
-    server.member.alarms.found("member 3", 77)
+    server.member.alarms.report_divergence("member 3", 77)
     server.settle()
     return server, Admin.of(server)
 

@@ -30,7 +30,7 @@ def tree():
     tree.raw.history.log.block_changes, tree.raw.history.log.segment_bytes = 8, 8000
     tree.ann, tree.bob = tree.session(1, ANN), tree.session(2)
     clock = Clock()
-    reads = Reads(tree.raw, SimpleNamespace(serving=True, turns_clients_away=False), None, clock)
+    reads = Reads(tree.raw, SimpleNamespace(serving=True, rejects_clients=False), None, clock)
 
     def settle():
         while any(call.getTime() <= clock.seconds() for call in clock.getDelayedCalls()):
@@ -197,7 +197,7 @@ def test_a_time_that_a_restore_has_lost_is_refused(tree, monkeypatch):
 
 def test_pages_that_wait_for_a_leader_hold_up_no_serializable_one(tree):
     clock, silent = Clock(), SimpleNamespace(confirm=lambda _confirmed: None)
-    reads = Reads(tree.raw, SimpleNamespace(serving=True, turns_clients_away=False), silent, clock)
+    reads = Reads(tree.raw, SimpleNamespace(serving=True, rejects_clients=False), silent, clock)
     admin = Admin(Changes(reads), SubtreeChanges(reads), clock=clock, settle=lambda: clock.advance(0))
     for route in ["history", "changes"] * LARGE_PAGES:
         admin.send(f"/znode/{route}?path=/")

@@ -58,7 +58,7 @@ def test_a_filter_looks_at_the_name_alone_in_any_case(server):
 
 def test_without_a_leader_a_read_is_refused_unless_it_is_serializable_or_marked_stale(server, monkeypatch):
     availability = server.member.availability
-    monkeypatch.setattr(type(availability), "turns_clients_away", True)
+    monkeypatch.setattr(type(availability), "rejects_clients", True)
     assert server.admin.json("/ui/api/znode?path=/r")[1]["stale"] is True
     for path in "/znode", "/znode/children", "/znode/subtree":
         assert server.admin.ask(f"{path}?path=/r").status == 503, path
@@ -74,7 +74,7 @@ def test_a_past_revision_is_read_even_without_a_leader(server, monkeypatch):
     revision = server.put("/r/a", b"old")
     server.put("/r/a", b"new")
     server.put("/r/a/y")
-    monkeypatch.setattr(type(server.member.availability), "turns_clients_away", True)
+    monkeypatch.setattr(type(server.member.availability), "rejects_clients", True)
     znode, children, below = (
         server.admin.json(f"/znode{route}?path=/r/a&revision={revision}")[1] for route in ("", "/children", "/subtree")
     )

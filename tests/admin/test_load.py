@@ -150,7 +150,7 @@ def test_the_reactor_has_a_turn_between_reports_that_take_long(server, monkeypat
         server.clock.callLater(0, steps.append, "turn")
         return {}
 
-    monkeypatch.setattr(load, "folded", slow)
+    monkeypatch.setattr(load, "fold_paths", slow)
     monkeypatch.setattr(scheduler_of(server.clock), "clock", lambda: steps.count("report"))  # each takes a second
     for end in [begin(server) for _ in range(3)]:
         end()

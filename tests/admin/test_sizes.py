@@ -52,7 +52,7 @@ def test_walks_are_limited_and_one_ends_when_its_caller_goes(server, monkeypatch
     admin, steps = Admin.of(server), []
     with monkeypatch.context() as patch:
         patch.setattr(sizes, "_walk", endless)
-        callers = [admin.send("/znode/sizes?path=/w") for _ in range(sizes.WALKS_MOST)]
+        callers = [admin.send("/znode/sizes?path=/w") for _ in range(sizes.MAX_WALKS)]
         refused = admin.send("/znode/sizes?path=/w")
         while not refused.transport.value():
             server.clock.rightNow += 0.5

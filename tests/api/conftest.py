@@ -36,8 +36,8 @@ def logged() -> Iterator[Sequence[LogEvent]]:
 @pytest.fixture
 def _all_wide(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every parent counts as wide, and a slice is short."""
-    monkeypatch.setattr(queues, "SHORT", 0)
-    monkeypatch.setattr(queues, "NARROW", 0)
-    monkeypatch.setattr(queues, "CHANGES", 2)
+    monkeypatch.setattr(queues, "MAX_UNCACHED", 0)
+    monkeypatch.setattr(queues, "MAX_SCAN_AT_ONCE", 0)
+    monkeypatch.setattr(queues, "BATCH_CHANGES", 2)
     monkeypatch.setattr(slices, "SLICE", 2)
-    monkeypatch.setattr(history, "WIDE", 0)
+    monkeypatch.setattr(history, "MAX_SORTED_CHILDREN", 0)

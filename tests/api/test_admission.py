@@ -194,8 +194,8 @@ def test_a_drain_lets_a_write_finish_and_closes_each_connection(api):
 def test_the_limits_that_other_tests_shrink_are_those_of_the_manual():
     assert (subtree_delete.BATCH_KEYS, subtree_delete.BATCH_BYTES) == (128, MIB)
     assert (multiplexer.ACTIVE_BYTES, multiplexer.PENDING_BYTES, api_rules.WAITING_BYTES) == (2 * MIB, 4 * MIB, MIB)
-    assert (operations.PAGE_BYTES, replay.LINE_BYTES, request.COMMAS_MOST) == (4 * MIB, 64 * MIB, 100_000)
-    assert (locks.WITHDRAWALS, locks.DELETIONS_LOOKED_AT, lock_operations.WAITERS_TOLD) == (256, 1000, 1000)
+    assert (operations.PAGE_BYTES, replay.LINE_BYTES, request.MAX_COMMAS) == (4 * MIB, 64 * MIB, 100_000)
+    assert (locks.MAX_WITHDRAWALS, locks.MAX_DELETIONS_SCANNED, lock_operations.MAX_LISTED) == (256, 1000, 1000)
 
 
 def test_a_balancer_waits_for_its_header_within_the_connection_limit_and_the_handshake_timeout(logged):

@@ -78,7 +78,7 @@ def test_every_read_works_by_get(api: ApiHarness):
 @pytest.mark.parametrize("wide", [3, 2000])
 @pytest.mark.parametrize("limit", [1, 2, 1000])
 def test_a_listing_has_one_level_now_and_in_the_past(api: ApiHarness, monkeypatch, limit, wide):
-    monkeypatch.setattr(history, "WIDE", wide)
+    monkeypatch.setattr(history, "MAX_SORTED_CHILDREN", wide)
     below = [f"/p/{name}/{number}" for name in ("a", "a-b", "z") for number in range(110)]
     then = put_all(api, [*below, "/p/a.b", "/p/a0", "/p/é", "/p-other/x", "/pp"])
     api.done("delete", {"key": "/p/a-b", "recursive": True})

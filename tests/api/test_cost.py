@@ -87,7 +87,7 @@ OPERATIONS, ADMIN_ROUTES = list(calls("", "", "", 0)), list(admin_calls("", "", 
 
 @pytest.fixture(autouse=True)
 def _one_stream_a_turn(monkeypatch):
-    monkeypatch.setattr(feed, "TURN_S", -1)
+    monkeypatch.setattr(feed, "TIME_SLICE_S", -1)
 
 
 def filled(shape, count=ZNODES, **keys):
@@ -362,7 +362,7 @@ def test_a_line_that_cannot_be_made_ends_its_stream_with_compacted(many, monkeyp
     log = api.member.tree.history.log
     log.pack_ahead()
     if cause == "too long":
-        api.site.feed.past._line_limit_bytes = 1000
+        api.site.feed.replay._line_limit_bytes = 1000
     else:
         encoded = replay.EncodedChange
         monkeypatch.setattr(replay, "EncodedChange", lambda *each: log.drop_all(revision) or encoded(*each))

@@ -23,7 +23,7 @@ def test_a_write_that_is_not_committed_in_ten_seconds_has_an_unknown_outcome(api
 
 
 def test_a_write_that_was_never_sent_is_safe_to_repeat(monkeypatch):
-    monkeypatch.setattr(local_session, "WAITING_WRITES", 1)
+    monkeypatch.setattr(local_session, "MAX_WAITING_WRITES", 1)
     api = ApiHarness(**{"limits.outstanding_per_connection": 2})
     clients = {key: send(api, "txn", {"then": [put(key)]}) for key in (f"/{number}" for number in range(6))}
     stall_log(api, 10)

@@ -23,13 +23,13 @@ ANY = wire.i4(-1)
 @pytest.fixture(autouse=True)
 def _long_turns(monkeypatch):
     """A turn of the feed does not end by the real clock."""
-    monkeypatch.setattr(feed, "TURN_S", 1e9)
+    monkeypatch.setattr(feed, "TIME_SLICE_S", 1e9)
 
 
 @pytest.fixture
 def _large_revisions(monkeypatch):
     """A revision of more than two changes is read in steps of one."""
-    for module, name in ((feed, "CHANGES"), (replay, "CHANGES"), (replay, "SPARSE_CHANGES")):
+    for module, name in ((feed, "BATCH_CHANGES"), (replay, "CHUNK_CHANGES"), (replay, "SPARSE_CHANGES")):
         monkeypatch.setattr(module, name, 2)
     monkeypatch.setattr(history, "EXTRA_CHANGES", 0)
     monkeypatch.setattr(history, "STEP_CHANGES", 1)
@@ -213,7 +213,7 @@ def test_streams_are_written_in_turns_when_time_is_short(api, monkeypatch):
     clients = [watch(api, "key=/a") for _ in range(3)]
     delays = api.member.state.stats.watch_delays
     for turn_s, most in ((1e9, 3), (-1, 1)):
-        monkeypatch.setattr(feed, "TURN_S", turn_s)
+        monkeypatch.setattr(feed, "TIME_SLICE_S", turn_s)
         write_together(api, [put("/a")])
         served, timed = [], sum(delays.counts)
         for _ in range(6):
@@ -225,7 +225,7 @@ def test_streams_are_written_in_turns_when_time_is_short(api, monkeypatch):
 
 def test_queued_and_past_lines_are_sent_in_bounded_pieces_that_streams_share(api, monkeypatch):
     monkeypatch.setattr(streams, "SLICE_BYTES", 5000)
-    monkeypatch.setattr(replay, "PORTION_BYTES", 5000)
+    monkeypatch.setattr(replay, "CHUNK_BYTES", 5000)
     live = [writes_to(watch(api, "key=/a")) for _ in range(2)]
     first, *_ = write_together(api, *[[put("/a", "x" * 1000)]] * 7)
     api.settle()
@@ -275,7 +275,7 @@ def test_a_revision_that_is_too_long_for_a_line_ends_its_stream(monkeypatch, req
 @pytest.mark.usefixtures("_large_revisions")
 @pytest.mark.parametrize("first_client", ["reads", "stalls", "leaves"])
 def test_large_revisions_are_encoded_one_at_a_time_and_once(api, monkeypatch, first_client):
-    monkeypatch.setattr(feed, "TURN_S", -1)
+    monkeypatch.setattr(feed, "TIME_SLICE_S", -1)
     early, _ = write_together(api, [put("/other")], [put("/other")])
     revision, encoded, encode = write(api, *[put("/a"), put("/b")] * 4), [], replay.EncodedChange
     monkeypatch.setattr(replay, "EncodedChange", lambda tree, each: encoded.append(each.path) or encode(tree, each))
@@ -352,7 +352,7 @@ def test_a_stream_that_reads_the_history_keeps_no_line_of_its_group_in_memory(ap
 
 
 def test_each_burst_is_sent_to_its_end_without_a_further_write(api, monkeypatch):
-    monkeypatch.setattr(feed, "TURN_S", -1)
+    monkeypatch.setattr(feed, "TIME_SLICE_S", -1)
     client = watch(api, "key=/a")
     for _ in range(2):
         revisions = write_together(api, *[[put("/a")]] * 5)

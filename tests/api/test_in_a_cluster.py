@@ -8,7 +8,7 @@ import pytest
 
 from tests.api.follower import FollowersApi
 from tests.api.streams import ALICE, ONLY_CREATOR
-from znoded.api.waiting import PATIENCE_S
+from znoded.api.waiting import WAIT_TIMEOUT_S
 from znoded.tree.history.history import Compacted
 from znoded.tree.history.segment import Unreadable
 
@@ -21,7 +21,7 @@ def api() -> FollowersApi:
 def cut_off(api: FollowersApi) -> None:
     api.replica.reaches_leader = False
     api.pass_time(8)
-    assert api.member.availability.turns_clients_away
+    assert api.member.availability.rejects_clients
 
 
 def test_a_read_that_nobody_confirms_ends_with_a_name(api: FollowersApi) -> None:
@@ -29,7 +29,7 @@ def test_a_read_that_nobody_confirms_ends_with_a_name(api: FollowersApi) -> None
         api.replica.answers = answers
         client = api.dial()
         client.send("get", {"key": "/"})
-        api.pass_time(PATIENCE_S + 1)
+        api.pass_time(WAIT_TIMEOUT_S + 1)
         assert client.answer()[1]["error"]["code"] == "not_leader"
     for then in api.replica.asked:
         then(True)  # too late, and no harm

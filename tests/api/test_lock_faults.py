@@ -91,7 +91,7 @@ def test_an_interrupted_acquire_claims_a_withdrawal_only_if_nothing_is_left(api,
 def test_a_takeover_that_is_interrupted_during_its_look_at_the_queue_is_withdrawn(api, wish):
     hold(api)
     start(api, "lock/acquire", wish)
-    api.member.state.disown_answers()  # so that no queue is kept
+    api.member.state.invalidate_reads()  # so that no queue is kept
     api.pass_time(1)
     send(api, "lock/acquire", wish).drop()
     api.pass_time(2)
@@ -261,7 +261,7 @@ def test_a_waiter_whose_session_is_ending_does_not_wait_again(api, wish):
 
 
 def test_only_a_withdrawal_that_waits_for_its_turn_gets_more_than_two_seconds(api, wish, monkeypatch):
-    monkeypatch.setattr(locks, "WITHDRAWALS", 1)
+    monkeypatch.setattr(locks, "MAX_WITHDRAWALS", 1)
     hold(api)
     clients = [start(api, "lock/acquire", wish | {"contender": name * 32, "timeout_ms": 1000}) for name in "abc"]
     stall_log(api, 2)

@@ -65,11 +65,11 @@ class Lock:
 
 @pytest.mark.parametrize(("short", "narrow", "changes"), [(32, 1000, 500), (1, 1000, 500), (1, 4, 2), (0, 0, 1)])
 def test_every_view_of_a_lock_follows_its_queue(api, logged, monkeypatch, short, narrow, changes):
-    for name, value in {"SHORT": short, "NARROW": narrow, "CHANGES": changes}.items():
+    for name, value in {"MAX_UNCACHED": short, "MAX_SCAN_AT_ONCE": narrow, "BATCH_CHANGES": changes}.items():
         monkeypatch.setattr(queues, name, value)
-    monkeypatch.setattr(locks, "SHORT", short)
+    monkeypatch.setattr(locks, "MAX_UNCACHED", short)
     monkeypatch.setattr(reads, "SLICE", 2)
-    monkeypatch.setattr(lock_operations, "WAITERS_TOLD", 2)
+    monkeypatch.setattr(lock_operations, "MAX_LISTED", 2)
     lock = Lock(api, chance := Random(short + narrow))
     for _ in range(30):
         chance.choice([lock.acquire] + [lock.release, lock.release, lock.retry, lock.disturb] * (len(lock.queue) > 5))()
@@ -88,7 +88,13 @@ def fill(api, count, lock="/l"):
 @pytest.fixture
 def parsed(api, monkeypatch):
     """Returns how many names a look at a lock parses. A queue of 3 is kept, and one of 6 is wide."""
-    for name, value in {"SHORT": 2, "NARROW": 5, "QUEUES": 3, "WIDE_QUEUES": 2, "CHANGES": 2}.items():
+    for name, value in {
+        "MAX_UNCACHED": 2,
+        "MAX_SCAN_AT_ONCE": 5,
+        "MAX_QUEUES": 3,
+        "MAX_LONG_QUEUES": 2,
+        "BATCH_CHANGES": 2,
+    }.items():
         monkeypatch.setattr(queues, name, value)
     paths, parse = [], queues.parse
     monkeypatch.setattr(queues, "parse", lambda path, token: paths.append(path) or parse(path, token))
@@ -106,7 +112,7 @@ def test_the_queues_that_were_used_last_are_kept(api, parsed):
         fill(api, count, f"/{name}")
     assert [parsed(f"/{name}") for name in "abcssadacb"] == [3, 5, 5, 2, 2, 0, 5, 0, 0, 5]
     assert [parsed(f"/{name}") for name in "xybxzxby"] == [6, 6, 0, 0, 6, 0, 0, 6]
-    api.member.state.disown_answers()
+    api.member.state.invalidate_reads()
     assert [parsed("/y"), parsed("/y")] == [6, 0]
 
 
@@ -168,7 +174,7 @@ def test_info_lists_the_contenders_that_fit_and_always_the_holder(api, monkeypat
     fill(api, 6)
     contender_bytes = len(key(0)) + 4 + 1 + 68
     for limit_bytes, count in ((4 * contender_bytes, 3), (4 * contender_bytes - 1, 2), (1, 0)):
-        monkeypatch.setattr(lock_operations, "TOLD_BYTES", limit_bytes)
+        monkeypatch.setattr(lock_operations, "MAX_LISTED_BYTES", limit_bytes)
         info = api.done("lock/info?lock=/l")
         assert (info["holder"]["key"], len(info["waiters"]), info["waiting"]) == (key(0), count, 5)
 

@@ -14,7 +14,7 @@ from tests.jute.factory import i4, request, string
 from tests.server.harness import OPEN_ACL, Client, create
 from znoded.api.backend import Backend
 from znoded.api.locks import locks
-from znoded.api.locks.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
+from znoded.api.locks.locks import WITHDRAW_RETRY_S, WITHDRAW_TIMEOUT_S, Locks
 from znoded.jute.ops import Op
 from znoded.tree.history import history
 
@@ -204,7 +204,7 @@ def test_a_request_that_was_held_up_until_the_release_does_not_take_the_lock_ane
     api: ApiHarness, session: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader_is_back: Deferred[None] = Deferred()
-    monkeypatch.setattr(Backend, "fresh", lambda _backend: leader_is_back)
+    monkeypatch.setattr(Backend, "read_barrier", lambda _backend: leader_is_back)
     late = acquire(api, session, contender=contender(1))
     monkeypatch.undo()
     assert release(api, session, token(acquire(api, session, contender=contender(1))))
@@ -283,7 +283,7 @@ def test_a_waiter_is_answered_in_time_although_it_cannot_leave_the_queue_yet(
     token(acquire(api, session))
     waiting = acquire(api, other, timeout_ms=1000)
     api.replica.writable = False
-    api.pass_time(1 + WITHDRAW_PATIENCE_S)
+    api.pass_time(1 + WITHDRAW_TIMEOUT_S)
     assert waiting.answer()[1]["error"]["code"] == "outcome_unknown"  # this member may end before it can
     assert len(children(api)) == 2
     api.replica.writable = True
@@ -393,14 +393,14 @@ def test_since_when_is_not_looked_for_behind_too_many_changes(
     acquire(api, other)
     api.member.tree.history.log._close_newest()
     assert info(api)["held_since_ms"] is not None
-    monkeypatch.setattr(history, "LOOK_BACK_BYTES", 1)
+    monkeypatch.setattr(history, "DELETION_SCAN_BYTES", 1)
     assert info(api)["held_since_ms"] is None
 
 
 def test_since_when_is_not_looked_for_behind_too_many_who_left(
     api: ApiHarness, session: str, other: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(locks, "DELETIONS_LOOKED_AT", 2)
+    monkeypatch.setattr(locks, "MAX_DELETIONS_SCANNED", 2)
     acquire(api, session)
     for is_known in (True, True, False):
         assert acquire(api, other, timeout_ms=0).answer()[1]["error"]["code"] == "lock_timeout"
@@ -650,7 +650,7 @@ def test_an_acquire_that_its_withdrawal_overtook_gives_up(
     before = set(api.member.tree.nodes)
     leader_is_back: Deferred[None] = Deferred()
     with monkeypatch.context() as patch:
-        patch.setattr(Backend, "fresh", lambda _backend: leader_is_back)
+        patch.setattr(Backend, "read_barrier", lambda _backend: leader_is_back)
         late = acquire(api, session, contender=contender(1))
     assert not withdraw(api, session)
     assert set(api.member.tree.nodes) == before

@@ -81,7 +81,7 @@ def test_a_burst_is_started_in_portions_and_a_pending_call_can_be_cancelled(
     for _ in range(10):
         connection.send("lock/acquire", {"session": session, "lock": "/lock"})
     api.turn()
-    assert len(api.site.answering) <= 2
+    assert len(api.site.in_flight) <= 2
     connection.write(10, multiplex.CANCEL)
     assert connection.results() == {1: "ok", 10: "stopping"}
     assert api.site.locks.waiting_count == 8
@@ -96,7 +96,7 @@ def queue_up(connection: Connection, count: int) -> list[int]:
 
 
 def test_many_withdrawals_take_turns_and_are_all_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(locks, "WITHDRAWALS", 2)
+    monkeypatch.setattr(locks, "MAX_WITHDRAWALS", 2)
     api = ApiHarness()
     many, other = Connection(api), Connection(api, "127.0.0.2")
     calls, (single,) = queue_up(many, 21), queue_up(other, 1)
@@ -173,7 +173,7 @@ def test_the_end_of_a_connection_leaves_nothing(api: ApiHarness, is_drained: boo
     api.settle()
     site: Any = api.site
     assert len(api.member.tree.children[b"/lock"]) == 1
-    assert (site.answering, len(site.feed), site.bodies_bytes, site.reservations._by_host) == ({}, 0, 0, {})
+    assert (site.in_flight, len(site.feed), site.bodies_bytes, site.reservations._by_host) == ({}, 0, 0, {})
 
 
 def test_only_an_idle_connection_times_out(api: ApiHarness) -> None:

@@ -14,7 +14,7 @@ def api():
 def begin_expiry(api, answer):
     """The leader's decision, with a disk that has not finished the write."""
     live = api.member.sessions.get(int(answer["id"], 16))
-    live.heard_ms -= 2 * live.timeout_ms
+    live.contact_ms -= 2 * live.timeout_ms
     api.member.sessions.reopen([live])
     api.member._session_clock._expire(api.member.state.monotonic_ms())
     assert live.closing

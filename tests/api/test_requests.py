@@ -87,7 +87,7 @@ def test_a_wrong_parameter_is_named_on_both_kinds_of_connection(api):
 
 
 def test_a_body_must_be_json_with_few_enough_commas(api, monkeypatch):
-    monkeypatch.setattr(request, "COMMAS_MOST", 3)
+    monkeypatch.setattr(request, "MAX_COMMAS", 3)
     assert [api.refused("get", {"key": "/" + "," * count}) for count in (3, 4)] == ["no_such_key", "bad_request"]
     assert api.done("get", {"key": "/"}, headers={"Content-Type": "Application/JSON ; charset=utf-8"})
     assert outcome(api.ask("get", method="POST")) == {"code": "bad_request", "field": "Content-Type"}
@@ -206,11 +206,11 @@ def test_nothing_is_sent_to_a_client_that_has_left_and_its_memory_is_freed(api):
     client = send(api, "txn", {})
     client.drop()
     api.settle()
-    assert (client.is_answered, api.site.bodies_bytes, api.site.answering) == (False, 0, {})
+    assert (client.is_answered, api.site.bodies_bytes, api.site.in_flight) == (False, 0, {})
 
 
 def test_an_internal_error_is_logged(api, logged, monkeypatch):
-    monkeypatch.setattr(api.site.backend, "fresh", broken)
+    monkeypatch.setattr(api.site.backend, "read_barrier", broken)
     assert (api.refused("get?key=/"), failures(logged)) == ("internal", [ZeroDivisionError])
 
 

@@ -66,7 +66,7 @@ def test_progress_is_told_after_all_before_it(api: ApiHarness) -> None:
 @pytest.fixture
 def take_turn(api, monkeypatch):
     """Gives one stream one step, as on a busy member. Nothing else gives streams a turn."""
-    monkeypatch.setattr(feed, "TURN_S", -1)
+    monkeypatch.setattr(feed, "TIME_SLICE_S", -1)
     monkeypatch.setattr(api.site.feed, "_run_later", lambda: None)
     return api.site.feed._run
 
@@ -83,7 +83,7 @@ def test_a_stream_catches_up_although_something_is_written_between_all_its_turns
 
 
 def test_a_stream_that_catches_up_slowly_reports_only_what_it_has_sent(api, take_turn, monkeypatch):
-    monkeypatch.setattr(replay, "CHANGES", 2)
+    monkeypatch.setattr(replay, "CHUNK_CHANGES", 2)
     revisions = [api.put("/a") for _ in range(9)]
     client = watch(api, f"key=/a&after={revisions[0]}")
     api.pass_time(8)
@@ -136,11 +136,11 @@ def test_many_groups_are_served_in_turns(api: ApiHarness, monkeypatch: pytest.Mo
     for client in clients:
         client.lines()
     feed = api.site.feed
-    wake = api.site.backend.waiting.woken
-    monkeypatch.setattr(api.site.backend.waiting, "woken", [])
+    wake = api.site.backend.waiting.on_applied
+    monkeypatch.setattr(api.site.backend.waiting, "on_applied", [])
     told = [(api.put("/a"), kind, "/a") for kind in ("created", "changed", "changed")]
-    monkeypatch.setattr(api.site.backend.waiting, "woken", wake)
-    monkeypatch.setattr("znoded.api.watches.feed.TURN_S", -1.0)
+    monkeypatch.setattr(api.site.backend.waiting, "on_applied", wake)
+    monkeypatch.setattr("znoded.api.watches.feed.TIME_SLICE_S", -1.0)
     for revision, _, _ in told:
         feed.advance()
         assert feed.position == revision
@@ -366,6 +366,6 @@ def test_a_watcher_of_a_tree_that_diverged_is_told_to_read_again(api: ApiHarness
     client = watch(api, "prefix=/")
     api.put("/a")
     client.lines()
-    api.member.state.disown_answers()
+    api.member.state.invalidate_reads()
     api.pass_time(2)
     assert '"compacted"' in json.dumps(client.lines()[-1])

@@ -6,7 +6,7 @@ import pytest
 
 from tests.api.harness import ApiHarness, HttpClient
 from tests.api.streams import MIB, block_after_each_write, events, watch
-from znoded.api.transport.large_calls import ROOM_TIMEOUT_S
+from znoded.api.transport.large_calls import BACKPRESSURE_TIMEOUT_S
 from znoded.api.watches import lines
 from znoded.api.watches import replay as past
 from znoded.net.http.backpressure import Unread
@@ -95,22 +95,22 @@ def test_the_past_is_encoded_anew_for_who_may_read_other_things(api: ApiHarness)
 
 
 def test_only_some_portions_of_the_past_are_kept(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(past, "PORTION_BYTES", 1)
+    monkeypatch.setattr(past, "CHUNK_BYTES", 1)
     after = api.put("/a")
     told = [(api.put("/a", bytes(1_000)), "changed", "/a") for _ in range(20)]
     assert events(watch(api, f"prefix=/a&after={after}")) == told
-    assert len(api.site.feed.past._portions) == past.PORTIONS
+    assert len(api.site.feed.replay._chunks) == past.MAX_CACHED_CHUNKS
 
 
 def test_however_much_is_applied_at_a_time_who_reads_is_not_cut(
     api: ApiHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clients = [watch(api, "prefix=/a") for _ in range(3)]
-    wake = api.site.backend.waiting.woken
-    monkeypatch.setattr(api.site.backend.waiting, "woken", [])
+    wake = api.site.backend.waiting.on_applied
+    monkeypatch.setattr(api.site.backend.waiting, "on_applied", [])
     kinds = ["created"] + ["changed"] * 11
     told = [(api.put("/a", bytes(700_000)), kind, "/a") for kind in kinds]
-    monkeypatch.setattr(api.site.backend.waiting, "woken", wake)
+    monkeypatch.setattr(api.site.backend.waiting, "on_applied", wake)
     api.site.feed.advance()
     api.settle()
     assert [events(client) for client in clients] == [told] * 3
@@ -183,7 +183,7 @@ def test_answers_that_are_not_read_are_cut_off(small: ApiHarness) -> None:
         client.send("get", {"key": "/a"})
         small.settle()
         clients.append(client)
-    small.pass_time(ROOM_TIMEOUT_S)
+    small.pass_time(BACKPRESSURE_TIMEOUT_S)
     assert [client.transport.aborted for client in clients] == [True, True, False, False]
     assert unread(small).total_bytes <= MIB
     for client in clients[2:]:

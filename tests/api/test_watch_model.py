@@ -23,15 +23,15 @@ ACLS = {
 PARENTS, LEAVES = ["/a", "/a/b"], ["/a/b/c", "/a/bc", "/ab", "/z", *ACLS]
 WATCHED = [{"prefix": "/"}, {"prefix": "/a"}, {"prefix": "/a"}, {"prefix": "/a/b"}, {"key": "/a"}, {"key": "/a/b/c"}]
 LIMITS = [
-    (feed, "TURN_S", -1, 1e9),
-    (feed, "CHANGES", 2, 500),
+    (feed, "TIME_SLICE_S", -1, 1e9),
+    (feed, "BATCH_CHANGES", 2, 500),
     (streams, "SLICE_BYTES", 300, 100_000),
     (hits, "REVISION_BYTES", 700, 100_000),
     (hits, "SMALL_BYTES", 0, 200),
-    (replay, "CHANGES", 2, 500),
+    (replay, "CHUNK_CHANGES", 2, 500),
     (replay, "SPARSE_CHANGES", 1, 16),
     (replay, "SEARCHED_BLOCKS", 1, 16),
-    (replay, "PORTION_BYTES", 300, 100_000),
+    (replay, "CHUNK_BYTES", 300, 100_000),
     (history, "EXTRA_CHANGES", 0, 1),
     (history, "STEP_CHANGES", 1, 3),
 ]

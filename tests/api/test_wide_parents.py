@@ -55,7 +55,7 @@ def line(api: ApiHarness) -> list[str]:
     """Who stands in line, by a plain look."""
     nodes, children = api.member.tree.nodes, api.member.tree.children.get(LOCK.encode(), ())
     found = [contender_of(path, nodes[path]) for path in children]
-    return [each.path.decode() for each in sorted(filter(None, found)) if not each.is_second]
+    return [each.path.decode() for each in sorted(filter(None, found)) if not each.is_extra]
 
 
 def fence(api: ApiHarness, token: int = 1) -> Fields:
@@ -103,10 +103,10 @@ def test_a_fence_is_checked_with_one_look_while_the_holder_stays(
     tokens = [czxid_of(wide.member.tree.nodes[key.encode()]) for key in keys]
     assert fence(wide)["holder"] == tokens[0]
     contend(wide)
-    bring_up = queues.Queues._bring_up
-    monkeypatch.setattr(queues.Queues, "_bring_up", None)
+    bring_up = queues.Queues._refresh
+    monkeypatch.setattr(queues.Queues, "_refresh", None)
     assert fence(wide, tokens[0])["valid"]
-    monkeypatch.setattr(queues.Queues, "_bring_up", bring_up)
+    monkeypatch.setattr(queues.Queues, "_refresh", bring_up)
     delete(wide, keys[0])
     assert (fence(wide, tokens[0])["valid"], fence(wide)["holder"]) == (False, tokens[1])
 
@@ -122,7 +122,7 @@ def test_other_writes_during_the_look_do_not_cost_another_one(
     wide.commit()
     wide.settle()
     contend(wide)
-    monkeypatch.setattr(queues.Queues, "_bring_up", None)
+    monkeypatch.setattr(queues.Queues, "_refresh", None)
     assert fence(wide)["holder"] == czxid_of(wide.member.tree.nodes[keys[0].encode()])
 
 
@@ -137,7 +137,7 @@ def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_loo
     ask(wide, "lock/info", {"lock": LOCK})
     for _ in range(turns):
         wide.turn()
-    others = [{"op": "put", "key": f"/other-{number}", "value": ""} for number in range(queues.CHANGES)]
+    others = [{"op": "put", "key": f"/other-{number}", "value": ""} for number in range(queues.BATCH_CHANGES)]
     ask(wide, "txn", {"then": others})  # so that catching up takes more than one turn
     wide.commit()
     tree = wide.member.tree
@@ -193,7 +193,7 @@ def test_who_has_two_znodes_in_line_counts_once(wide: ApiHarness) -> None:
 
 
 def test_of_waiters_with_large_values_fewer_are_told(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lock_operations, "TOLD_BYTES", 1_000)
+    monkeypatch.setattr(lock_operations, "MAX_LISTED_BYTES", 1_000)
     for number in range(5):
         api.put(f"{LOCK}/x-000000000{number}", bytes(400))
     answer = api.done("lock/info", {"lock": LOCK})
@@ -235,9 +235,9 @@ def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHarness, monk
 )
 def test_whatever_happens_in_between_the_line_is_right(steps: list[str], choose: Any) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(queues, "SHORT", 1)
-        patch.setattr(queues, "NARROW", choose.choice([1, 3, 100]))
-        patch.setattr(queues, "CHANGES", 1)
+        patch.setattr(queues, "MAX_UNCACHED", 1)
+        patch.setattr(queues, "MAX_SCAN_AT_ONCE", choose.choice([1, 3, 100]))
+        patch.setattr(queues, "BATCH_CHANGES", 1)
         patch.setattr(slices, "SLICE", 2)
         api = ApiHarness()
         api.put(LOCK)
@@ -308,9 +308,9 @@ def test_children_are_sorted_once_for_all_pages_of_a_revision(
 
 
 def test_only_of_some_parents_the_children_are_kept(wide: ApiHarness) -> None:
-    for number in range(slices.PARENTS + 2):
+    for number in range(slices.MAX_CACHED_PARENTS + 2):
         wide.put(f"/r/{number}/x")
-    assert len(wide.done("range", {"prefix": "/r"})["items"]) == 2 * slices.PARENTS + 5
+    assert len(wide.done("range", {"prefix": "/r"})["items"]) == 2 * slices.MAX_CACHED_PARENTS + 5
 
 
 # ---- and nobody waits

@@ -23,7 +23,7 @@ class Member:
     """It is its own replica. `is_current` is what the quorum says; None if that is silent."""
 
     cluster_id, term, applied_index = CLUSTER_ID, TERM, INDEX
-    has_entered = leads = is_current = True
+    has_joined = leads = is_current = True
     error = read_only = None
 
     def __init__(self, path, events):

@@ -104,7 +104,7 @@ def test_only_a_client_is_limited_in_the_number_of_copies(member, routes, monkey
 @pytest.mark.parametrize(
     ("name", "value", "status", "code"),
     [
-        ("has_entered", False, 503, "unavailable"),
+        ("has_joined", False, 503, "unavailable"),
         ("applied_index", 0, 503, "unavailable"),
         ("error", BackupExists("cause"), 409, "conflict"),
         ("error", CheckpointFailed("cause"), 500, "backup_failed"),
@@ -125,7 +125,7 @@ def test_a_success_ends_the_alert_of_a_failure_and_its_time_never_goes_back(memb
     result_of(routes.copy(OPERATOR))
     member.clock.advance(7)
     refusal_of(routes.copy(OPERATOR))
-    member.backups.found(START_S - 5)
+    member.backups.note_existing(START_S - 5)
     assert member.metrics() == {FAILURES: 1, DONE_AT: START_S, FAILED_AT: START_S + 7}
     assert [each.unit for each in member.backups.metrics()] == ["backups", *["seconds since 1970"] * 2]
     member.clock.advance(4)

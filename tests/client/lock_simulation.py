@@ -31,7 +31,7 @@ from unittest.mock import patch
 from tests.client.loops import CANCELLED, LOOPS, UPTIME_S, Process, Task
 from tests.client.world import LATENCY_S, SILENCE, World, refusal
 from znoded.client import ApiError, Held, LockLost, Standing, Unavailable
-from znoded.client.keep_alives import FEW_SESSIONS
+from znoded.client.keep_alives import BATCH_THRESHOLD
 
 SAFE, JEOPARDY, LOST = Standing
 ELECTION = "/election"
@@ -91,7 +91,7 @@ class Application:
         self.workers = [self.spawn(self.work(worker)) for worker in range(2)]
         self.observer = self.spawn(self.observe())
         if self.rng.random() < 0.1:
-            for _ in range(FEW_SESSIONS):  # so that keep-alives are batched
+            for _ in range(BATCH_THRESHOLD):  # so that keep-alives are batched
                 Task(self.process, self.client.session(40_000))
 
     def spawn(self, work, ended=lambda: None):

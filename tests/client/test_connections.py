@@ -5,7 +5,7 @@ import pytest
 from tests.client.loops import CANCELLED
 from tests.client.world import LATENCY_S, SILENCE, in_turn, late, refusal, worlds
 from znoded.client import Standing, Unavailable
-from znoded.client.connections import LOCK_PLACES, PLAIN_WAITS
+from znoded.client.connections import PLAIN_WAITS, RESERVED_LOCK_SLOTS
 from znoded.common import multiplex
 
 both = worlds("asyncio", "plain")
@@ -235,24 +235,24 @@ def test_a_queued_wait_uses_the_member_and_the_protocol_of_its_turn_and_loses_no
 
 @worlds("own")
 def test_a_connection_that_fails_and_a_stream_that_ends_give_their_places_back(world):
-    session, client = world.session(), world.new_client("cb", max_plain_waits=LOCK_PLACES + 2)
+    session, client = world.session(), world.new_client("cb", max_plain_waits=RESERVED_LOCK_SLOTS + 2)
     world.members["c"].refuses_connections = True
     world.answer("lock/acquire", SILENCE)
     watch = client.watch(key="/a")
     world.start(anext(watch))
-    for count in (1, LOCK_PLACES + 3):
+    for count in (1, RESERVED_LOCK_SLOTS + 3):
         for _ in range(count):
             world.start(client.lock(session, "/lock"))
         world.run(0.1)
-    assert len(world.requests("lock/acquire")) == LOCK_PLACES + 1
+    assert len(world.requests("lock/acquire")) == RESERVED_LOCK_SLOTS + 1
     world.result(watch.aclose())
     world.run(0.1)
-    assert len(world.requests("lock/acquire")) == LOCK_PLACES + 2
+    assert len(world.requests("lock/acquire")) == RESERVED_LOCK_SLOTS + 2
 
 
 @worlds("plain")
 def test_streams_never_queue_and_leave_places_for_lock_waits(world):
-    world.client = world.new_client(max_plain_waits=LOCK_PLACES + 1)
+    world.client = world.new_client(max_plain_waits=RESERVED_LOCK_SLOTS + 1)
     session = world.session()
     world.answer("*", SILENCE)
     for count, start in [
@@ -318,7 +318,7 @@ def test_waiters_that_give_up_leave_nothing(world):
     assert all(isinstance(task.outcome, CANCELLED) for task in tasks[1::2])
     assert {task.outcome.code for task in tasks[::2]} == {"lock_timeout"}
     assert world.queue() == [held.key]
-    assert not world.server.site.answering
+    assert not world.server.site.in_flight
 
 
 @worlds("twisted", "plain")

@@ -10,8 +10,8 @@ import pytest
 
 from tests.client.fake_cell import PORT, FakeCell
 from znoded.client import ApiError, Client, Held, Progress, Session, Unavailable
-from znoded.client.calls import IDLE_MOST_S
-from znoded.client.client import ANSWER_TIMEOUT_S, PAUSE_MOST_S, STREAM_TIMEOUT_S
+from znoded.client.calls import MAX_IDLE_S
+from znoded.client.client import MAX_PAUSE_S, RESPONSE_TIMEOUT_S, STREAM_TIMEOUT_S
 
 ITEM = {"key": "/a", "item": None}
 COMMITTED = 200, {"succeeded": True, "results": [ITEM], "revision": 7}
@@ -49,7 +49,7 @@ def test_two_calls_that_fail_at_one_member_turn_to_the_other(has_idle_connection
     well.answers["get"] = DONE
     calls = [cell.start(client.call("get", {})) for _ in range(2)]
     for call in calls:
-        cell.result(call, ANSWER_TIMEOUT_S + PAUSE_MOST_S)
+        cell.result(call, RESPONSE_TIMEOUT_S + MAX_PAUSE_S)
     assert (len(dead.asked), len(well.asked)) == (2, 2)
 
 
@@ -75,7 +75,7 @@ def test_the_connection_of_a_late_answer_does_not_lead_back_to_a_member_that_fai
     call = cell.start(client.call("get", {}))
     cell.let_pass(1)
     slow = cell.start(client.call("slow", {}))
-    cell.let_pass(ANSWER_TIMEOUT_S, lambda: len(failing.streams) == 1)
+    cell.let_pass(RESPONSE_TIMEOUT_S, lambda: len(failing.streams) == 1)
     (stream,) = failing.streams
     stream.deliver(b"HTTP/1.1 200 A\r\nContent-Length: 2\r\n\r\n{}")
     cell.result(slow)
@@ -157,7 +157,7 @@ def test_patience_begins_with_the_first_failure() -> None:
     with pytest.raises(Unavailable):
         cell.result(client.call("get", {}))
     assert [len(member.asked) for member in cell.members] == [2, 1]
-    assert cell.clock.seconds() == pytest.approx(3 * ANSWER_TIMEOUT_S, abs=1)
+    assert cell.clock.seconds() == pytest.approx(3 * RESPONSE_TIMEOUT_S, abs=1)
 
 
 def test_a_long_wait_for_a_lock_goes_on_at_another_member_for_what_is_left_of_it() -> None:
@@ -169,7 +169,7 @@ def test_a_long_wait_for_a_lock_goes_on_at_another_member_for_what_is_left_of_it
     waiting = cell.start(client.lock(session, "/lock", timeout_s=40))
     cell.let_pass(31)
     dying.close_connections()
-    assert cell.result(waiting, PAUSE_MOST_S).token == 5
+    assert cell.result(waiting, MAX_PAUSE_S).token == 5
     (first,), (second,) = dying.asked_for("lock/acquire"), well.asked_for("lock/acquire")
     assert first.fields["timeout_ms"] == 40_000
     assert second.fields["timeout_ms"] == pytest.approx(1000 * (40 - second.at_s), abs=1)
@@ -194,7 +194,7 @@ def test_a_wait_for_a_lock_that_is_over_is_repeated_without_a_wait() -> None:
     session = session_of(cell, client)
     well.answers["lock/acquire"] = refused("lock_timeout")
     with pytest.raises(ApiError) as caught:
-        cell.result(client.lock(session, "/lock", timeout_s=1), 1 + ANSWER_TIMEOUT_S + PAUSE_MOST_S)
+        cell.result(client.lock(session, "/lock", timeout_s=1), 1 + RESPONSE_TIMEOUT_S + MAX_PAUSE_S)
     assert caught.value.code == "lock_timeout"
     assert [asked.fields["timeout_ms"] for asked in silent.asked_for("lock/acquire")] == [1000]
     assert [asked.fields["timeout_ms"] for asked in well.asked_for("lock/acquire")] == [0]
@@ -280,7 +280,7 @@ def test_a_stream_that_falls_silent_goes_on_at_another_member() -> None:
     async def two_lines() -> list[object]:
         return [await anext(lines), await anext(lines)]
 
-    assert cell.result(two_lines(), STREAM_TIMEOUT_S + PAUSE_MOST_S) == [Progress(0), Progress(1)]
+    assert cell.result(two_lines(), STREAM_TIMEOUT_S + MAX_PAUSE_S) == [Progress(0), Progress(1)]
     cell.result(lines.aclose())
 
 
@@ -303,10 +303,10 @@ def test_an_idle_connection_is_used_again_for_a_while() -> None:
     client = cell.client()
     cell.result(client.put("/a", b""))
     (stream,) = member.streams
-    cell.let_pass(IDLE_MOST_S / 2)
+    cell.let_pass(MAX_IDLE_S / 2)
     cell.result(client.put("/a", b""))
     assert member.streams == {stream}
-    cell.let_pass(IDLE_MOST_S)
+    cell.let_pass(MAX_IDLE_S)
     cell.result(client.put("/a", b""))
     assert stream not in member.streams
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.client.world import SILENCE, in_turn, late, refusal, worlds
 from znoded.client import ForkError, LockLost, Standing
-from znoded.client.keep_alives import FEW_SESSIONS
+from znoded.client.keep_alives import BATCH_THRESHOLD
 
 
 @pytest.fixture
@@ -80,7 +80,7 @@ def test_a_child_does_not_send_a_call_that_was_queued_in_the_parent(world, fork)
 
 
 def test_a_child_does_not_go_on_with_the_parents_background_work(world, fork):
-    session, *_ = world.results(world.client.session(6000) for _ in range(FEW_SESSIONS + 1))
+    session, *_ = world.results(world.client.session(6000) for _ in range(BATCH_THRESHOLD + 1))
     held = world.hold(session)
     world.answer("lock/acquire", late(3))
     world.wait_for(session, "/other").cancel()

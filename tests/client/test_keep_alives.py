@@ -4,9 +4,9 @@ import pytest
 
 from tests.client.world import SILENCE, refusal, worlds
 from znoded.client import Held, Standing, keep_alives
-from znoded.client.keep_alives import FEW_SESSIONS
+from znoded.client.keep_alives import BATCH_THRESHOLD
 
-MANY = FEW_SESSIONS + 1
+MANY = BATCH_THRESHOLD + 1
 
 
 def open_sessions(world, count=MANY, timeout_ms=6000, **options):
@@ -25,7 +25,7 @@ def test_sessions_share_a_request_while_they_are_many(world):
     assert not world.requests("session/keepalive")
     world.result(sessions.pop().close())
     world.run(2)
-    assert (len(batches(world)), len(world.requests("session/keepalive"))) == (2, FEW_SESSIONS)
+    assert (len(batches(world)), len(world.requests("session/keepalive"))) == (2, BATCH_THRESHOLD)
 
 
 @pytest.mark.parametrize("answer", [None, refusal("no_such_page", 404)], ids=["current", "0.4"])

@@ -20,10 +20,10 @@ def returning(value):
 #: A class, a method, a function that makes the faulty method from the real one, and the check that must fail.
 BUGS = {
     "timeout counts from the reply": (
-        Tenure, "heard", lambda real: lambda it, _sent_s, now_s: real(it, now_s, now_s), "more time",
+        Tenure, "confirm", lambda real: lambda it, _sent_s, now_s: real(it, now_s, now_s), "more time",
     ),
     "deleted key stays held": (HeldKeys, "confirm", lambda real: lambda it, keys, _: real(it, keys, ()), " safe"),
-    "jeopardy is not reported": (HeldKeys, "doubt_all", lambda _: lambda _: None, "not told"),
+    "jeopardy is not reported": (HeldKeys, "mark_unconfirmed", lambda _: lambda _: None, "not told"),
     "jeopardy is not waited for": (Held, "wait_until_safe", returning(True), "not safe|in vain"),
     "check always passes": (Held, "check", lambda _: lambda _: None, " safe"),
     "guard ignores the token": (Held, "guard", lambda _: lambda it, txn: txn.in_session(it.session), "guarded write"),

@@ -5,7 +5,7 @@ import pytest
 from tests.client.fake_cell import FakeCell
 from znoded.client import ApiError, Held, LockLost, Standing, Unavailable
 from znoded.client.held_keys import KEYS_PER_KEEP_ALIVE
-from znoded.client.keep_alives import FEW_SESSIONS
+from znoded.client.keep_alives import BATCH_THRESHOLD
 
 SAFE, JEOPARDY, LOST = Standing
 ANSWERS = {
@@ -97,9 +97,9 @@ def test_each_of_many_locks_is_safe_only_after_its_own_key_is_confirmed():
 
 def test_a_shared_keep_alive_confirms_keys_too():
     holder = Holder()
-    for _ in range(FEW_SESSIONS):
+    for _ in range(BATCH_THRESHOLD):
         holder.result(holder.api.session())
-    holder.answer({"session/keepalives": (200, {"alive": [True] * (FEW_SESSIONS + 1), "missing": ["/lock/1"]})})
+    holder.answer({"session/keepalives": (200, {"alive": [True] * (BATCH_THRESHOLD + 1), "missing": ["/lock/1"]})})
     holder.let_pass(4)
     assert [fields["keys"] for fields in holder.requests("session/keepalives")] == [["/lock/1"]]
     assert holder.told == [LOST]

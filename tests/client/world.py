@@ -232,7 +232,9 @@ class World:
                 self.errors.append(event["log_failure"].value)
 
         self.exits = ExitStack()
-        self.exits.enter_context(patch("znoded.api.watches.feed.TURN_S", math.inf))  # it is measured on the real clock
+        self.exits.enter_context(
+            patch("znoded.api.watches.feed.TIME_SLICE_S", math.inf)
+        )  # it is measured on the real clock
         globalLogPublisher.addObserver(note_failure)
         self.exits.callback(globalLogPublisher.removeObserver, note_failure)
         return self

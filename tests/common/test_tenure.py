@@ -6,7 +6,7 @@ from znoded.common.tenure import Standing, Tenure
 
 
 def tenure(grace_s: float = 45.0) -> Tenure:
-    return Tenure(heard_s=100.0, session_timeout_s=10.0, grace_s=grace_s)
+    return Tenure(confirmed_s=100.0, session_timeout_s=10.0, grace_s=grace_s)
 
 
 def test_it_is_safe_for_half_a_timeout_of_silence_and_lost_after_a_whole_one() -> None:
@@ -19,9 +19,9 @@ def test_it_is_safe_for_half_a_timeout_of_silence_and_lost_after_a_whole_one() -
 
 def test_an_answer_counts_from_when_it_was_asked_for() -> None:
     lease = tenure()
-    lease.heard(sent_s=103.0, now_s=109.0)
+    lease.confirm(sent_s=103.0, now_s=109.0)
     assert lease.ends_s == 113.0
-    lease.heard(sent_s=102.0, now_s=109.0)
+    lease.confirm(sent_s=102.0, now_s=109.0)
     assert lease.ends_s == 113.0, "an older one tells nothing new"
 
 
@@ -29,9 +29,9 @@ def test_a_lost_connection_is_jeopardy_until_an_answer_to_what_was_asked_since()
     lease = tenure()
     lease.contact_lost(102.0)
     assert lease.standing(102.0) is Standing.JEOPARDY
-    lease.heard(sent_s=101.0, now_s=102.5)
+    lease.confirm(sent_s=101.0, now_s=102.5)
     assert lease.standing(102.5) is Standing.JEOPARDY
-    lease.heard(sent_s=103.0, now_s=103.1)
+    lease.confirm(sent_s=103.0, now_s=103.1)
     assert lease.standing(103.1) is Standing.SAFE
 
 
@@ -58,11 +58,11 @@ def test_the_session_ends_it_sooner_than_the_grace_would() -> None:
 def test_lost_is_final() -> None:
     lease = tenure()
     assert lease.standing(110.0) is Standing.LOST
-    lease.heard(sent_s=109.0, now_s=111.0)
+    lease.confirm(sent_s=109.0, now_s=111.0)
     assert lease.standing(109.0) is Standing.LOST
     lease = tenure()
     lease.end()
-    lease.heard(sent_s=101.0, now_s=101.0)
+    lease.confirm(sent_s=101.0, now_s=101.0)
     assert lease.standing(101.0) is Standing.LOST
 
 
@@ -77,31 +77,31 @@ def test_it_knows_when_to_look_again() -> None:
 
 def test_a_live_session_prolongs_a_jeopardy_but_does_not_end_it() -> None:
     held = tenure(grace_s=6.0)
-    held.session_heard(101.0, 101.0)
+    held.confirm_session(101.0, 101.0)
     assert held.standing(105.0) is Standing.JEOPARDY
     for now_s in (106.0, 111.0, 116.0):
-        held.session_heard(now_s, now_s)
+        held.confirm_session(now_s, now_s)
         assert held.standing(now_s) is Standing.JEOPARDY
     assert held.ends_s == 122.0
-    held.heard(116.0, 117.0)
+    held.confirm(116.0, 117.0)
     assert held.standing(117.0) is Standing.SAFE
 
 
 def test_one_that_survives_an_outage_has_the_whole_grace_but_no_more_certainty() -> None:
     lease = Tenure(100.0, 10.0, 45.0, survive_outage=True)
     assert (lease.certain_until_s, lease.ends_s) == (110.0, 150.0)
-    lease.heard(sent_s=103.0, now_s=140.0)
+    lease.confirm(sent_s=103.0, now_s=140.0)
     assert lease.standing(140.0) is Standing.JEOPARDY, "an answer from before the outage"
-    lease.heard(sent_s=140.0, now_s=141.0)
+    lease.confirm(sent_s=140.0, now_s=141.0)
     assert lease.standing(141.0) is Standing.SAFE
     assert lease.standing(190.0) is Standing.LOST
 
 
 def test_a_new_timeout_counts_only_from_an_answer_under_it() -> None:
-    for hear in (Tenure.heard, Tenure.session_heard):
+    for hear in (Tenure.confirm, Tenure.confirm_session):
         lease = tenure()
         lease.contact_lost(101.0)
-        lease.granted(30.0)
+        lease.set_timeout(30.0)
         assert (lease.session_timeout_s, lease.ends_s) == (10.0, 110.0)
         hear(lease, 102.0, 103.0)
         assert (lease.session_timeout_s, lease.ends_s) == (30.0, 132.0)
@@ -110,7 +110,7 @@ def test_a_new_timeout_counts_only_from_an_answer_under_it() -> None:
 
 
 def test_an_answer_that_comes_after_the_end_revives_nothing() -> None:
-    for hear in (Tenure.heard, Tenure.session_heard):
+    for hear in (Tenure.confirm, Tenure.confirm_session):
         lease = tenure()
         hear(lease, 109.0, 110.0)
         assert (lease.standing(110.0), lease.certain_until_s) == (Standing.LOST, 110.0)
@@ -120,5 +120,5 @@ def test_the_grace_begins_with_the_silence_if_the_connection_breaks_later() -> N
     lease = tenure(grace_s=3.0)
     lease.contact_lost(107.0)
     assert (lease.ends_s, lease.changes_in_s(105.0)) == (108.0, 3.0)
-    lease.heard(sent_s=107.0, now_s=107.5)
+    lease.confirm(sent_s=107.0, now_s=107.5)
     assert lease.standing(107.5) is Standing.SAFE

@@ -1,7 +1,7 @@
 """How a process divides its memory, by the rules of docs/reference/limits.md."""
 
 from znoded.config import parse
-from znoded.config.memory import client_bytes, fitted, process_bytes, tree_room_bytes, unstored_limit_bytes
+from znoded.config.memory import client_bytes, fit_to_memory, process_bytes, tree_capacity_bytes, unstored_limit_bytes
 
 MIB = 1 << 20
 WORKERS = {"client.workers": 2}
@@ -19,7 +19,7 @@ BUFFERS_MIB = {
 def test_a_proxy_or_a_server_with_workers_has_half_the_room_for_the_tree():
     configs = [parse({}, keys) for keys in ({}, WORKERS, {"proxy.upstream": ["a:1"]})]
     for memory_mib, whole, half in (8, 1, 1), (160, 10, 10), (512, 224, 112), (4096, 2976, 1488):
-        assert [tree_room_bytes(each, memory_mib * MIB) / MIB for each in configs] == [whole, half, half]
+        assert [tree_capacity_bytes(each, memory_mib * MIB) / MIB for each in configs] == [whole, half, half]
 
 
 def test_workers_share_the_memory_equally():
@@ -34,4 +34,4 @@ def test_each_buffer_shrinks_below_2_gib_unless_it_is_set():
         sizes = {key: max(mib // divisor, 1) * MIB for key, mib in BUFFERS_MIB.items()}
         sizes["limits.memory_bytes"] = 3 * memory_mib * MIB
         for own in WORKERS, *(WORKERS | {key: 50 * MIB} for key in BUFFERS_MIB):
-            assert fitted(parse({}, own), memory_mib * MIB) == parse({}, sizes | own)
+            assert fit_to_memory(parse({}, own), memory_mib * MIB) == parse({}, sizes | own)

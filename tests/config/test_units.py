@@ -91,7 +91,7 @@ def test_a_wrong_unit_is_named(table, message):
     ],
 )
 def test_host_and_port(text, place):
-    assert values.place_of(parse({"client": {"listen": [text]}}).client.listen[0]) == place
+    assert values.bind_address(parse({"client": {"listen": [text]}}).client.listen[0]) == place
 
 
 @pytest.mark.parametrize("text", ["tcp:2181", "tcp6:2181", "unix:2181"])

@@ -23,7 +23,7 @@ def root(tmp_path, monkeypatch):
     for path in environment.values():
         os.mkdir(path)
     monkeypatch.setattr(os, "environ", {**environment, "TMPDIR": str(root)})
-    monkeypatch.setattr(user, "leave_root", lambda *arguments: None)
+    monkeypatch.setattr(user, "drop_root", lambda *arguments: None)
     monkeypatch.setattr(volumes, "MOUNT_TABLE", str(root / "mountinfo"))
     monkeypatch.setattr(volumes, "FORMER_DATA_DIR", str(root / "former" / "data"))
     monkeypatch.setattr(volumes, "OTHER_IMAGES", (volumes.FORMER_DATA_DIR, f"{root}/other/*"))

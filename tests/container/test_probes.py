@@ -23,7 +23,7 @@ def statuses(tmp_path, monkeypatch):
             assert word.startswith(b"GET /commands/srvr ") if address == ADMIN else word == b"srvr" * (not at.is_tls)
             return answers[address]
 
-        monkeypatch.setattr(probes, "ask_word", ask_word)
+        monkeypatch.setattr(probes, "send_word", ask_word)
         probes.record(at)
         return main(["healthcheck"]), main(["/bin/zkServer.sh", "status"])
 

@@ -210,7 +210,7 @@ class PlainHttp(Holder):
             sent_s, answer = self._post("session/keepalive", fields, self._is_lost, self.timeout_s / 5)
             if answer.get("missing") != []:
                 break
-            self.tenure.heard(sent_s, time.monotonic())
+            self.tenure.confirm(sent_s, time.monotonic())
         self.tenure.end()
         if not self.is_at_work:
             self._post("session/close", self.session)

@@ -14,7 +14,7 @@ import pytest
 
 from tests.zab_raft.split_files import SplitFiles
 from znoded.zab_raft.storage.checkpoint import Checkpoint
-from znoded.zab_raft.storage.increment import Portion
+from znoded.zab_raft.storage.increment import Chunk
 
 
 class Operation(NamedTuple):
@@ -230,7 +230,7 @@ def _write(content: bytearray, offset: int, data: bytes) -> None:
 def note_commits(patch: pytest.MonkeyPatch, files: RecordingFiles) -> None:
     commit = Checkpoint._commit
 
-    def noted_commit(self: Checkpoint, group: list[Portion], index: int, term: int) -> None:
+    def noted_commit(self: Checkpoint, group: list[Chunk], index: int, term: int) -> None:
         commit(self, group, index, term)
         files.note_commit(f"{self.path}/data.mdb")
 

@@ -42,7 +42,7 @@ class Recording:
 @pytest.fixture(scope="module")
 def small_transactions() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(increment_module, "PORTION_ITEMS", 3)
+        patch.setattr(increment_module, "CHUNK_ITEMS", 3)
         patch.setattr(checkpoint_module, "TRANSACTION_ITEMS", 6)
         yield
 

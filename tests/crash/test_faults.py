@@ -78,7 +78,7 @@ class FailingFiles(SplitFiles):
 @pytest.fixture(autouse=True)
 def small_and_quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_thread_module, "RETRY_INTERVAL_S", 0.01)
-    monkeypatch.setattr(increment_module, "PORTION_ITEMS", 3)
+    monkeypatch.setattr(increment_module, "CHUNK_ITEMS", 3)
     monkeypatch.setattr(checkpoint_module, "TRANSACTION_ITEMS", 6)
 
 

@@ -110,7 +110,7 @@ def commands() -> list[bytes]:
 def test_every_restart_has_the_tree_after_some_first_commands(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(increment_module, "PORTION_ITEMS", 4)
+    monkeypatch.setattr(increment_module, "CHUNK_ITEMS", 4)
     monkeypatch.setattr(checkpoint_module, "TRANSACTION_ITEMS", 16)
     all_commands = commands()
     with tempfile.TemporaryDirectory() as directory, monkeypatch.context() as patch:

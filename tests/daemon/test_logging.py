@@ -21,7 +21,7 @@ from tests.support.words import word
 from znoded.metrics.histogram import Histogram
 from znoded.process.json_log import json_line
 from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
-from znoded.status.slow_log import Measured, SlowLog
+from znoded.status.slow_log import SlowLog, TimedOperation
 from znoded.tree.commands import HEAD
 from znoded.zab_raft.peers.wire import FrameKind
 
@@ -56,7 +56,9 @@ def test_text_from_a_client_stays_inside_its_json_line():
 
 def test_slow_operations_are_logged_at_most_every_ten_seconds():
     clock, syncs = Clock(), Histogram()
-    SlowLog(clock, lambda: [Measured("fsync", syncs, 250, "check"), Measured("off", Histogram(), 0, "")]).start()
+    SlowLog(
+        clock, lambda: [TimedOperation("fsync", syncs, 250, "check"), TimedOperation("off", Histogram(), 0, "")]
+    ).start()
     with capturedLogs() as events:
         for duration_s in (0.1, 0.3, 0.9, 0.4, *[0.1] * 30):
             syncs.observe(duration_s)

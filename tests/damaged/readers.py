@@ -88,7 +88,7 @@ def archive_of(head, bodies):
 def _ours(folder):
     generator = Generator(1)
     commands = generator.generate(25)
-    changes = {**generator.tree.take_changes(), **ClusterState.founding(Membership()).changes()}
+    changes = {**generator.tree.take_changes(), **ClusterState.initial(Membership()).changes()}
     write_seed(str(folder / "seed"), changes, Origin.RESTORE, loose_tables=LOOSE_TABLES)
     with closing(Checkpoint(str(folder / "seed" / "state"))) as store:
         writer = archive.ArchiveWriter(store.source(), archive.Header(1, 1, 1, "today", "1", True))
@@ -96,7 +96,7 @@ def _ours(folder):
         writer.close()
     whole, identity = b"".join((head, *chunks, end)), pyrage.x25519.Identity.generate()
     (folder / "key").write_text(str(identity))
-    increment.write_increment(Files(), str(folder / "increment"), increment.Portions(changes), 1, 1)
+    increment.write_increment(Files(), str(folder / "increment"), increment.SortedChunks(changes), 1, 1)
     entries = [Entry(index, 1, EntryKind.COMMAND, data) for index, data in enumerate(commands[:8], 1)]
     entries.append(Entry(9, 1, EntryKind.CONFIGURATION, ConfChange.of().encode()))
     payloads = [segment.encode_entries(at + 1, HardState(1, 0, at), entries[at : at + 3]) for at in (0, 3, 6)]

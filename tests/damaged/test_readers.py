@@ -19,7 +19,7 @@ from znoded.zab_raft.errors import CheckpointDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import Origin
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.increment import Portions, write_increment
+from znoded.zab_raft.storage.increment import SortedChunks, write_increment
 from znoded.zab_raft.storage.seed import write_seed
 from znoded.zab_raft.storage.segment import encode_entries
 
@@ -96,7 +96,7 @@ def test_a_command_survives_a_checkpoint_that_crashes_lmdb(tmp_path, capsys, com
 def test_an_increment_that_deletes_loose_items_is_no_damage_to_who_does_not_know_them(tmp_path):
     with closing(Checkpoint(str(tmp_path), loose_tables=[b"loose"])) as store:
         store.write({b"loose": {b"old": b"1", b"new": b"2"}}, 1, 1)
-    write_increment(Files(), str(tmp_path / INCREMENT_FILE), Portions({b"loose": {b"old": None}}), 2, 1)
+    write_increment(Files(), str(tmp_path / INCREMENT_FILE), SortedChunks({b"loose": {b"old": None}}), 2, 1)
     with closing(Checkpoint(str(tmp_path))) as store, closing(store.source()) as source:
         assert source.read(b"loose") == [(b"new", b"2")]
 

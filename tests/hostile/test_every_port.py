@@ -77,9 +77,9 @@ def open_session(connection):
 def subscribe(connection):
     dialling = Dialling(Hello(Purpose.PROXY, NOBODY, 0, "", Levels().in_nonce(bytes(NONCE_BYTES))), b"")
     connection.sendall(frame(dialling.hello))
-    dialling.replied(next_frame(connection))
+    dialling.receive_reply(next_frame(connection))
     connection.sendall(frame(dialling.proof))
-    dialling.judged(next_frame(connection))
+    dialling.receive_verdict(next_frame(connection))
     assert next_frame(connection)[0] == wire.Kind.WELCOME
     connection.sendall(wire.encode(wire.Kind.SUBSCRIBE, wire.SUBSCRIBE.pack(bytes(16), 0, 0, 0)))
     assert next_frame(connection)[0] == wire.Kind.SNAPSHOT

@@ -9,7 +9,7 @@ from tests.hostile.invariants import check_memory, check_tree
 from tests.jute.factory import acl, frame, i4, i8, multi, request, string, strings, vector
 from tests.server.harness import Client, ServerHarness, create, exists, get_data, ping, set_data
 from znoded.jute.ops import Op
-from znoded.net.rate_limited_log import LINES_IN_ALL, LINES_PER_ADDRESS, PERIOD_S, ClientLog
+from znoded.net.rate_limited_log import LINES_PER_ADDRESS, MAX_TOTAL_LINES, PERIOD_S, ClientLog
 from znoded.server.metrics import TreeMetrics
 from znoded.tree.tree import Tree
 
@@ -115,7 +115,7 @@ def test_an_oversized_request_is_not_kept_while_it_comes() -> None:
     for start in range(0, len(data), 60_000):
         assert client.replies() == []
         client.send(data[start : start + 60_000])
-        assert len(client.connection.kept or b"") <= 12
+        assert len(client.connection.buffered or b"") <= 12
     client.send(get_data(2, b"/"))
     assert client.replies() == [(1, -8), (2, 0)]
 
@@ -389,7 +389,7 @@ def test_many_addresses_cannot_flood_the_log() -> None:
     lines = Lines()
     for number in range(10_000):
         lines.add(f"2001:db8::{number:x}")
-    assert len(lines.lines) == LINES_IN_ALL
+    assert len(lines.lines) == MAX_TOTAL_LINES
 
 
 def test_what_was_left_out_is_told_when_the_minute_is_over() -> None:

@@ -9,7 +9,7 @@ from tests.member.follower import FollowerHarness
 from tests.server.harness import Client, ServerHarness, create, get_children, get_data, ping, set_data
 from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S
-from znoded.server.connection import QUEUED_BYTES
+from znoded.server.connection import MAX_QUEUED_BYTES
 from znoded.server.requests import pipeline
 from znoded.tree.child_lists import ChildLists
 
@@ -32,7 +32,7 @@ def with_slow_reads(server: ServerHarness, cache_bytes: int = 0) -> ServerHarnes
     senders, tree = server.member.pipeline._senders, server.member.tree
     senders[Op.GET_ALL_CHILDREN_NUMBER] = slowed(server, senders[Op.GET_ALL_CHILDREN_NUMBER])
     tree.child_lists = ChildLists(tree, cache_bytes)
-    tree.child_lists._encode_and_keep = slowed(server, tree.child_lists._encode_and_keep)
+    tree.child_lists._encode_and_cache = slowed(server, tree.child_lists._encode_and_cache)
     return server
 
 
@@ -211,7 +211,7 @@ def test_a_queued_client_keeps_its_session_by_pings_that_are_answered(server: Se
         for _ in range(6):
             next_round(server)
         assert -2 in (answered := xids(pinging))
-        assert server.member.state.monotonic_ms() - pinging.connection.live.heard_ms < 1000
+        assert server.member.state.monotonic_ms() - pinging.connection.live.contact_ms < 1000
     assert server.clock.seconds() > 8
     assert (7 in answered, pinging.is_closed, silent.is_closed) == (True, False, True)
 
@@ -225,7 +225,7 @@ def test_little_is_kept_for_a_queued_client_and_it_still_hears_from_the_server(s
     while last.transport.producerState == "producing":
         receive(last, get_data(8, b"/"))
         sent += 1
-    assert len(last.connection.kept) < 2 * QUEUED_BYTES
+    assert len(last.connection.buffered) < 2 * MAX_QUEUED_BYTES
     while server.member.pipeline.queue.scheduler.is_waiting(Op.GET_CHILDREN) or last.connection.is_queued:
         next_round(server)
     assert xids(last) == [-2, 7] + [8] * sent
@@ -240,7 +240,7 @@ def test_a_confirmation_outlasts_the_queue_and_covers_nothing_that_came_later() 
     receive(client, count(1) + count(2) + ping() + ping()[:5])
     rounds.pop()(True)
     receive(client, ping()[5:] + count(3))
-    server.member.pipeline.queue._look()
+    server.member.pipeline.queue._check()
     for _ in range(5):
         next_round(server)
     assert xids(client) == [1, -2, -2, 2]
@@ -249,7 +249,7 @@ def test_a_confirmation_outlasts_the_queue_and_covers_nothing_that_came_later() 
 
 
 def test_lists_behind_writes_are_not_all_answered_with_the_batch(server: ServerHarness, monkeypatch) -> None:
-    monkeypatch.setattr(pipeline, "READS_BEHIND_WRITES", 300)
+    monkeypatch.setattr(pipeline, "MAX_QUEUED_READS", 300)
     listers = [server.client() for _ in range(50)]
     fill(server, listers[0])
     for each in listers:

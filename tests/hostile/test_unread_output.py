@@ -4,7 +4,7 @@ import pytest
 
 from tests.server.harness import ServerHarness, create, get_data, narrow, ping, set_data
 from znoded.net.sender import Sender
-from znoded.server.unread_output import LOOK_S, MAX_LOOKS
+from znoded.server.unread_output import CHECK_S, MAX_CHECKS
 
 VALUE_BYTES = 600_000
 
@@ -37,7 +37,7 @@ def test_at_the_limit_large_reads_wait_in_order_and_small_ones_do_not(server):
     large, small = server.client(), server.client()
     large.send(get_data(1, b"/big"), get_data(2, b"/small"), ping())
     small.send(get_data(1, b"/small"))
-    server.clock.advance(LOOK_S / 2)
+    server.clock.advance(CHECK_S / 2)
     assert [each.replies() for each in (*slow, large, small)] == [[(1, 0)], [(1, 0)], [], [(-2, 0)], [(1, 0)]]
     for reader, expected in zip(slow, [[], [(1, 0), (2, 0)], []], strict=True):
         reader.connection.transport.unblock()
@@ -49,11 +49,11 @@ def test_at_the_limit_large_reads_wait_in_order_and_small_ones_do_not(server):
 
 def test_clients_that_do_not_read_are_disconnected_only_at_the_limit(server):
     first = slow_reader(server)
-    server.clock.pump([LOOK_S] * 2 * MAX_LOOKS)
+    server.clock.pump([CHECK_S] * 2 * MAX_CHECKS)
     assert not first.is_closed
     second, waiting = slow_reader(server), server.client()
     waiting.send(get_data(1, b"/big"))
-    server.clock.pump([0, LOOK_S, LOOK_S, LOOK_S, 0])
+    server.clock.pump([0, CHECK_S, CHECK_S, CHECK_S, 0])
     assert (first.is_closed, second.is_closed, waiting.replies()) == (True, True, [(1, 0)])
     assert server.member.limiter.hits["unread_bytes"] == 2
     assert first.session_id in server.member.tree.sessions
@@ -62,9 +62,9 @@ def test_clients_that_do_not_read_are_disconnected_only_at_the_limit(server):
 def test_a_client_that_reads_slowly_has_longer_but_not_for_ever(server, monkeypatch):
     monkeypatch.setattr(Sender, "position", property(lambda _self: server.clock.seconds()))
     slow = [slow_reader(server) for _ in range(2)]
-    server.clock.pump([LOOK_S] * MAX_LOOKS)
+    server.clock.pump([CHECK_S] * MAX_CHECKS)
     assert not any(each.is_closed for each in slow)
-    server.clock.advance(LOOK_S)
+    server.clock.advance(CHECK_S)
     assert all(each.is_closed for each in slow)
 
 

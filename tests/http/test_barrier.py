@@ -13,7 +13,7 @@ from znoded.http.reads import LEADER_TIMEOUT_S, RETRY_S, Reads
 
 @pytest.fixture
 def follower():
-    follower = SimpleNamespace(serving=True, turns_clients_away=False, rounds=[], clock=Clock(), world=kept()[0])
+    follower = SimpleNamespace(serving=True, rejects_clients=False, rounds=[], clock=Clock(), world=kept()[0])
     reads = Reads(follower.world.raw, follower, SimpleNamespace(confirm=follower.rounds.append), follower.clock)
     follower.admin = Admin(Znodes(reads), clock=follower.clock)
     return follower

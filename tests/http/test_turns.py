@@ -20,7 +20,7 @@ class Callers:
             self._calls[name] = Deferred.fromCoroutine(self._run(kind, name, cost))
 
     async def _run(self, kind, name, cost):
-        async with self.turns.of(kind, 10, cost):
+        async with self.turns.take(kind, 10, cost):
             self._running.append(name)
             await Deferred(lambda _call: self._running.remove(name))
 
@@ -69,7 +69,7 @@ def test_a_turn_that_is_cancelled_before_it_resumes_is_given_back(callers):
 
 def test_thousands_that_end_at_once_do_not_recurse(callers):
     async def quick():
-        async with callers.turns.of("kind", 10, 10):
+        async with callers.turns.take("kind", 10, 10):
             done.append(True)
 
     done = []

@@ -15,7 +15,7 @@ from tests.config.deployments import DEPLOYMENTS, DIGEST_JAAS, LIMITS, lay_out, 
 from tests.interop.conftest import Parts
 from tests.interop.java_programs import VARIANTS, class_path, compile_java
 from znoded.config import Config, ConfigError, load_zoo_cfg
-from znoded.config.values import place_of
+from znoded.config.values import bind_address
 from znoded.config.zoo_cfg import jaas
 from znoded.config.zoo_cfg.sources import properties
 
@@ -108,7 +108,7 @@ def test_jaas(java: Parser, tmp_path: Path) -> None:
 
 def bound(endpoint: str) -> str:
     """A peer port at `localhost` is on ::1 too, where ZooKeeper has only the first of the two loopback addresses."""
-    place = place_of(endpoint.replace("=localhost", "=127.0.0.1"))
+    place = bind_address(endpoint.replace("=localhost", "=127.0.0.1"))
     return f"{place.interface or '*'} {place.port}"
 
 

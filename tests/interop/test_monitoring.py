@@ -20,7 +20,7 @@ from kazoo.client import KazooClient
 
 from tests.interop.conftest import Parts
 from tests.support.server_process import ROOT, TWISTD, free_port
-from znoded.common.word_client import ask_word
+from znoded.common.word_client import send_word
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
 
@@ -73,7 +73,7 @@ class Node:
         )
 
     def word(self, word: str) -> str:
-        return ask_word(("127.0.0.1", self.port), word.encode(), 30)
+        return send_word(("127.0.0.1", self.port), word.encode(), 30)
 
     def get(self, path: str) -> str:
         with urlopen(f"http://127.0.0.1:{self.admin_port}/commands{path}", timeout=30) as answer:

@@ -23,7 +23,7 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_for_value, wait_until
 from tests.upgrade.conftest import python_of
 from tests.zab_raft.damage import flip_text
-from znoded.common.word_client import ask_word
+from znoded.common.word_client import send_word
 from znoded.status.reports import NOT_SERVING
 
 SECRET = "the secret of this cluster"
@@ -336,8 +336,8 @@ def check_commands(state, server):
 
 def check_words(server):
     address = "127.0.0.1", server.port
-    assert {ask_word(address, word, 30) for word in (b"srvr", b"stat", b"mntr")} == {f"{NOT_SERVING}\n"}
-    assert ask_word(address, b"ruok", 30) == "imok"
+    assert {send_word(address, word, 30) for word in (b"srvr", b"stat", b"mntr")} == {f"{NOT_SERVING}\n"}
+    assert send_word(address, b"ruok", 30) == "imok"
     with urlopen(f"{server.admin_url}/commands/srvr", timeout=30) as response:
         assert json.load(response)["error"] == NOT_SERVING
     assert (server.probe("/healthz"), wait_until(lambda: server.probe("/readyz"))) == (200, 503)

@@ -65,12 +65,12 @@ def test_a_vector_of_strings_is_a_count_and_strings(values: tuple[bytes, ...] | 
 def test_a_vector_takes_any_item_codec(values: list[int]) -> None:
     encoded = encode_vector(values, encode_long)
     assert encoded == i4(len(values)) + b"".join([i8(value) for value in values])
-    assert Reader(encoded).vector(Reader.long, least_item_bytes=8) == values
+    assert Reader(encoded).vector(Reader.long, min_item_bytes=8) == values
 
 
 def test_a_vector_count_below_minus_one_is_empty() -> None:
     for count in (-2, -3, -(2**31)):
-        assert Reader(i4(count)).vector(Reader.int, least_item_bytes=4) == []
+        assert Reader(i4(count)).vector(Reader.int, min_item_bytes=4) == []
 
 
 def test_what_is_no_utf8_is_given_back_as_u_fffd() -> None:

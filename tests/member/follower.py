@@ -60,7 +60,7 @@ class FollowingReplica(HandReplica):
             for number in self.numbers
         ]
 
-    def tell_leader(self, payload: bytes) -> None:
+    def send_to_leader(self, payload: bytes) -> None:
         self.told.append(payload)
 
 

@@ -58,7 +58,7 @@ def test_a_member_that_hears_a_leader_and_does_not_reach_it_sends_its_clients_aw
     assert not client.transport.aborted
     server.pass_time(1)
     assert client.transport.aborted
-    assert server.member.availability.turns_clients_away
+    assert server.member.availability.rejects_clients
 
 
 def read_only_client(server: FollowerHarness, session_id: int = 0, password: bytes = bytes(16)) -> Client:
@@ -156,7 +156,7 @@ def test_a_client_that_pings_behind_a_read_that_waits_is_heard(
     for _ in range(3):
         server.pass_time(3_000)
         client.send(ping())
-        assert live.heard_ms == server.now_ms
+        assert live.contact_ms == server.now_ms
 
 
 def test_a_snapshot_leaves_nobody_waiting_for_a_session(server: FollowerHarness) -> None:

@@ -51,7 +51,7 @@ def test_a_slow_volume_has_the_metrics_of_the_scrape_before(replica, monkeypatch
         answers.clear()
         metrics = list(disk_metrics(replica))
         answers.set()
-        wait_until(lambda: all(each.done() for each in threads._last_answers.values()))
+        wait_until(lambda: all(each.done() for each in threads._last_results.values()))
         return len(metrics)
 
     assert [scrape_too_slowly() for _ in range(4)][-2:] == [2, 2]

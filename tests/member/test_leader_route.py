@@ -14,7 +14,7 @@ class Cluster:
     """Member 2 leads the voters 1 to 4, and 5 is a learner."""
 
     standalone, has_leader, leader, term = False, True, 2, 7
-    serving, turns_clients_away, down = True, False, (4,)
+    serving, rejects_clients, down = True, False, (4,)
 
     def __init__(self, query, **state):
         vars(self).update(state)
@@ -53,7 +53,7 @@ def test_a_transfer_that_cannot_succeed_is_not_begun():
         ("to=256", {}, 400),
         ("", {"down": (1, 3, 4)}, 409),
         ("", {"standalone": True}, 409),
-        ("to=2", {"turns_clients_away": True}, 503),
+        ("to=2", {"rejects_clients": True}, 503),
     ):
         cluster = Cluster(query, **state)
         assert (cluster.client.answer()[0], cluster.transfers) == (status, []), (query, state)

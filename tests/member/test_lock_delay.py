@@ -98,11 +98,11 @@ def test_a_delay_ends_by_the_clock_that_nobody_sets(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(type(server.member.availability), "ends_sessions", leads)
     keep_a_lock(server)
     monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms)
-    server.clock.advance(housekeeping.DELAYS_LOOK_S)
+    server.clock.advance(housekeeping.DELAYS_CHECK_S)
     server.clock.advance(DELAY_MS / 1000 - 0.001)
     assert server.replica.collected == []
     monkeypatch.setattr(type(server.member.availability), "ends_sessions", True)  # it leads now, and knows since when
-    server.clock.advance(housekeeping.DELAYS_LOOK_S)
+    server.clock.advance(housekeeping.DELAYS_CHECK_S)
     server.replica.commit()
     assert not server.member.tree.kept
 
@@ -127,8 +127,8 @@ def test_a_delay_ends_while_writes_are_stopped_and_its_command_does_not_pile_up(
     throttle = Throttle(own, flow_of, costs_of(server.member.tree), 1 << 20, 1 << 20, server.clock.seconds)
     throttle.tick(0, is_limited=True)
     monkeypatch.setattr(server.replica, "propose", lambda commands: throttle.add(commands) or True)
-    for _ in range(round(2 * DELAY_MS / 1000 / housekeeping.DELAYS_LOOK_S)):
-        server.clock.advance(housekeeping.DELAYS_LOOK_S)
+    for _ in range(round(2 * DELAY_MS / 1000 / housekeeping.DELAYS_CHECK_S)):
+        server.clock.advance(housekeeping.DELAYS_CHECK_S)
         server.replica.collected += own.take()
         server.replica.commit()
     assert (throttle.count, server.member.tree.kept) == (0, {})

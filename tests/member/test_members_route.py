@@ -24,7 +24,7 @@ class Cluster:
     """Stands for the replica and for the member's own session. Of the members 1 to 3, the last is down."""
 
     serving = reaches_leader = True
-    membership = Membership.founding(LINES[n] for n in (1, 2, 3))
+    membership = Membership.initial(LINES[n] for n in (1, 2, 3))
     configuration, tree = SimpleNamespace(highest_id=3), SimpleNamespace(level=CURRENT, config_version=77)
 
     def members(self):

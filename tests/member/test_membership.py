@@ -31,7 +31,7 @@ from znoded.zab_raft.membership.changes import MemberStatus, statuses
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Member, Role
 from znoded.zab_raft.replica.machine import Refusal
-from znoded.zab_raft.replica.options import founding_table
+from znoded.zab_raft.replica.options import bootstrap_table
 
 VOTERS = THREE.configuration
 SUPER = (b"super", b"")
@@ -170,7 +170,7 @@ def test_the_checks_come_in_zookeepers_order(cell: Cell) -> None:
 
 
 def test_one_member_grows_to_three_and_back(cell: Cell) -> None:
-    cell = Cell(Membership.founding([member(1)]))
+    cell = Cell(Membership.initial([member(1)]))
     plan = cell.plan(b"server.2=b:2888:3888;b:2181,server.3=c:2888:3888;c:2181")
     assert isinstance(plan, ConfChange)
     assert plan.steps == (Step(StepKind.ADD_LEARNER, 2), Step(StepKind.ADD_LEARNER, 3))
@@ -181,7 +181,7 @@ def test_one_member_grows_to_three_and_back(cell: Cell) -> None:
 
 
 def test_a_member_that_is_alone_cannot_become_a_learner() -> None:
-    cell = Cell(Membership.founding([member(1), member(2, Role.LEARNER)]))
+    cell = Cell(Membership.initial([member(1), member(2, Role.LEARNER)]))
     assert cell.reconfig(b"server.1=a:1:2:observer;3") == ErrorCode.BAD_ARGUMENTS
 
 
@@ -274,12 +274,12 @@ def test_a_cell_begins_with_the_configured_members() -> None:
         }
     )
     membership = configured_membership(config)
-    assert membership == Membership.founding([Member(1, "a:2888", "a:2181"), Member(2, "b:2888", "", Role.LEARNER)])
-    table = founding_table(membership)
+    assert membership == Membership.initial([Member(1, "a:2888", "a:2181"), Member(2, "b:2888", "", Role.LEARNER)])
+    table = bootstrap_table(membership)
     assert table.voters == {1}
     assert table.addresses == {1: "a:2888", 2: "b:2888"}
-    assert table.digest == founding_table(configured_membership(config)).digest
-    assert table.digest != founding_table(THREE).digest
+    assert table.digest == bootstrap_table(configured_membership(config)).digest
+    assert table.digest != bootstrap_table(THREE).digest
 
 
 def test_the_membership_is_decoded_when_the_tree_has_another(cell: Cell) -> None:

@@ -12,13 +12,13 @@ from znoded.common.feature_level import Level
 from znoded.member.offline_tree import OfflineTree, read_stopped, seed_from_import
 from znoded.tree.proposals import new_session
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.sessions import password_if_not_over
+from znoded.tree.sessions import password_unless_ended
 from znoded.tree.znode import data_of
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.directory import Origin
 
 NOW_US = 1_800_000_000 * 10**6
-THREE = Membership.founding(map(member, (1, 2, 3)))
+THREE = Membership.initial(map(member, (1, 2, 3)))
 
 
 def used(now_us: int = NOW_US) -> OfflineTree:
@@ -67,7 +67,7 @@ def test_a_session_that_a_restore_lost_cannot_be_opened_when_its_id_is_given_out
     passwords = [password_of_next_session(each) for each in (original, restored, restored_again)]
     assert len(set(passwords)) == 3
     assert password_of_next_session(grown) == passwords[0]
-    assert password_if_not_over(restored.tree, kept.id) == kept.password
+    assert password_unless_ended(restored.tree, kept.id) == kept.password
 
 
 def test_a_clusters_backup_names_no_members_when_it_is_restored_standalone() -> None:

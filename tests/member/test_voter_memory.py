@@ -2,7 +2,7 @@
 
 import pytest
 
-from znoded.member.voter_memory import limiting
+from znoded.member.voter_memory import binding_limits
 
 
 @pytest.mark.parametrize(
@@ -19,4 +19,4 @@ from znoded.member.voter_memory import limiting
     ],
 )
 def test_a_small_voter_limits_the_tree_unless_a_quorum_is_known_to_be_larger(rooms, logged, expected):
-    assert limiting(dict(enumerate(rooms, 1)), logged, 100).keys() == expected
+    assert binding_limits(dict(enumerate(rooms, 1)), logged, 100).keys() == expected

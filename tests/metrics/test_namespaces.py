@@ -12,7 +12,7 @@ from tests.jute.factory import acl, i4, multi, request, string, vector
 from tests.server.harness import OPEN_ACL, create, exists, get_children, get_data, set_data
 from tests.tenants.harness import TenantHarness, identity
 from znoded.jute.ops import Op
-from znoded.status.load.namespaces import IDLE_S, NAMESPACES
+from znoded.status.load.namespaces import IDLE_S, MAX_NAMESPACES
 from znoded.status.prometheus import ZooKeeperCollector
 
 
@@ -58,9 +58,9 @@ def test_odd_names_stay_one_word_and_one_label(server):
 
 def test_many_names_push_out_no_other_and_a_busy_one_gets_a_place(server):
     server.write(create(1, b"/real"))
-    server.write(*(create(1, b"/junk%d" % number) for number in range(3 * NAMESPACES)), create(1, b"/late"))
+    server.write(*(create(1, b"/junk%d" % number) for number in range(3 * MAX_NAMESPACES)), create(1, b"/late"))
     counts = figures(server, "write")
-    assert (len(counts), sum(counts.values()), counts["real"]) == (NAMESPACES, 3 * NAMESPACES + 2, 1)
+    assert (len(counts), sum(counts.values()), counts["real"]) == (MAX_NAMESPACES, 3 * MAX_NAMESPACES + 2, 1)
     assert "late" not in counts
     server.write(*(set_data(1, b"/late") for _ in range(100)))
     assert figures(server, "write")["late"] > 80
@@ -68,7 +68,7 @@ def test_many_names_push_out_no_other_and_a_busy_one_gets_a_place(server):
 
 @pytest.mark.parametrize("how", ["deleted", "idle"])
 def test_a_place_is_not_held_for_ever(server, how):
-    server.write(*(create(1, b"/n%d" % number) for number in range(NAMESPACES)), create(1, b"/late"))
+    server.write(*(create(1, b"/n%d" % number) for number in range(MAX_NAMESPACES)), create(1, b"/late"))
     if how == "deleted":
         server.write(delete(b"/n1"))
     server.member.state.load.namespaces.end_period(IDLE_S if how == "idle" else 1)
@@ -96,6 +96,6 @@ def test_a_parent_adds_the_reads_of_a_worker_once(server):
     for each in (server, worker):
         each.write(create(1, b"/a"), get_data(1, b"/a"))
     for _ in range(2):
-        server.member.clients.reported(1, pickle.loads(pickle.dumps(worker.member.clients.report())))
+        server.member.clients.store_report(1, pickle.loads(pickle.dumps(worker.member.clients.report())))
     server.member.clients.worker_ended(1)
     assert (figures(server, "read"), figures(server, "write")) == ({"a": 2}, {"a": 1})

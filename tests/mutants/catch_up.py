@@ -27,7 +27,7 @@ SIMULATED = [
     Mutant(
         "core-gives-up-before-the-stream",
         "replica/checkpoints/snapshot_transfer.py",
-        "leadership.snapshot_under_way(raft_id)",
+        "leadership.snapshot_in_progress(raft_id)",
         "pass",
     ),
     Mutant("old-receiver-gets-no-time", _SEND, "self._connection.versions.supported >= Level.HEALING", "True"),
@@ -46,7 +46,7 @@ SIMULATED = [
     Mutant(
         "log-goes-with-the-connection",
         "replica/checkpoints/checkpoints.py",
-        "progress.is_catching_up and self._advances(progress)",
+        "progress.is_catching_up and self._is_advancing(progress)",
         "False",
     ),
     Mutant("receiver-reports-without-progress", _RECEIVE, "if self._advanced and self._message", "if self._message"),
@@ -64,6 +64,6 @@ MUTANTS = [
     ),
     Mutant("rate-limit-is-no-progress", _SEND, "max(self._progressed_s, self._next_send_s)", "self._progressed_s"),
     Mutant("verification-has-no-steps", "storage/checkpoint.py", "        self._on_read()\n", ""),
-    Mutant("log-fills-the-disk", "replica/loop/log_writer.py", "min(room_bytes, ", "max(room_bytes, "),
+    Mutant("log-fills-the-disk", "replica/loop/log_writer.py", "min(usable_bytes, ", "max(usable_bytes, "),
     Mutant("log-is-kept-for-an-idle-member", "core/leadership.py", "progress.idle_ticks += 1", "pass"),
 ]

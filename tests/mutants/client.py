@@ -16,8 +16,8 @@ MUTANTS = [
     Mutant(
         "session-timeout-counts-from-the-response",
         "sessions.py",
-        "heard(asked_s, io.now_s())",
-        "heard(io.now_s(), io.now_s())",
+        "confirm(sent_s, io.now_s())",
+        "confirm(io.now_s(), io.now_s())",
     ),
     Mutant("lost-session-skips-the-lock-delay", "sessions.py", "if any(delays_ms):", "if False:"),
     Mutant("interrupted-txn-is-sent-twice", "client.py", "if not is_repeatable:", "if False:"),

@@ -8,7 +8,7 @@ RAFT, GUARD = "core/raft.py", "replica/members/rollbacks.py"
 
 MUTANTS = [
     Mutant("holder-is-displaced", "peers/gate.py", "if not is_known or not", "if True or not"),
-    Mutant("silent-holder-stays", "peers/holders.py", "each.heard_s < SILENT_S", "each.heard_s < 1000"),
+    Mutant("silent-holder-stays", "peers/holders.py", "each.last_received_s < SILENT_S", "each.last_received_s < 1000"),
     Mutant("original-is-given-up", "peers/gate.py", " and not is_original", ""),
     Mutant("copy-dials-the-original", "peers/placement.py", '"" if recorded in self.avoided else recorded', "recorded"),
     Mutant("known-commit-is-ignored", RAFT, "self.known_commit = entry", "pass"),

@@ -8,23 +8,26 @@ MUTANTS = [
     Mutant(
         "append-response-of-any-term-counts",
         "raft.py",
-        "        elif message.term < self.term:\n            self._answer_stale(message)\n            return\n",
+        "        elif message.term < self.term:\n            self._reply_to_stale(message)\n            return\n",
         "        elif message.term < self.term and not isinstance(message, AppendResponse):\n"
-        "            self._answer_stale(message)\n            return\n",
+        "            self._reply_to_stale(message)\n"
+        "            return\n",
     ),
     Mutant(
         "vote-response-of-any-term-counts",
         "raft.py",
-        "        elif message.term < self.term:\n            self._answer_stale(message)\n            return\n",
+        "        elif message.term < self.term:\n            self._reply_to_stale(message)\n            return\n",
         "        elif message.term < self.term and not isinstance(message, VoteResponse):\n"
-        "            self._answer_stale(message)\n            return\n",
+        "            self._reply_to_stale(message)\n"
+        "            return\n",
     ),
     Mutant(
         "heartbeat-response-of-any-term-counts",
         "raft.py",
-        "        elif message.term < self.term:\n            self._answer_stale(message)\n            return\n",
+        "        elif message.term < self.term:\n            self._reply_to_stale(message)\n            return\n",
         "        elif message.term < self.term and not isinstance(message, HeartbeatResponse):\n"
-        "            self._answer_stale(message)\n            return\n",
+        "            self._reply_to_stale(message)\n"
+        "            return\n",
     ),
     Mutant(
         "granted-pre-vote-of-any-term-counts",
@@ -81,8 +84,8 @@ MUTANTS = [
     Mutant(
         "vote-request-leaves-before-the-sync",
         "raft.py",
-        "self._ask_for_votes(self.messages_after_sync, self.term, transfer)",
-        "self._ask_for_votes(self.messages, self.term, transfer)",
+        "self._request_votes(self.messages_after_sync, self.term, transfer)",
+        "self._request_votes(self.messages, self.term, transfer)",
     ),
     Mutant(
         "vote-request-leaves-when-its-sender-stands-no-more",
@@ -93,8 +96,8 @@ MUTANTS = [
     Mutant(
         "own-vote-counts-before-the-sync",
         "raft.py",
-        "        self._ask_for_votes(self.messages_after_sync, self.term, transfer)\n",
-        "        self._ask_for_votes(self.messages_after_sync, self.term, transfer)\n"
+        "        self._request_votes(self.messages_after_sync, self.term, transfer)\n",
+        "        self._request_votes(self.messages_after_sync, self.term, transfer)\n"
         "        self._count_vote(self.id, granted=True)\n",
     ),
     Mutant(
@@ -118,7 +121,7 @@ MUTANTS = [
     Mutant(
         "commit-is-never-told",
         "leadership.py",
-        "        self._tail.free_to(index)\n        self._commit_is_news = True\n",
+        "        self._tail.free_to(index)\n        self._commit_notice_due = True\n",
         "        self._tail.free_to(index)\n",
     ),
     Mutant("a-lost-answer-is-not-repeated", "raft.py", " and self.log.committed > committed:", ":"),
@@ -152,8 +155,8 @@ MUTANTS = [
     Mutant(
         "campaign-with-a-snapshot-under-way",
         "raft.py",
-        "        if self.leadership or self.id not in self.configuration.deciders or self.log.unstable.snapshot:\n",
-        "        if self.leadership or self.id not in self.configuration.deciders:\n",
+        "        if self.leadership or self.id not in self.configuration.all_voters or self.log.unstable.snapshot:\n",
+        "        if self.leadership or self.id not in self.configuration.all_voters:\n",
     ),
     Mutant(
         "candidate-learns-of-a-change-and-goes-on",
@@ -178,7 +181,7 @@ MUTANTS = [
         "union-majority-commits",
         "leadership.py",
         "quorum.joint_committed(configuration.voters, configuration.outgoing, stored)",
-        "quorum.committed(configuration.deciders, stored)",
+        "quorum.committed(configuration.all_voters, stored)",
     ),
     Mutant(
         "union-majority-elects",
@@ -190,7 +193,7 @@ MUTANTS = [
         "union-majority-is-active",
         "leadership.py",
         "self._raft.configuration.is_quorum(filter(active.get, active))",
-        "quorum.vote(self._raft.configuration.deciders, active) is quorum.VoteResult.WON",
+        "quorum.vote(self._raft.configuration.all_voters, active) is quorum.VoteResult.WON",
     ),
     Mutant(
         "union-majority-confirms-reads",
@@ -219,7 +222,7 @@ MUTANTS = [
     Mutant(
         "learner-campaigns",
         "raft.py",
-        "self.id not in self.configuration.deciders or",
+        "self.id not in self.configuration.all_voters or",
         "self.id not in self.configuration.members or",
     ),
     Mutant(
@@ -234,12 +237,15 @@ MUTANTS = [
         ":= self._committed_in_term and self._reads.begin_round(index):",
         ":= self._reads.begin_round(index):",
     ),
-    Mutant("any-asker-confirms-its-read", "leadership.py", "if request.sender in self._seconders and ", "if "),
+    Mutant("any-asker-confirms-its-read", "leadership.py", "if request.sender in self._quorum_partners and ", "if "),
     Mutant(
-        "asker-reads-before-the-first-commit", "leadership.py", "_seconders and self._committed_in_term", "_seconders"
+        "asker-reads-before-the-first-commit",
+        "leadership.py",
+        "_quorum_partners and self._committed_in_term",
+        "_quorum_partners",
     ),
     Mutant("asker-does-not-wait-for-what-it-has-to-see", "leadership.py", " and self._read_floor <= index:", ":"),
-    Mutant("who-was-a-quorum-stays-one", "leadership.py", "self._seconders = {", "self._seconders |= {"),
+    Mutant("who-was-a-quorum-stays-one", "leadership.py", "self._quorum_partners = {", "self._quorum_partners |= {"),
     Mutant(
         "read-round-is-known-by-the-callers-number",
         "read_queue.py",
@@ -288,20 +294,20 @@ MUTANTS = [
     Mutant(
         "votes-while-the-leader-is-heard",
         "raft.py",
-        "            if not message.transfer and self._hears_leader:\n                return False\n",
+        "            if not message.transfer and self._has_live_leader:\n                return False\n",
         "",
     ),
     Mutant(
         "transfer-does-not-override-the-lease",
         "raft.py",
-        "            if not message.transfer and self._hears_leader:\n",
-        "            if self._hears_leader:\n",
+        "            if not message.transfer and self._has_live_leader:\n",
+        "            if self._has_live_leader:\n",
     ),
     Mutant(
         "pre-vote-of-a-lower-term-is-not-answered",
         "raft.py",
         "        elif type(message) is VoteRequest and message.pre_vote:\n"
-        "            self._answer_vote(message, granted=False)\n",
+        "            self._reply_to_vote(message, granted=False)\n",
         "",
     ),
     Mutant(
@@ -406,7 +412,7 @@ MUTANTS = [
     Mutant(
         "snapshot-progress-is-no-sign-of-life",
         "leadership.py",
-        "            progress.heard()\n            progress.snapshot_ticks = 0\n",
+        "            progress.mark_active()\n            progress.snapshot_ticks = 0\n",
         "            progress.snapshot_ticks = 0\n",
     ),
     Mutant(
@@ -418,7 +424,7 @@ MUTANTS = [
     Mutant(
         "removed-leader-goes-on",
         "leadership.py",
-        "        if self._raft.id not in configuration.deciders:\n",
+        "        if self._raft.id not in configuration.all_voters:\n",
         "        if False:\n",
     ),
     Mutant("removed-member-is-heard", "raft.py", " or self.configuration.has_left(message.sender)", ""),
@@ -549,7 +555,7 @@ MUTANTS = [
     Mutant(
         "writes-are-reported-out-of-order",
         "node.py",
-        "        if ready.number != self._numbers_stored + 1:\n",
+        "        if ready.number != self._readies_stored + 1:\n",
         "        if False:\n",
     ),
     Mutant(

@@ -32,5 +32,5 @@ SIMULATED = [
         "UNLIMITED",
     ),
     Mutant("idle-backlog-stays", "zab_raft/storage/checkpointer.py", " + self._machine.unstored_bytes > 0", " > 0"),
-    Mutant("large-command-is-never-held", "zab_raft/replica/loop/applier.py", "if room_bytes is None:", "if True:"),
+    Mutant("large-command-is-never-held", "zab_raft/replica/loop/applier.py", "if free_bytes is None:", "if True:"),
 ]

@@ -38,7 +38,7 @@ MUTANTS = [
     Mutant(
         "proxy-keeps-its-old-digest", "proxy/copy.py", "False, (0, 0), arriving", "False, self.latest_digest, arriving"
     ),
-    Mutant("diverged-proxy-keeps-its-clients", "daemon/proxy.py", "state.disown_answers()", "pass"),
+    Mutant("diverged-proxy-keeps-its-clients", "daemon/proxy.py", "state.invalidate_reads()", "pass"),
     Mutant("old-proxy-is-sent-digests", "proxy/feed/feed.py", "if self.state.tree.level >= Level.SAFETY:", "if True:"),
     Mutant("alarm-is-sent-to-old-members", "server/monitors/alarms.py", "self._tree.level >= Level.SAFETY and ", ""),
     Mutant("alarm-is-not-proposed-again", "server/monitors/alarms.py", "RETRY_S, self._store", "RETRY_S, lambda: None"),

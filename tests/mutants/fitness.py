@@ -40,7 +40,7 @@ SIMULATED = {
         Mutant("proxy-stays-at-a-distant-member", UPSTREAM, "grade == FAR", "False"),
     ],
     "clients_do_not_notice_one_sick_member[little memory-follower]": [
-        Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "2 * larger <= len(rooms)", "True"),
+        Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "2 * larger <= len(capacities)", "True"),
     ],
     "a_failing_member_moves_a_client_once_in_each_sickness": [
         Mutant("clients-stay-at-a-failing-member", SHEDDING, "grade < FAILING or", "True or"),

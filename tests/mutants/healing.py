@@ -23,8 +23,10 @@ MUTANTS = [
     Mutant("callers-are-not-asked", "peers/join.py", "**self._dialler.gate.callers, ", ""),
     Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
     Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),
-    Mutant("given-up-member-is-not-called", "peers/dialler.py", " or gate.gives_up(identity)", ""),
-    Mutant("voters-id-is-free", "replica/members/bindings.py", "raft_id in node.configuration.deciders if", "False if"),
+    Mutant("given-up-member-is-not-called", "peers/dialler.py", " or gate.supersedes(identity)", ""),
+    Mutant(
+        "voters-id-is-free", "replica/members/bindings.py", "raft_id in node.configuration.all_voters if", "False if"
+    ),
 ]
 NEW_MACHINES = [
     Mutant("new-address-needs-no-silence", REPLACER, "elif self._is_silent(raft_id):", "else:"),
@@ -36,7 +38,12 @@ NEW_MACHINES = [
 ]
 #: The simulator has to notice these.
 SIMULATED = [
-    Mutant("nobody-is-replaced", "replica/members/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
+    Mutant(
+        "nobody-is-replaced",
+        "replica/members/bindings.py",
+        "self._replacer.handle_request(raft_id, incarnation)",
+        "pass",
+    ),
     Mutant(
         "excluded-member-stays-down",
         "replica/startup/decision.py",

@@ -20,7 +20,7 @@ MUTANTS = [
         "",
     ),
     Mutant("checksum-of-a-header-is-ignored", "segment.py", " or crc32c(rest) != checksum:", ":"),
-    Mutant("damage-is-taken-for-a-torn-tail", "segment.py", " or self._has_record_behind(offset):", ":"),
+    Mutant("damage-is-taken-for-a-torn-tail", "segment.py", " or self._has_record_after(offset):", ":"),
     Mutant("synced-record-is-taken-for-a-torn-one", "recovery.py", "if reader.end < note.end:", "if False:"),
     Mutant("missing-segment-is-not-noticed", "recovery.py", "reader.header.salt in note.earlier_salts", "False"),
     Mutant("note-of-another-log-counts", "recovery.py", "if reader.header.salt != note.salt:", "if False:"),

@@ -22,7 +22,7 @@ TESTS = [
 MUTANTS = [
     Mutant("silent-incoming-connection-stays", LIVENESS, "self._silent_checks + 1 if", "0 if"),
     Mutant("slow-old-member-is-cut-for-ever", LIVENESS, "self._timeout.next()", "pass"),
-    Mutant("connect-timeout-is-fixed", "zab_raft/peers/dialler.py", ", timeouts.of(address))", ")"),
+    Mutant("connect-timeout-is-fixed", "zab_raft/peers/dialler.py", ", timeouts.timeout_for(address))", ")"),
     Mutant("handshake-has-one-deadline", "zab_raft/peers/connection.py", "self._start_timeout(SILENCE_S)", "pass"),
     Mutant("frame-behind-a-handshake-is-lost", "zab_raft/peers/connection.py", " if self._is_open else start + 1", ""),
     Mutant("addresses-are-forgotten", HOST_NAMES, "addresses or name.addresses", "addresses"),
@@ -37,9 +37,9 @@ MUTANTS = [
 SIMULATED = [
     Mutant("slow-expiry-closes-all-connections", "server/monitors/leader.py", " + self._disk_slack_ms()", ""),
     Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", " + slack_ticks:", ":"),
-    Mutant("full-disk-is-not-reported", METER, "not log.has_room", "False"),
+    Mutant("full-disk-is-not-reported", METER, "not log.has_space", "False"),
     Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
     Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),
     Mutant("late-vote-is-lost", RAFT, "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),
-    Mutant("elections-do-not-back-off", "zab_raft/core/pace.py", "LATENCIES * min(ticks, limit_ticks)", "0"),
+    Mutant("elections-do-not-back-off", "zab_raft/core/pace.py", "LATENCY_FACTOR * min(ticks, limit_ticks)", "0"),
 ]

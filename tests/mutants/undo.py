@@ -22,6 +22,6 @@ MUTANTS = [
     Mutant("undo-releases-a-login", "subtree/undo_command.py", " and not is_held_back", ""),
     Mutant("undo-is-never-corrected", "subtree/deletion_notice.py", "if not deletion.is_as_planned", "if False"),
     Mutant("new-parent-locks-its-creator-out", "subtree/new_acls.py", "CREATE | DELETE | READ", "0"),
-    Mutant("load-writes-before-it-protects", "znodes/load.py", "self._close(entry)", "pass"),
+    Mutant("load-writes-before-it-protects", "znodes/load.py", "self._restrict_acl(entry)", "pass"),
 ]
 TESTS = ["tests/cli/subtree/test_undo.py"]

@@ -15,7 +15,7 @@ MUTANTS = [
     Mutant(
         "founders-are-not-bound",
         "replica/members/cluster_state.py",
-        "if member.number in found.incarnations:",
+        "if member.number in decision.incarnations:",
         "if False:",
     ),
     Mutant(

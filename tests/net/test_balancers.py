@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.harness import Transport
-from znoded.net.balancers import WAITING_LEAST, Balancers
+from znoded.net.balancers import MIN_WAITING, Balancers
 from znoded.net.proxy_header import V2_SIGNATURE, InvalidHeader, may_be_header, parse_header
 
 BALANCER = ("192.0.2.1", 40_000)
@@ -175,6 +175,6 @@ def test_a_header_that_is_slow_or_cut_off_is_logged():
 def test_silent_connections_are_limited_and_do_not_flood_the_log():
     listener = Listener(room=0)
     with capturedLogs() as logs:
-        silent = [listener.connect() for _ in range(WAITING_LEAST + 100)]
-    assert [each.aborted for each in silent] == [True] * 100 + [False] * WAITING_LEAST
+        silent = [listener.connect() for _ in range(MIN_WAITING + 100)]
+    assert [each.aborted for each in silent] == [True] * 100 + [False] * MIN_WAITING
     assert len(logs) == 6

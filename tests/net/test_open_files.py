@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from znoded.net.open_files import FIRST_TABLE, RESERVED, UNLIMITED, grow_table, room_for_connections
+from znoded.net.open_files import INITIAL_TABLE_SIZE, RESERVED, UNLIMITED, connection_capacity, grow_table
 
 INFINITE = resource.RLIM_INFINITY
 
@@ -29,7 +29,7 @@ def test_the_limit_of_open_files(
     made: list[tuple[int, int]] = []
     monkeypatch.setattr(resource, "getrlimit", lambda which: (soft, hard))
     monkeypatch.setattr(resource, "setrlimit", lambda which, limits: made.append(limits))
-    assert room_for_connections() == max(files - RESERVED, files // 2)
+    assert connection_capacity() == max(files - RESERVED, files // 2)
     assert made == ([] if raised_to is None else [(raised_to, raised_to)])
 
 
@@ -44,7 +44,7 @@ def test_a_system_that_allows_less_than_its_hard_limit(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(resource, "getrlimit", lambda which: limits[-1])
     monkeypatch.setattr(resource, "setrlimit", set_limits)
-    assert room_for_connections() == files - RESERVED
+    assert connection_capacity() == files - RESERVED
     assert limits[-1][0] == files
 
 
@@ -56,4 +56,4 @@ def test_the_table_of_open_files_is_large_from_the_start() -> None:
     lines = Path("/proc/self/status").read_text().splitlines()
     size = next(int(line.split()[1]) for line in lines if line.startswith("FDSize:"))
     soft, _hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    assert size >= min(FIRST_TABLE, soft)
+    assert size >= min(INITIAL_TABLE_SIZE, soft)

@@ -18,7 +18,7 @@ from znoded.daemon.proxy import assemble_proxy
 from znoded.proxy.feed.listener import proxy_acceptor
 from znoded.proxy.link import Route
 from znoded.proxy.upstream import Upstream
-from znoded.tree.proposals import new_roster
+from znoded.tree.proposals import new_membership
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Member, Role
 from znoded.zab_raft.peers.wire import FrameKind
@@ -38,7 +38,7 @@ class Log(HandReplica):
     def confirm_reads(self, then, can_wait=False):
         self._reactor.callLater(0, then, self.has_leader)
 
-    def tell_leader(self, payload):
+    def send_to_leader(self, payload):
         self.bus.deliver(1, FrameKind.TELL, payload)
 
 
@@ -164,11 +164,11 @@ def _send(clients, frame):
 
 def set_members(net, server, *addresses):
     """One server answers for all of them."""
-    membership = Membership.founding(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
+    membership = Membership.initial(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
     state = server.member.state
     members = {state.config.member: MemberConfig(peer=addresses[0])}
     state.config = replace(state.config, cell=replace(state.config.cell, members=members))
-    server.member.backend.propose([new_roster(0, membership.encode(), membership.text.encode())])
+    server.member.backend.propose([new_membership(0, membership.encode(), membership.text.encode())])
     net.wait(1.5)
 
 

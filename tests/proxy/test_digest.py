@@ -57,7 +57,7 @@ def test_a_copy_with_equal_counts_and_other_data_is_replaced_and_its_clients_are
         net.listening.clear()
         index, _ = compare(net, server)
         assert client.is_closed
-        assert proxy.member.availability.turns_clients_away
+        assert proxy.member.availability.rejects_clients
         assert "differs from the cluster's" in proxy.proxy.health.fault
         net.listening[A] = server.parts
         net.wait(3)
@@ -92,7 +92,7 @@ def test_proxies_are_sent_no_digest_frame_while_an_older_release_may_follow(net,
 
 
 def test_the_work_for_a_digest_follows_the_changes_in_small_steps(net, monkeypatch):
-    monkeypatch.setattr(copy, "FOLLOWED_ZNODES", 5)
+    monkeypatch.setattr(copy, "MAX_DIRTY_ZNODES", 5)
     server = net.server(A)
     client = server.client()
     server.ask(client, *(create(1, b"/old-%d" % number) for number in range(100)))

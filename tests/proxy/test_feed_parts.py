@@ -59,7 +59,7 @@ def test_a_command_that_a_lower_proxy_repeats_keeps_its_place():
     proposals = Proposals(len)
     proposals.add(Kind.PROPOSE, [first, second, first])
     list(proposals.take())
-    proposals.give_again()
+    proposals.resend()
     assert list(proposals.take()) == [wire.encode_list(Kind.PROPOSE, [first, second])]
     proposals.applied([first, second])
     assert (len(proposals), proposals.size_bytes) == (0, 0)

@@ -11,7 +11,7 @@ from znoded.command import main
 from znoded.config import parse
 from znoded.proxy import newcomer
 from znoded.proxy.link import Route
-from znoded.proxy.newcomer import STRANDED_S, WAIT_S, Guest, Unlisted
+from znoded.proxy.newcomer import STRANDED_S, WAIT_S, RejoinMonitor, UnlistedMonitor
 
 NEW = "c:1"
 NUMBER = ord("c")
@@ -23,7 +23,7 @@ def asks(net, monkeypatch, secret=b"", is_waiting=True):
     members = {str(ord(each[0])): {"peer": each, "client": f"{each}0"} for each in (A, B, NEW)}
     found = []
     config = parse({"member": NUMBER, "cluster": {"members": members}})
-    Unlisted(config, net.clock, lambda: is_waiting, lambda: found.append(True)).start()
+    UnlistedMonitor(config, net.clock, lambda: is_waiting, lambda: found.append(True)).start()
     net.wait(WAIT_S + 2)
     return found == [True]
 
@@ -46,7 +46,7 @@ def test_it_waits_where_no_member_has_a_leader(net, monkeypatch):
 def test_it_is_a_member_again_when_it_is_added_or_the_cluster_is_gone(net, end):
     server, ends = cluster(net, A, B), []
     proxy = net.proxy(A, B).member
-    Guest(NUMBER, net.clock, proxy.tree, proxy.backend, ends.append).start()
+    RejoinMonitor(NUMBER, net.clock, proxy.tree, proxy.backend, ends.append).start()
     net.wait(STRANDED_S + 1)
     assert not ends
     if end == "was added":

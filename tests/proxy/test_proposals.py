@@ -24,7 +24,7 @@ def test_commands_without_a_session_are_not_taken_for_each_other():
     proposals.add(Kind.PROPOSE, [*ENDS, RECEIPTS])
     taken(proposals)
     proposals.applied([receipts_command(2, {9: 5}), *with_time(ENDS[1:], 99)])
-    proposals.give_again()
+    proposals.resend()
     assert taken(proposals) == [ENDS[0], RECEIPTS]
     proposals.applied(with_time([ENDS[0], RECEIPTS], 99))
     assert (len(proposals), proposals.size_bytes) == (0, 0)
@@ -35,7 +35,7 @@ def test_they_stay_open_when_a_snapshot_closes_all_connections():
     proposals.add(Kind.PROPOSE, [write(1), ENDS[0]])
     taken(proposals)
     proposals.add(Kind.PROPOSE, [ENDS[1], write(2)])
-    proposals.drop_those_of_sessions()
+    proposals.drop_session_proposals()
     assert taken(proposals) == ENDS
     proposals.applied(ENDS)
     assert (len(proposals), proposals.size_bytes) == (0, 0)
@@ -60,7 +60,7 @@ def test_a_session_that_writes_little_passes_a_flood_which_keeps_its_order():
         proposals.add(Kind.PROPOSE, [command])
     given = taken(proposals)
     assert small in given
-    proposals.give_again()
+    proposals.resend()
     assert taken(proposals) == given
     commands = given[:]
     while commands:

@@ -52,7 +52,7 @@ def hold_the_stream(net, proxy, seconds, client):
             client.send(ping())
 
     hold()
-    proxy.member.backend._settled_s = net.clock.seconds() + seconds
+    proxy.member.backend._grace_until_s = net.clock.seconds() + seconds
     net.wait(seconds, hold)
 
 
@@ -87,7 +87,7 @@ def test_reports_that_the_upstream_lost_are_repeated_on_the_second_connection(ne
     told = []
     server.member.backend.confirm_reads = server.feed.confirm_reports = lambda _then: None
     net.wait_pinging(0.3, client)
-    server.member.backend.tell_leader = told.append
+    server.member.backend.send_to_leader = told.append
     server.feed.leader_reached()
     net.settle()
     assert client.session_id in sessions_in(told)
@@ -96,9 +96,9 @@ def test_reports_that_the_upstream_lost_are_repeated_on_the_second_connection(ne
 def test_a_read_whose_report_the_upstream_lost_confirms_nothing(net):
     server, proxy = net.server(A), net.proxy(A)
     client, log, told, asked = proxy.client(), server.member.backend, [], []
-    log.confirm_reads, log.tell_leader = asked.append, lambda _report: None
+    log.confirm_reads, log.send_to_leader = asked.append, lambda _report: None
     assert proxy.ask(client, exists(1, b"/")) == []
-    log.tell_leader = told.append
+    log.send_to_leader = told.append
     server.feed.leader_reached()
     asked[-1](True)
     net.settle()

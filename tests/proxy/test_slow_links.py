@@ -56,7 +56,7 @@ def test_after_many_changes_an_upstream_that_hangs_is_replaced_before_sessions_e
 
 def test_a_large_write_gets_through_to_an_upstream_that_reports_no_progress(net, link, monkeypatch):
     monkeypatch.setattr(Link, "level", 4)
-    monkeypatch.setattr(downstream, "ARRIVING_MS", 10**9)
+    monkeypatch.setattr(downstream, "PROGRESS_MS", 10**9)
     server, proxy = net.server(A, B, tick_ms=10_000), net.proxy(A, B)
     client = proxy.client(200_000)
     link.step_bytes = 2_500  # 10 s for the write

@@ -56,7 +56,7 @@ def test_a_slow_upstream_that_sends_commands_is_left_only_for_a_faster_one(net, 
     first = server.feed._downstreams[net.pipe_of(proxy).upstream_end]
 
     def confirm(then):
-        net.clock.callLater(1.5 if getattr(then, "func", None) == first._confirmed else others_delay_s, then, True)
+        net.clock.callLater(1.5 if getattr(then, "func", None) == first._read_confirmed else others_delay_s, then, True)
 
     log.confirm_reads = server.feed.confirm_reports = confirm
     net.wait(10, lambda: writer.send(set_data(1, b"/")))

@@ -280,11 +280,11 @@ def test_a_command_of_a_later_version_ends_the_proxy(net):
     "command",
     [
         proposals.new_term(0, 9, b"s", TreeOptions()),
-        proposals.new_roster(0, b"", b""),
+        proposals.new_membership(0, b"", b""),
         proposals.expire_session(0, 1, 1, 1),
         proposals.new_session(0, 1, 1, 1000, None),
         proposals.sweep_node(0, b"/a", 1, 1),
-        proposals.made_reconfig(encode_command(0, 1, 1, 1, 16, b"", b""), b"", b""),
+        proposals.accepted_reconfig(encode_command(0, 1, 1, 1, 16, b"", b""), b"", b""),
         b"short",
     ],
     ids=["term", "membership", "expiry", "session", "sweep", "reconfig", "short"],

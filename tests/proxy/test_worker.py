@@ -7,7 +7,7 @@ from znoded.daemon.server import Hosting
 from znoded.daemon.worker import PARENT, assemble_worker
 from znoded.server.listeners import Listeners
 from znoded.tree.commands import Command
-from znoded.tree.migration.commands import LINK_COUNT_BITS, begin, of_link
+from znoded.tree.migration.commands import LINK_COUNT_BITS, begin, link_command
 from znoded.tree.migration.state import Phase
 
 
@@ -24,7 +24,11 @@ def test_a_worker_gives_its_clients_to_the_parent_when_the_cluster_follows_zooke
     net.wait_pinging(3, at_parent, at_worker)
     assert (worker.tree.migration.phase, at_worker.is_closed) == (Phase.FROZEN, False)
     member.backend.propose(
-        [of_link(Command.LINK, member.tree.term << LINK_COUNT_BITS | 1, generation=member.tree.migration.generation)]
+        [
+            link_command(
+                Command.LINK, member.tree.term << LINK_COUNT_BITS | 1, generation=member.tree.migration.generation
+            )
+        ]
     )
     net.wait_pinging(3, at_parent, at_worker)
     assert (worker.availability.follows, at_parent.is_closed, at_worker.is_closed) == (True, False, True)

@@ -11,7 +11,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.recipes import AcquireTimeout, FencedLock, FencedReadLock, Standing, names
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import WINDOW, Dispatcher, Priority
-from znoded.recipes.listings import LONG
+from znoded.recipes.listings import LONG_QUEUE
 from znoded.testing import Cluster
 
 HELD, WAITING = 200, 100
@@ -58,16 +58,16 @@ def test_a_handover_parses_only_new_names(connect, path, monkeypatch):
     client, parsed, parse = connect(timeout_s=60), [], names.parse
     lock = FencedLock(client, path)
     with lock:
-        waiters = [InThread(lambda: lock.acquire().release()) for _ in range(LONG)]
-        wait_until(lambda: len(client._data_watchers) == LONG + 1)
+        waiters = [InThread(lambda: lock.acquire().release()) for _ in range(LONG_QUEUE)]
+        wait_until(lambda: len(client._data_watchers) == LONG_QUEUE + 1)
         others = client.transaction()
-        for _ in range(LONG):
+        for _ in range(LONG_QUEUE):
             others.create(f"{path}/other__lock__", ephemeral=True, sequence=True)
         others.commit()
         monkeypatch.setattr(names, "parse", lambda name: parsed.append(name) or parse(name))
     for each in waiters:
         each.result()
-    assert len(parsed) == LONG
+    assert len(parsed) == LONG_QUEUE
 
 
 def test_a_confirmation_passes_all_that_wait(connect, proxy):

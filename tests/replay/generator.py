@@ -24,7 +24,7 @@ from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES, TXN, Command, encode_
 from znoded.tree.delete import RESERVED
 from znoded.tree.migration import commands as migration_ops
 from znoded.tree.migration import pieces
-from znoded.tree.migration.apply import apply_unheard
+from znoded.tree.migration.apply import apply_offline
 from znoded.tree.migration.state import ELSEWHERE, Board, Phase
 from znoded.tree.moves import commands as move_ops
 from znoded.tree.moves.copy import Manifest, purge_batch
@@ -86,7 +86,7 @@ class Generator:
     def add(self, command):
         before = self._summary()
         self.log.append(command)
-        apply_unheard(self.tree, len(self.log), [command])
+        apply_offline(self.tree, len(self.log), [command])
         if len(command) >= HEAD_BYTES:
             self.effective[HEAD.unpack_from(command)[4]] += self._summary() != before
 
@@ -242,8 +242,8 @@ class Generator:
     def _members(self):
         asked = self.command(Op.RECONFIG, ReconfigRequest(b"server.4=h:1:2", None, None, -1).encode())
         roster, text = self.chance.randbytes(4), b"server.%d=h:1:2\n" % self.chance.randrange(1000)
-        made, refused = proposals.made_reconfig(asked, roster, text), proposals.refused_reconfig(asked, -8)
-        self.add(self.pick([asked, made, made, refused, proposals.new_roster(self.time_ms(), roster, text)]))
+        made, refused = proposals.accepted_reconfig(asked, roster, text), proposals.refused_reconfig(asked, -8)
+        self.add(self.pick([asked, made, made, refused, proposals.new_membership(self.time_ms(), roster, text)]))
 
     def _alarm(self):
         alarm = alarms.Alarm(self.pick(hostile.NAMES + hostile.BAD_NAMES), len(self.log), self.time_ms())
@@ -294,7 +294,7 @@ class Generator:
         self.add(migration_ops.decision(self.time_ms(), op, self.tree.migration.generation, record))
 
     def _of_link(self, op, record=b""):
-        self.add(migration_ops.of_link(op, self.tree.migration.link, record))
+        self.add(migration_ops.link_command(op, self.tree.migration.link, record))
 
     def _migrate(self):
         tree, migration, odds = self.tree, self.tree.migration, self.chance.random()
@@ -310,13 +310,13 @@ class Generator:
             self._decide(*self.pick([(Command.MIGRATION_DISCARD,), (Command.CUTOVER, b"\1")]))
         elif not migration.link:
             link = tree.term << migration_ops.LINK_COUNT_BITS | len(self.log)
-            self.add(migration_ops.of_link(Command.LINK, link, generation=migration.generation))
+            self.add(migration_ops.link_command(Command.LINK, link, generation=migration.generation))
         elif not migration.is_up and odds < 0.7:
             self._of_link(Command.LINK_LOAD, b"".join(self._snapshot_item() for _ in range(3)))
         elif not migration.is_up:
             self._link_up()
         elif migration.is_holding and odds < 0.4:
-            marker = migration_ops.Asked(Command.CUTOVER, 0, True, self.pick([b"\1", b"\1", b"\0"]))
+            marker = migration_ops.TxnRequest(Command.CUTOVER, 0, True, self.pick([b"\1", b"\1", b"\0"]))
             self._commit(_legacy_multi([(Op.CHECK, encode_buffer(b"/") + encode_int(-1))]), 0, marker)
         elif odds < 0.85:
             self._legacy_txn()
@@ -387,7 +387,7 @@ class Generator:
 
     def _legacy_txn(self):
         session_id = self.pick([*OLD_SESSIONS, *self.tree.sessions])
-        session, asked = self.tree.sessions.get(session_id), migration_ops.Asked()
+        session, asked = self.tree.sessions.get(session_id), migration_ops.TxnRequest()
         changes = [
             *[self._legacy_change()] * 6,
             _legacy_multi([self._legacy_change(), self._legacy_change()]),
@@ -397,7 +397,7 @@ class Generator:
             (Op.ERROR, encode_int(-999)),
         ]
         if session and session.sequence == ELSEWHERE and self.chance.random() < 0.3:
-            asked = migration_ops.Asked(ATTACH, 0, True, encode_int(6000))
+            asked = migration_ops.TxnRequest(ATTACH, 0, True, encode_int(6000))
         self._commit(self.pick(changes), session_id, asked, next_attach(session.attach if session else 0, 1, 5))
 
     def _commit(self, change, session_id, asked, attach=0):

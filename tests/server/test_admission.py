@@ -86,7 +86,7 @@ def test_the_servers_own_connection_takes_no_place_and_frees_none() -> None:
     assert [admission.enter(client), admission.enter(own)] == [None, None]
     assert admission.overstayed(10**9) == [client]
     admission.leave(own)
-    assert (list(admission), admission.room) == ([client], 0)
+    assert (list(admission), admission.free_slots) == ([client], 0)
 
 
 def test_an_address_at_its_own_limit_displaces_nobody() -> None:
@@ -95,7 +95,7 @@ def test_an_address_at_its_own_limit_displaces_nobody() -> None:
     assert [admission.enter(each, lambda: idle) is None for each in (idle, busy, greedy)] == [True, True, False]
     assert list(admission) == [idle, busy]
     assert admission.enter(new, lambda: idle) is None
-    assert (list(admission), admission.room) == ([busy, new], 0)
+    assert (list(admission), admission.free_slots) == ([busy, new], 0)
 
 
 def test_a_closing_connection_gets_a_new_deadline_and_delays_no_other() -> None:
@@ -116,7 +116,7 @@ def test_any_login_of_an_open_connection_can_be_withdrawn() -> None:
         admission.enter(each)
     for each in stays, ended, gone, refused:
         for login in "ann", "bob", "cat":
-            admission.keep_while(each, login, lambda login=login: login != "bob")
+            admission.track_login(each, login, lambda login=login: login != "bob")
     ended.has_ended = True
     admission.leave(gone)
-    assert admission.withdrawn() == [(stays, "bob")]
+    assert admission.revoked_logins() == [(stays, "bob")]

@@ -256,10 +256,10 @@ def test_the_old_connection_of_a_session_that_moved_to_another_member_keeps_it_a
     taken_over_elsewhere(server, client)
     live = server.member.sessions.get(client.session_id)
     assert live is not None
-    live.heard_ms = 0
+    live.contact_ms = 0
     client.send(ping())
     assert client.replies() == [(-2, 0)]
-    assert live.heard_ms > 0
+    assert live.contact_ms > 0
 
 
 def test_the_old_connection_of_a_session_that_moved_to_another_member_is_closed_when_it_writes(

@@ -87,10 +87,10 @@ def test_one_that_was_not_read_from_before_it_became_slow_is_heard(keys: dict[st
     assert client.connection.is_blocked
     live = client.connection.live
     assert live is not None
-    live.heard_ms = 0
+    live.contact_ms = 0
     assert client.transport.producerState == "producing"
     client.send(ping())
-    assert live.heard_ms > 0
+    assert live.contact_ms > 0
 
 
 def test_what_one_of_several_writes_made_large_may_be_read_behind_them(server: ServerHarness, client: Client) -> None:

@@ -123,7 +123,7 @@ class Holder:
             working = Deferred.fromCoroutine(getattr(routes, route)(asked, IDENTITIES)).addErrback(self._code_of)
             working.addCallbacks(lambda result: world.at(LATENCY_S, self._name, partial(answer, result)), self._failed)
 
-        server = simulation.some_server(self._chance, lambda each: each.is_listening and each.has_entered)
+        server = simulation.some_server(self._chance, lambda each: each.is_listening and each.has_joined)
         if server is not None and server.process is not None:
             world.at(LATENCY_S, self._name, partial(server.process.run, partial(serve, server)))
         world.at(REQUEST_TIMEOUT_S, self._name, partial(answer, "no answer"))

@@ -80,7 +80,7 @@ class Backpressure:
     def _held_bytes(self) -> int:
         """What waits behind a request that a tenant's rate holds back. It will be under way all at once."""
         client = self._writer()
-        return len(client.line.connection.kept or b"") if client and has_rates(self._simulation.seed) else 0
+        return len(client.line.connection.buffered or b"") if client and has_rates(self._simulation.seed) else 0
 
     def look(self, machine: Machine) -> None:
         """Something has changed at this member."""

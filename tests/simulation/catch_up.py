@@ -42,7 +42,7 @@ class CatchUp:
         machine = self._chance.choice([*simulation.machines.values(), simulation.leader()])
         if self._chance.random() < 0.2:
             self.mend()
-        elif machine and machine.has_entered:
+        elif machine and machine.has_joined:
             self.fail(machine, self._chance.choice((0, 0, 1, 2)))
         simulation.world.at(self._chance.expovariate(1 / CHANGE_EVERY_S), "checkpoints", self._change)
 
@@ -78,7 +78,7 @@ class CatchUp:
         follower.end()
         simulation.is_quiet = False
         for _ in range(2):
-            if chance.random() < 0.4 and leader.has_entered:
+            if chance.random() < 0.4 and leader.has_joined:
                 self.fail(leader)
             self.write(chance.uniform(0.3, 1.5))
         self.bring_back(follower)
@@ -103,7 +103,7 @@ class CatchUp:
             goal = max(machine.replica.applied_index for machine in simulation._running())
             self.write(0.5)
             simulation._tidy()
-            return follower.has_entered and follower.replica.applied_index >= goal
+            return follower.has_joined and follower.replica.applied_index >= goal
 
         simulation._await(f"member {follower.number} that has caught up", has_caught_up)
         simulation.reached["caught up"] += 1

@@ -104,8 +104,8 @@ class ConnectedWitness:
             return False
         live, rate = line.connection.live, simulation.proxies.server(line.machine_number).rate
         heard_s = line.heard_s
-        if live is not None and live.late_ms > live.heard_ms:  # the last ping came too late to count
-            heard_s = live.heard_ms / 1000 / rate
+        if live is not None and live.late_ms > live.contact_ms:  # the last ping came too late to count
+            heard_s = live.contact_ms / 1000 / rate
         if simulation.world.now_s - heard_s < client.timeout_ms / 1000:
             return False
         fastest = max(machine.rate for machine in simulation.machines.values())

@@ -75,7 +75,7 @@ class Copy(Machine):
     def must_stop(self) -> bool:
         """Whether it still looks for its original, and that runs where the copied membership has it."""
         original = self.original
-        if not self.has_entered or self.has_had_leader or not original.has_entered:
+        if not self.has_joined or self.has_had_leader or not original.has_joined:
             return False
         own = self.replica.membership.by_number.get(self.number)
         is_there = own is not None and self.address != own.peer == original.peers._gate.address
@@ -85,7 +85,7 @@ class Copy(Machine):
         return self._file
 
     def _look(self) -> None:
-        if self.replica.has_entered and self.replica.has_leader and not self.has_had_leader:
+        if self.replica.has_joined and self.replica.has_leader and not self.has_had_leader:
             self.has_had_leader = True
             self.simulation.reached["copied cluster has a leader"] += 1
 

@@ -58,7 +58,9 @@ class Disasters:
             return not self._are_held
         others = [each for each in self._simulation.machines.values() if each.runs and each.cluster is cluster]
         configurations = cluster.configurations_since(machine.last_voter.disk.snapshot.index)
-        is_no_quorum = bool(configurations) and all(each.deciders - {machine.last_voter.id} for each in configurations)
+        is_no_quorum = bool(configurations) and all(
+            each.all_voters - {machine.last_voter.id} for each in configurations
+        )
         return is_no_quorum and all(each.knows_it_is_given_up for each in others)
 
     # ---- backups
@@ -247,7 +249,7 @@ class Disasters:
         tree: Any = partial(ObservedOfflineTree, self._simulation.clusters, machine)
         process = Process(self._world, "recover", 1.0, machine.wall_offset_s, lambda: None)
         with (
-            patch.multiple(recover, OfflineTree=tree, signs_of=lambda _members: []),
+            patch.multiple(recover, OfflineTree=tree, probe_members=lambda _members: []),
             redirect_stdout(said),
             redirect_stderr(said),
         ):
@@ -276,7 +278,7 @@ class Disasters:
         voters = [number for number, role in self._operator.members().items() if role == "voter"]
         return (
             self._simulation.versions.are_mixed
-            and all(each.has_entered and not any(one.incarnation for one in each.replica.members()) for each in members)
+            and all(each.has_joined and not any(one.incarnation for one in each.replica.members()) for each in members)
             and any(each.is_under_repair for each in members)
             and any(self._simulation.machine(number).cluster is None for number in voters)
         )
@@ -294,6 +296,6 @@ class Disasters:
         if not (cluster.has_lost_disk or is_blocked or any(each.is_broken or each.has_lost_log for each in members)):
             return False
         (latest,) = cluster.configurations_since(1 << 62)
-        behind = min((cluster.voters[each].applied_index for each in whole & latest.deciders), default=1 << 62)
+        behind = min((cluster.voters[each].applied_index for each in whole & latest.all_voters), default=1 << 62)
         halves = [half for each in cluster.configurations_since(behind) for half in (each.voters, each.outgoing)]
         return any(half and 2 * len(half & whole) <= len(half) for half in halves)

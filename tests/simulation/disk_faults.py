@@ -99,7 +99,7 @@ class DiskFaults:
             disk = machine.disk
             was_full = disk.is_full
             disk.write_s, disk.is_full, disk.hangs = self._simulation.trouble.write_s, False, False
-            if machine.process and machine.log_thread and machine.has_entered:
+            if machine.process and machine.log_thread and machine.has_joined:
                 if was_full:
                     machine.process.run(partial(machine.log_thread.on_writable, True))
                 machine.log_thread.go_on()

@@ -203,7 +203,7 @@ class Worker(Client):
             if stat is None or stat.ephemeral_owner != self.session_id:
                 self._tenure.end()
             else:
-                self._tenure.heard(sent_s, now_s)
+                self._tenure.confirm(sent_s, now_s)
                 self._locks.confirmed(self._token, self._tenure)
 
     # ---- what it does with it

@@ -58,9 +58,9 @@ class ObservedLoop(ReadyLoop):
         super().__init__(*arguments, **parts)
         self._looked_at = looked_at
 
-    def _take(self, node: Node, ready: Ready) -> None:
+    def _process(self, node: Node, ready: Ready) -> None:
         self._looked_at()  # before what was committed is applied, and may change whose majority counts
-        super()._take(node, ready)
+        super()._process(node, ready)
 
 
 class ObservedReplica(Replica):
@@ -155,13 +155,13 @@ class Machine:
         return self.process is not None and self.member.availability.serving
 
     @property
-    def has_entered(self) -> bool:
-        return self.process is not None and self.replica.has_entered
+    def has_joined(self) -> bool:
+        return self.process is not None and self.replica.has_joined
 
     @property
     def is_in_cluster(self) -> bool:
         """It runs as a member of the newest cluster."""
-        return self.has_entered and self.cluster is self.simulation.clusters.current
+        return self.has_joined and self.cluster is self.simulation.clusters.current
 
     @property
     def is_former_member(self) -> bool:
@@ -170,7 +170,7 @@ class Machine:
         if cluster is None or cluster.is_given_up:
             return cluster is not None
         return any(
-            self.last_voter.id <= each.highest_id and self.last_voter.id not in each.deciders | each.learners
+            self.last_voter.id <= each.highest_id and self.last_voter.id not in each.all_voters | each.learners
             for each in cluster.configurations_since(1 << 62)
         )
 
@@ -205,7 +205,7 @@ class Machine:
 
     @property
     def leads(self) -> bool:
-        return self.has_entered and self.replica.leads
+        return self.has_joined and self.replica.leads
 
     # ---- life
 
@@ -338,7 +338,7 @@ class Machine:
         if self.cluster is None or self.cluster.is_given_up:
             return True
         voter = self.last_voter
-        return any(each.deciders <= {voter.id} for each in self.cluster.configurations_since(voter.applied_index))
+        return any(each.all_voters <= {voter.id} for each in self.cluster.configurations_since(voter.applied_index))
 
     def _wants_to_end(self, process: Process) -> None:
         """The member cannot go on, and says so itself."""
@@ -468,7 +468,7 @@ class Machine:
 
     def _look(self) -> None:
         """Something happened in the process: nothing that must not be."""
-        if not self.replica.has_entered:
+        if not self.replica.has_joined:
             return
         node = self.replica._running.node
         self.simulation.clocks.look(self)
@@ -509,7 +509,7 @@ class Machine:
         self.simulation.reached["standalone"] += self.replica.standalone
         self.simulation.reached["given-up member is back"] += cluster.is_given_up
         if node.raft.floor != NO_FLOOR and (configurations := cluster.configurations_since(voter.applied_index)):
-            has_others = any(each.deciders - {voter.id} for each in configurations)
+            has_others = any(each.all_voters - {voter.id} for each in configurations)
             require(
                 has_others,
                 "acknowledged entries are durable",

@@ -25,7 +25,7 @@ from tests.zab_raft.core.history import require
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.lanes import Lanes, Overtaking, has_two_lanes
-from znoded.zab_raft.peers.liveness import RESPONSES, Requests
+from znoded.zab_raft.peers.liveness import RESPONSES, RequestTimeout
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord, Required, decode_frame, encode_frame
@@ -166,7 +166,7 @@ class Link:
         self.lanes: Lanes
         self.connections: list[Connection] = []
         self._overtaking = Overtaking(owner.admission._election_s)
-        self._requests = Requests(owner.admission._election_s)
+        self._requests = RequestTimeout(owner.admission._election_s)
         self._network = owner.network
         self._is_dialling = False
 
@@ -193,7 +193,7 @@ class Link:
             self._is_dialling = True
             self._network.world.at(delay_s, f"{self.name} dials", self._try)
 
-    def hurry(self, announced: str) -> None:
+    def retry_now(self, announced: str) -> None:
         """The member has called from this address, so that is tried next."""
         self.owner.placement.called(self.number, announced)
         self.announced, self._is_hurried = announced, not self.is_open
@@ -415,7 +415,7 @@ class WorldPeers:
         self.incoming.add(raft_id)
         self._absent.discard(raft_id)
         self._add_link(raft_id, other.number, other._gate.address)
-        self.links[raft_id].hurry(other._gate.address)
+        self.links[raft_id].retry_now(other._gate.address)
 
     def link_opened(self, raft_id: int) -> None:
         self._absent.discard(raft_id)
@@ -442,7 +442,7 @@ class WorldPeers:
                 self.levels.require(record.level)
             else:
                 if type(record) in RESPONSES and self.connected(raft_id):
-                    self.links[raft_id].lanes.answered()
+                    self.links[raft_id].lanes.response_received()
                 self.network.received(self, raft_id, kind, record)
 
     def _report_closed(self, raft_id: int) -> None:

@@ -332,7 +332,7 @@ class Operator:
 
     def _is_left_to(self, leader: Machine, machine: Machine) -> bool:
         """Whether the machine is empty, and its file differs from the membership only in its own line."""
-        entering = machine.runs and machine.replica.waits_for_peers and machine.peers._entering
+        entering = machine.runs and machine.replica.waits_for_peers and machine.peers._joiner
         if not entering or entering.table.has_data or entering.table.has_old_files or leader.tree.level < Level.SAFETY:
             return False
         file = configured_membership(machine.member.config).by_number

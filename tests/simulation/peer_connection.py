@@ -30,15 +30,15 @@ class FarEnd:
 
     def __init__(self, seconds: Callable[[], float], on_close: Callable[[], None]) -> None:
         self.closing = False
-        self.heard_s = seconds()
+        self.last_received_s = seconds()
         self._seconds = seconds
         self._on_close = on_close
 
     def hear(self) -> None:
-        self.heard_s = self._seconds()
+        self.last_received_s = self._seconds()
 
     def was_heard_within(self, span_s: float) -> bool:
-        return not self.closing and self._seconds() - self.heard_s < span_s
+        return not self.closing and self._seconds() - self.last_received_s < span_s
 
     def close(self) -> None:
         if not self.closing:
@@ -79,7 +79,7 @@ class Connection:
         self._receipts = Receipts(admission._reactor, back, admission._election_s) if has_receipts else None
         self._unacknowledged_s = (UNACKNOWLEDGED_MS if is_control else BULK_UNACKNOWLEDGED_MS) / 1000
         self.versions = other.levels
-        self.heard_s = link.owner.process.monotonic_s()
+        self.last_received_s = link.owner.process.monotonic_s()
         self.far = FarEnd(other.process.monotonic_s, self._closed_there)
         if has_lanes and other.levels.supported >= Level.HEALING:
             SilenceWatch(admission._reactor, cast(Any, self), admission._election_s, lambda _why: link.close_there())
@@ -148,7 +148,7 @@ class Connection:
     def _send_receipt(self, frame: bytes) -> None:
         def take() -> None:
             if not self.closing and not self.is_stalled:
-                self.heard_s = self._link.owner.process.monotonic_s()
+                self.last_received_s = self._link.owner.process.monotonic_s()
                 self._on_receipt(frame[LENGTH_BYTES:])
 
         self._link.owner.process.at(RECEIPT_DELAY_S, take, "receipt")

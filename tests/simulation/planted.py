@@ -24,7 +24,7 @@ from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation
 from znoded.daemon.front_end import FrontEnd
 from znoded.member.application import Leadership
-from znoded.member.peer_messages import HeardSessions
+from znoded.member.peer_messages import SessionReportReceiver
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.delivery import set_watches
 from znoded.server.delivery.delivery import Delivery
@@ -59,11 +59,11 @@ def _reads_confirmed_by_nobody() -> list[Plant]:
         for then in reads:
             then(True)
 
-    return [(ReadBarrier, "ask", lambda _: ask)]
+    return [(ReadBarrier, "request_index", lambda _: ask)]
 
 
 def _proposals_are_forwarded_once() -> list[Plant]:
-    return [(OwnProposals, "give_again", lambda _: lambda own: None)]
+    return [(OwnProposals, "resend", lambda _: lambda own: None)]
 
 
 def _acknowledged_before_it_is_durable() -> list[Plant]:
@@ -75,7 +75,7 @@ def _acknowledged_before_it_is_durable() -> list[Plant]:
 
         return early
 
-    return [(ReadyLoop, "_take", change)]
+    return [(ReadyLoop, "_process", change)]
 
 
 def _the_last_entry_is_lost_at_a_restart() -> list[Plant]:
@@ -156,18 +156,18 @@ def _no_grace_when_the_leader_changes() -> list[Plant]:
 
 
 def _touches_are_not_heard_by_the_leader() -> list[Plant]:
-    return [(HeardSessions, "reported", lambda _: lambda heard, raft_id, payload: None)]
+    return [(SessionReportReceiver, "reported", lambda _: lambda heard, raft_id, payload: None)]
 
 
 def _a_paused_leader_goes_on_to_expire() -> list[Plant]:
     def change(end: Any) -> Any:
         def blind(expiry: Any) -> None:
-            expiry._looked_ms = expiry._time_ms = expiry._state.monotonic_ms()
+            expiry._checked_ms = expiry._time_ms = expiry._state.monotonic_ms()
             end(expiry)
 
         return blind
 
-    return [(SessionClock, "_look", change)]
+    return [(SessionClock, "_check", change)]
 
 
 def _notified_behind_the_replies() -> list[Plant]:
@@ -204,7 +204,7 @@ def _reads_overtake_their_sessions_writes() -> list[Plant]:
     def in_turn(_pipeline: Any, connection: Any, xid: int, send: Any, record: bytes) -> None:
         send(connection, xid, record)
 
-    return [(Pipeline, "_in_turn", lambda _: in_turn)]
+    return [(Pipeline, "_reply_in_order", lambda _: in_turn)]
 
 
 def _clients_stay_when_a_snapshot_comes() -> list[Plant]:

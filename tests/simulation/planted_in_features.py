@@ -32,7 +32,7 @@ def _silent_clients_stay_connected() -> list[Plant]:
 
 
 def _each_member_applies_its_own_settings() -> list[Plant]:
-    return [(TreeOptions, "decided", lambda _: lambda options, *_encoded: options)]
+    return [(TreeOptions, "with_encoded", lambda _: lambda options, *_encoded: options)]
 
 
 def _the_keyspace_has_no_limit() -> list[Plant]:
@@ -65,7 +65,7 @@ def _a_move_does_not_wait_for_locks() -> list[Plant]:
 
 def _a_move_does_not_raise_the_zxid() -> list[Plant]:
     """Nor does the target look at the zxids of what it loads."""
-    return [(commands, "_overtake", _returns(None)), (commands, "last_zxid_of", _returns(0))]
+    return [(commands, "_raise_zxid", _returns(None)), (commands, "last_zxid_of", _returns(0))]
 
 
 IN_FEATURES: dict[Callable[[], list[Plant]], Callable[[int], bool]] = {

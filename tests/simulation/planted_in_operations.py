@@ -28,7 +28,7 @@ def _gives(value: object) -> Callable[[Any], Any]:
 
 
 def _who_may_vote_is_not_replicated() -> list[Plant]:
-    return [(Binder, "why_not", _gives("")), (Incarnations, "bind", _gives(None))]
+    return [(Binder, "check_join", _gives("")), (Incarnations, "bind", _gives(None))]
 
 
 def _given_up_members_forget() -> list[Plant]:
@@ -66,7 +66,7 @@ def _a_removed_member_founds_a_cluster() -> list[Plant]:
     def change(answer: Any) -> Any:
         return property(lambda table: answer.fget(table._replace(was_member=False)))
 
-    return [(Table, "answer", change)]
+    return [(Table, "response", change)]
 
 
 def _zxids_continue_after_a_restore() -> list[Plant]:
@@ -101,7 +101,7 @@ def _a_moved_member_never_dials() -> list[Plant]:
 
 
 def _a_started_voter_does_not_wait() -> list[Plant]:
-    return [(RollbackGuard, "_has_heard_all", _gives(True))]
+    return [(RollbackGuard, "_has_all_lineages", _gives(True))]
 
 
 def _old_data_stands_for_election() -> list[Plant]:

@@ -38,11 +38,11 @@ def _proxies_are_not_told_of_lost_reports() -> list[Plant]:
 
 
 def _a_proxy_reports_no_sessions() -> list[Plant]:
-    return [(Upstream, "tell_leader", _nothing)]
+    return [(Upstream, "send_to_leader", _nothing)]
 
 
 def _a_proxy_gives_proposals_once() -> list[Plant]:
-    return [(Proposals, "give_again", _nothing)]
+    return [(Proposals, "resend", _nothing)]
 
 
 def _a_proxy_resumes_one_batch_late() -> list[Plant]:
@@ -71,7 +71,7 @@ def _a_proxy_closes_connections_at_a_change() -> list[Plant]:
 
         return closing
 
-    return [(Upstream, "_started", change)]
+    return [(Upstream, "_handle_started", change)]
 
 
 IN_PROXIES = (

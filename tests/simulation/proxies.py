@@ -82,7 +82,7 @@ class Proxies:
         machine = self.simulation.machines.get(number)
         if machine is None:
             return self.hosts.get(number)
-        return machine if machine.has_entered and machine.level == CURRENT else None
+        return machine if machine.has_joined and machine.level == CURRENT else None
 
     def process_ended(self, process: Process, is_heard: bool) -> None:
         for host in self.hosts.values():

@@ -71,7 +71,7 @@ class ProxyHost:
     def runs(self) -> bool:
         return self.process is not None
 
-    has_entered = runs
+    has_joined = runs
 
     @property
     def is_listening(self) -> bool:

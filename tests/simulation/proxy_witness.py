@@ -51,7 +51,7 @@ class ProxyWitness:
         self.dismissed.add(line)
         is_old = proxy.leases.lapse_ms(connection, session.timeout_ms) <= proxy.state.monotonic_ms() + SLACK_MS
         is_silent = connection.live is not None and proxy.state.monotonic_ms() >= silent_at_ms(connection.live)
-        has_reason = is_old or is_silent or host.is_stopping or host.is_loading or proxy.availability.turns_clients_away
+        has_reason = is_old or is_silent or host.is_stopping or host.is_loading or proxy.availability.rejects_clients
         has_reason |= self._simulation.features.moves.may_disconnect(proxy.tree, session.id)
         require(
             has_reason,

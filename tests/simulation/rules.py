@@ -205,7 +205,7 @@ class Rules:
         if error not in (ErrorCode.OK, ErrorCode.QUOTA_EXCEEDED):
             return
         if step.op in _CREATES:
-            reader.vector(Acl.decode, least_item_bytes=12)
+            reader.vector(Acl.decode, min_item_bytes=12)
             path += b"0" * 10 * (reader.int() in _SEQUENTIAL)
         limit = before.exceeded(path, data, step.op in _CREATES)
         require(bool(limit) == bool(error), "size limits", f"{text}, and it exceeds {limit or 'no limit'}")

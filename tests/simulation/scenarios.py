@@ -120,7 +120,7 @@ class Scenario(Simulation):
         def are_voters() -> bool:
             machines = [self.machines[number] for number in numbers]
             ids = {each.last_voter.id for each in machines}
-            return all(each.is_in_cluster and each.replica.configuration.deciders == ids for each in machines)
+            return all(each.is_in_cluster and each.replica.configuration.all_voters == ids for each in machines)
 
         self._await(f"voters {numbers}", are_voters)
 
@@ -252,7 +252,7 @@ def _newest_backup_at_a_late_observer(run: Scenario) -> None:
     late.has_rehearsed = True
     late.start()
     run.let_pass(WHILE_S)
-    require(not late.has_entered, "bootstrap keeps the data", "the newest backup is set aside")
+    require(not late.has_joined, "bootstrap keeps the data", "the newest backup is set aside")
 
 
 def _installed_members_lose_all_data(run: Scenario) -> None:
@@ -264,7 +264,7 @@ def _installed_members_lose_all_data(run: Scenario) -> None:
     for machine in run.machines.values():
         machine.start()
     run.let_pass(2 * WHILE_S)
-    has_entered = any(machine.has_entered for machine in run.machines.values())
+    has_entered = any(machine.has_joined for machine in run.machines.values())
     require(not has_entered, "bootstrap keeps the data", "installed members bootstrap an empty cluster")
     run.carry_out(partial(run.disasters.restore, voters=3))
 

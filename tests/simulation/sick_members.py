@@ -124,7 +124,7 @@ class SickMembers:
         elif sickness == "little CPU":
             self._starved.add(machine)
             self._starve(machine, machine.process)
-        elif sickness == "no checkpoint" and machine.has_entered:
+        elif sickness == "no checkpoint" and machine.has_joined:
             simulation.features.catch_up.fail(machine)
         elif sickness == "little memory":
             simulation.features.memory.shrink(machine.number)

@@ -518,7 +518,7 @@ class Simulation:
 
     def _checkpoint(self) -> None:
         machine = self._some()
-        if machine and machine.process and machine.has_entered:
+        if machine and machine.process and machine.has_joined:
             self.reached["checkpoint"] += 1
             machine.process.run(machine.replica._running.checkpointer.begin)
 
@@ -589,7 +589,7 @@ class Simulation:
         running = [machine for machine in self.machines.values() if machine.runs]
         return (
             all(client.is_idle for client in self.clients)
-            and all(machine.has_entered and not machine.replica.outstanding for machine in running)
+            and all(machine.has_joined and not machine.replica.outstanding for machine in running)
             and len({(machine.replica.applied_index, machine.replica.last_index) for machine in running}) == 1
             and all(machine.replica.applied_index == machine.replica.last_index for machine in running)
             and self.proxies.have_caught_up(running[0])

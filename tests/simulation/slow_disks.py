@@ -69,7 +69,7 @@ class SlowDisks:
     def _winner(self) -> Machine | None:
         """The election goes on while a rival of the leader is a candidate for a later term."""
         leader = self._simulation.leader()
-        terms = [each.replica.term for each in self._simulation.machines.values() if each.has_entered]
+        terms = [each.replica.term for each in self._simulation.machines.values() if each.has_joined]
         return leader if leader and leader.replica.term == max(terms) else None
 
     def watch(self, leader: Machine) -> None:

@@ -174,7 +174,7 @@ class SnapshotStreams:
         self._pool = WorldPool(peers.process, disk)
         admission._receiving_pool = VerifyingPool(peers.process, disk, pace)
         self._acceptor = copy(admission.acceptor)
-        self._acceptor.guests = self
+        self._acceptor.handler = self
         self._ends: list[StreamEnd] = []
         self._receivers: list[SnapshotReceiver] = []
         self._sources: list[SnapshotSource] = []

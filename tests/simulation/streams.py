@@ -140,7 +140,7 @@ class Watcher:
     def _ask(self, question: Callable[[Backend, Feed], Coroutine[Any, Any, None]]) -> None:
         """Ask something of any member, beside the stream."""
         machine = self.chance.choice(self.simulation.servers)
-        if machine.serves and machine.has_entered and machine.process:
+        if machine.serves and machine.has_joined and machine.process:
             backend, feed = self.simulation.apis[machine.number]
             machine.process.run(lambda: Deferred.fromCoroutine(question(backend, feed)).addErrback(self._failed, None))
 
@@ -175,7 +175,7 @@ class Watcher:
             large_calls=Mock(),
             reservations=Mock(),
             requests=Mock(),
-            answering={},
+            in_flight={},
         )
         try:
             await api._watch(Mock(getHeader=lambda _name: None), {"prefix": "/", "after": FUTURE}, (SUPER,))
@@ -194,7 +194,7 @@ class Watcher:
                 connection.process.run(connection.stream.resumed)
 
     def _connect(self) -> None:
-        machine = self.simulation.some_server(self.chance, lambda each: each.serves and each.has_entered)
+        machine = self.simulation.some_server(self.chance, lambda each: each.serves and each.has_joined)
         if machine is None:
             return
         assert machine.process is not None
@@ -207,7 +207,7 @@ class Watcher:
 
     async def _open(self, backend: Backend, feed: Feed, connection: Connection) -> None:
         after = self.after
-        await backend.fresh()
+        await backend.read_barrier()
         if self.connection is not connection or connection.is_broken:
             return
         require(
@@ -287,7 +287,7 @@ class StreamSimulation(Simulation):
             reactor=backend.reactor,
             reads=backend.reads,
             waiting=backend.waiting,
-            explain=backend.tenants.explained,
+            explain=backend.tenants.explain,
             unread=Unread(member.reactor, member.state.limits.api_unread_bytes, lambda _count: None),
         )
         feed.start()

@@ -160,11 +160,11 @@ def test_the_leader_and_the_follower_log_that_the_follower_is_behind(play, monke
 def test_a_full_disk_under_backpressure_ends_with_the_fault(play):
     def steps(run, catch_up, flood, server):
         stop_writes(run, catch_up, flood, server)
-        server.run(lambda: server.replica._running.room_changed(False))
+        server.run(lambda: server.replica._running.space_changed(False))
         catch_up.mend()
         run._await("checkpoint", lambda: not server.replica.has_backpressure)
         assert server.replica._running.proposals.throttle.count
-        server.run(lambda: server.replica._running.room_changed(True))
+        server.run(lambda: server.replica._running.space_changed(True))
         run._await("the writes that waited", lambda: not server.replica._running.proposals.throttle.count)
 
     play(steps, voters=0)

@@ -15,7 +15,7 @@ SEEDS = (15, 18, 20, 21, 23, 25, 26)
 
 @pytest.fixture
 def waited(monkeypatch: pytest.MonkeyPatch) -> set[int]:
-    has_come = crowd.BatchWindow.has_come
+    has_come = crowd.BatchWindow.is_ready
     waited: set[int] = set()  # writers and readers, told apart by how many are waited for at most
 
     def noting_waits(self: crowd.BatchWindow, waiting: int) -> bool:
@@ -23,7 +23,7 @@ def waited(monkeypatch: pytest.MonkeyPatch) -> set[int]:
             waited.add(self._max_count)
         return answer
 
-    monkeypatch.setattr(crowd.BatchWindow, "has_come", noting_waits)
+    monkeypatch.setattr(crowd.BatchWindow, "is_ready", noting_waits)
     monkeypatch.setattr(crowd, "EXPECTED_SHARE", 1)
     monkeypatch.setattr(gathering, "TIMEOUT_PER_WRITE_S", 0.002)
     monkeypatch.setattr(read_gate, "WAIT_PER_READ_S", 0.002)

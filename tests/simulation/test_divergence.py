@@ -100,7 +100,7 @@ class Calm(Simulation):
 
     def served(self) -> set[bytes]:
         """The data of /a wherever a client would be let in."""
-        serving = [each for each in self.servers if each.runs and not each.member.availability.turns_clients_away]
+        serving = [each for each in self.servers if each.runs and not each.member.availability.rejects_clients]
         return {data_of(each.tree.nodes[b"/a"]) for each in serving if b"/a" in each.tree.nodes}
 
     def restart_who_exits(self, data: bytes) -> None:

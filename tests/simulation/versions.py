@@ -105,7 +105,7 @@ class Versions:
             self._installed[machine.number] = Level.BASE if is_rollback else CURRENT
             machine.end()
             machine.start()
-        elif machine.has_entered and machine.tree.level == CURRENT:
+        elif machine.has_joined and machine.tree.level == CURRENT:
             self._simulation.reached["level raised under load"] += 1
         self.start()
 

@@ -24,7 +24,7 @@ ENSEMBLE = Ensemble(PEERS, PEERS[0], PEERS[1], "server.1=10.0.0.1:2888:3888:part
 @dataclass
 class Live:
     timeout_ms: int = 10_000
-    heard_ms: int = 7_000
+    contact_ms: int = 7_000
 
 
 def one_packet_received() -> RequestStats:

@@ -5,7 +5,7 @@ import pytest
 from tests.server.harness import ServerHarness, create, exists, get_children
 from znoded.status import clients
 from znoded.status.commands import BY_NAME
-from znoded.status.worker_report import QUESTIONS
+from znoded.status.worker_report import QUERIES
 
 
 @pytest.fixture
@@ -22,8 +22,8 @@ def processes():
 
 def ask(word, parent, *workers):
     for number, worker in enumerate(workers):
-        parent.member.clients.reported(number, worker.member.clients.report())
-    parent.member.clients.lists = [each.member.clients.lists_for(QUESTIONS[word.encode()]) for each in workers]
+        parent.member.clients.store_report(number, worker.member.clients.report())
+    parent.member.clients.lists = [each.member.clients.lists_for(QUERIES[word.encode()]) for each in workers]
     return BY_NAME[word].run(parent.member.words)
 
 

@@ -21,7 +21,7 @@ from tests.support.waiting import wait_for_value
 from znoded.access.revocation_files import start_revocations
 from znoded.command import main
 from znoded.common.certificates import Pair, certificate_pem, issue, key_pem, renewed
-from znoded.common.word_client import ask_word
+from znoded.common.word_client import send_word
 from znoded.config import parse
 from znoded.net import reloaded
 from znoded.net.tls.deadlines import MAX_RECENT, RECENT_S
@@ -192,7 +192,7 @@ def test_status_names_the_clients_of_every_port_and_process_until_they_are_renew
         wait_for_value(named, lambda names: names == {*ports, "worker"})
         with urlopen(f"{proxy.admin_url}/metrics") as answer:
             assert b'{due="1",what="the certificate of client \'CN=worker\' from 127.0.0.1"}' in answer.read()
-        assert "CN=" not in str(ask_word(("127.0.0.1", member.port), b"mntr", 60))
+        assert "CN=" not in str(send_word(("127.0.0.1", member.port), b"mntr", 60))
         for name, port in ports.items():
             visit(name, port, 30)
         wait_for_value(named, lambda names: names == {"worker"})

@@ -7,7 +7,7 @@ import pytest
 from twisted.internet.defer import succeed
 
 from tests.status.fakes import ENSEMBLE, Server
-from znoded.common.word_client import ASK_IDENTITY, ASK_MEMBERS
+from znoded.common.word_client import IDENTITY_REQUEST, MEMBERS_REQUEST
 from znoded.status.cluster_survey import NOT_CONNECTED, Reply
 from znoded.status.directory import Directory
 from znoded.status.four_letter_words import Words
@@ -22,7 +22,7 @@ def server():
     return server
 
 
-def ask(server, question=ASK_MEMBERS, allowed="conf"):
+def ask(server, question=MEMBERS_REQUEST, allowed="conf"):
     words, answers = Words(server, [allowed]), []
     words.directory = server.directory
     words.ask(question[:4], question[4:], answers.append)
@@ -35,7 +35,7 @@ def answered(number):
 
 def test_members_and_reasons_are_told_only_on_request_and_where_conf_is_allowed(server):
     server.replies = [answered(2)]
-    answers = ask(server), ask(server, allowed="mntr"), ask(server, ASK_IDENTITY)
+    answers = ask(server), ask(server, allowed="mntr"), ask(server, IDENTITY_REQUEST)
     assert [(len(each["members"]), "not_serving" in each) for each in answers] == [(1, True), (0, False), (0, False)]
 
 

@@ -7,16 +7,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.admin.load import folded
+from znoded.admin.load import fold_paths
 from znoded.status.load import recording, sampler
 from znoded.status.load.recording import Recording
-from znoded.status.load.rows import thinned
+from znoded.status.load.rows import downsample
 from znoded.status.load.sampler import Sampler
 from znoded.status.survey_messages import ANSWER_BYTES
 
 
 def test_few_items_are_all_taken():
-    assert list(Sampler(Random(1)).among(sampler.EXACT)) == [(index, 1) for index in range(sampler.EXACT)]
+    assert list(Sampler(Random(1)).sample_batch(sampler.EXACT)) == [(index, 1) for index in range(sampler.EXACT)]
 
 
 @pytest.mark.parametrize("period", [2, 7, 200])
@@ -24,43 +24,43 @@ def test_a_periodic_flood_is_estimated_without_bias_at_a_bounded_cost(period):
     chooser, weights, taken = Sampler(Random(period)), Counter(), 0
     for _second in range(20):
         for batch in range(200):
-            for index, weight in chooser.among(1000):
+            for index, weight in chooser.sample_batch(1000):
                 weights[(batch * 1000 + index) % period < period // 2] += weight
                 taken += 1
-        chooser.end_period(1, is_close=True)
+        chooser.end_period(1, is_detailed=True)
     assert weights.total() == pytest.approx(4_000_000, rel=0.03)
     assert weights[True] / weights.total() == pytest.approx(period // 2 / period, abs=0.02)
-    assert taken < 20 * sampler.CLOSE_SAMPLES + 3 * sampler.EXACT
+    assert taken < 20 * sampler.DETAILED_SAMPLES + 3 * sampler.EXACT
 
 
 @pytest.mark.parametrize("periods_s", [(1, 1), (2.5,)])
 def test_it_is_exact_again_after_a_flood(periods_s):
     chooser = Sampler(Random(1))
-    assert max(weight for _, weight in chooser.among(1_000_000)) > 1
+    assert max(weight for _, weight in chooser.sample_batch(1_000_000)) > 1
     for elapsed_s in periods_s:
         chooser.end_period(elapsed_s)
-    assert [weight for _, weight in chooser.among(3)] == [1, 1, 1]
+    assert [weight for _, weight in chooser.sample_batch(3)] == [1, 1, 1]
 
 
 def test_a_viewer_gets_more_samples_at_once():
     chooser = Sampler(Random(1))
-    list(chooser.among(100_000))
+    list(chooser.sample_batch(100_000))
     chooser.end_period(1)
-    assert len(list(chooser.among(50_000))) == pytest.approx(sampler.SAMPLES / 2, rel=0.3)
-    chooser.look_closely()
-    assert len(list(chooser.among(50_000))) == pytest.approx(sampler.CLOSE_SAMPLES / 2, rel=0.3)
+    assert len(list(chooser.sample_batch(50_000))) == pytest.approx(sampler.SAMPLES / 2, rel=0.3)
+    chooser.raise_rate()
+    assert len(list(chooser.sample_batch(50_000))) == pytest.approx(sampler.DETAILED_SAMPLES / 2, rel=0.3)
 
 
 def test_the_parts_of_a_large_item_are_sampled_too():
     parts, weight = Sampler(Random(1)).parts_of(range(100_000), 2)
-    assert len(parts) <= sampler.PARTS
+    assert len(parts) <= sampler.MAX_PARTS
     assert sum(part % 2 for part in parts) * weight == pytest.approx(100_000, rel=0.25)
 
 
 def test_thinning_keeps_large_rows_and_the_sums_of_small_ones():
     rows = {(client, b"/%d" % number): (1, 0, 10, 0) for client in range(3) for number in range(2000)}
     rows |= {(3, b"/hot"): (500, 0, 0, 0), (3, b"/only-write"): (0, 1, 0, 0)}
-    kept = thinned(rows, 100, Random(1))
+    kept = downsample(rows, 100, Random(1))
     assert len(kept) <= 100
     assert (kept[3, b"/hot"], kept[3, b"/only-write"]) == ((500, 0, 0, 0), (0, 1, 0, 0))
     assert sum(counts[0] for (client, _), counts in kept.items() if client == 1) == pytest.approx(2000, rel=0.04)
@@ -100,12 +100,12 @@ def test_a_recording_is_bounded_and_ends_when_nobody_looks():
     ],
 )
 def test_sequential_names_are_folded(path, shown):
-    assert list(folded({path.encode(): (1, 0, 0, 0)}, b"/", None)) == [shown.encode()]
+    assert list(fold_paths({path.encode(): (1, 0, 0, 0)}, b"/", None)) == [shown.encode()]
 
 
 def test_a_crowd_of_children_is_one_row_beside_its_busy_ones():
     rows = {b"/users/u%d/profile" % number: (1, 0, 0, 0) for number in range(100)}
     rows |= {b"/users/boss/profile": (50, 0, 0, 0), b"/users": (2, 0, 0, 0), b"/x": (1, 0, 0, 0)}
-    reads = {path: counts[0] for path, counts in folded(rows, b"/", None).items()}
+    reads = {path: counts[0] for path, counts in fold_paths(rows, b"/", None).items()}
     assert reads == {b"/users/*/profile": 100, b"/users/boss/profile": 50, b"/users": 2, b"/x": 1}
-    assert {path: counts[0] for path, counts in folded(rows, b"/", 1).items()} == {b"/users": 152, b"/x": 1}
+    assert {path: counts[0] for path, counts in fold_paths(rows, b"/", 1).items()} == {b"/users": 152, b"/x": 1}

@@ -65,7 +65,7 @@ def cluster_of(count, **policy):
     for number, server in enumerate(servers):
         server.replica.standalone = False
         others = [other.member for other in servers if other is not server]
-        server.replica.tell_members = lambda report, number=number, others=others: [
+        server.replica.send_to_members = lambda report, number=number, others=others: [
             member.backend.bus.deliver(number, FrameKind.USAGE, report) for member in others
         ]
     return servers

@@ -80,7 +80,7 @@ def test_a_full_queue_is_not_read_and_its_session_stays_alive():
     client = server.client(timeout_ms=4000)
     for _ in range(5):
         client.send(set_data(1, b"/t", bytes(400_000)))
-    client.connection.go_on()
+    client.connection.resume_reading()
     assert client.transport.producerState == "paused"
     server.pass_time(20, 0.25)
     assert client.session_id in server.member.tree.sessions
@@ -332,7 +332,7 @@ def test_watches_that_are_set_together_count_for_each_of_their_tenants():
 
 def test_the_watches_of_each_proxy_behind_one_member_count_until_it_falls_silent():
     (proxy,), server, reports = cluster_of(1, max_watches=7), server_with(max_watches=7), []
-    proxy.replica.tell_members = reports.append
+    proxy.replica.send_to_members = reports.append
     proxy.write(exists(1, b"/t", True), exists(2, b"/t/n", True))
     proxy.pass_time(1.5)
     tenancy = server.parts.tenancy

@@ -12,7 +12,7 @@ from znoded.testing.ports import PORTS, free_port, release_ports
 FROM_A_PLACE = """
 import itertools, sys
 from znoded.testing import ports
-ports._places = itertools.count(int(sys.argv[1]))
+ports._indexes = itertools.count(int(sys.argv[1]))
 print(ports.free_port())
 """
 
@@ -29,7 +29,7 @@ def test_this_process_skips_its_own_reservations_and_ports_in_use(monkeypatch):
     reserved, used = free_port(), free_port()
     with socket.create_server(("127.0.0.1", used)):
         release_ports([used])
-        places = itertools.chain(map(PORTS.index, (reserved, used)), ports._places)
-        monkeypatch.setattr(ports, "_places", places)
+        places = itertools.chain(map(PORTS.index, (reserved, used)), ports._indexes)
+        monkeypatch.setattr(ports, "_indexes", places)
         assert free_port() not in (reserved, used)
     assert used not in ports._reserved

@@ -28,7 +28,7 @@ from znoded.jute import txns
 from znoded.jute.ops import CreateFlags, Op, WatcherType
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_strings, encode_ustring
 from znoded.jute.records import Acl, PathWatchRequest, ReconfigRequest
-from znoded.server.delivery.set_watches import TreeAsSeen
+from znoded.server.delivery.set_watches import ClientTreeView
 from znoded.tree import alarms, memory, proposals, reads
 from znoded.tree.acl import SUPER
 from znoded.tree.commands import TXN, Command
@@ -257,7 +257,7 @@ def zookeepers_multi(scene, groups):
             changes.append(txns.Create(Op.CREATE, path, request.data, OPEN, False, -1, 0))
         scene.other_bytes += 3 * len(path)
     txn = txns.Txn(FIRST_SESSION, 1, scene.raw.zxid, 0, Op.MULTI, tuple(changes), None)
-    assert apply_txn(scene.raw, txn, migration.Asked())[0] == 0
+    assert apply_txn(scene.raw, txn, migration.TxnRequest())[0] == 0
 
 
 WAYS = one_multi, one_failing_multi, failing_multis, single_commands, zookeepers_multi
@@ -308,7 +308,7 @@ def small_commands(scene, count):
         assert scene.user.send(Op.SYNC, encode_ustring(path))[0] == 0
         scene.user.send(Op.RECONFIG, ReconfigRequest(None, None, None, -1).encode())
         assert scene.user.send(Command.DECIDED_RECONFIG, encode_int(0) + encode_buffer(b"roster") * 2)[0] == 0
-        scene.ok(proposals.new_roster(0, b"%d" % n, b"text"))
+        scene.ok(proposals.new_membership(0, b"%d" % n, b"text"))
         scene.ok(proposals.new_term(0, 1, SECRET, scene.raw.options, CURRENT))
         scene.ok(memory.command(0, 1, {1: 1 << 40}))
         scene.ok(alarms.raise_command(alarms.Alarm(b"member 1", 1, 1)))
@@ -385,7 +385,7 @@ def watching(scene, count):
         scene.user.create(scene.here + b"/missed%d" % n)
     paths = [path for n in range(count) for path in (NESTED[n], scene.here + b"/no/such%d" % n)]
     lists = dict.fromkeys(("data", "exist", "child", "persistent", "recursive"), paths)
-    view = TreeAsSeen(scene.raw, scene.user.identities)
+    view = ClientTreeView(scene.raw, scene.user.identities)
     for has_history in True, False:
         scene.raw.history.log.oldest = scene.first_zxid + (not has_history)
         assert len(catch_up(scene.watches, has_history, view, scene.first_zxid, **lists)) >= count

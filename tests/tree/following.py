@@ -9,8 +9,8 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int, encode_vector
 from znoded.tree.commands import ATTACH, HEAD, Command, encode_command
 from znoded.tree.migration import commands
-from znoded.tree.migration.apply import apply_unheard, runs
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.apply import apply_offline, runs
+from znoded.tree.migration.commands import TxnRequest
 from znoded.tree.migration.state import Phase
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import attach_session, new_session, new_term
@@ -84,7 +84,7 @@ class Following:
         return self.apply(commands.cutover(START_MS, self.migration.generation, is_forced))
 
     def marker(self, is_forced=False):
-        return self.txn(multi(CHECK), 0, Asked(Command.CUTOVER, 0, True, bytes([is_forced])))
+        return self.txn(multi(CHECK), 0, TxnRequest(Command.CUTOVER, 0, True, bytes([is_forced])))
 
     def freeze(self):
         generation = self.migration.generation if self.migration else 0
@@ -93,12 +93,12 @@ class Following:
     def begin_link(self, *pieces):
         self.links += 1
         self.link = self.term << commands.LINK_COUNT_BITS | self.links
-        loads = [commands.of_link(Command.LINK_LOAD, self.link, piece) for piece in pieces]
-        self.apply(commands.of_link(Command.LINK, self.link, generation=self.migration.generation), *loads)
+        loads = [commands.link_command(Command.LINK_LOAD, self.link, piece) for piece in pieces]
+        self.apply(commands.link_command(Command.LINK, self.link, generation=self.migration.generation), *loads)
 
     def link_up(self, snapshot_zxid=0, epoch=EPOCH, stray_writes=0):
         record = commands.SYNCED.pack(epoch, snapshot_zxid, stray_writes) + encode_buffer(b"servers")
-        return self.apply(commands.of_link(Command.LINK_UP, self.link, record))
+        return self.apply(commands.link_command(Command.LINK_UP, self.link, record))
 
     def linked(self):
         """With an empty ZooKeeper at first, later by an empty DIFF."""
@@ -112,7 +112,7 @@ class Following:
         cxid = (-1 if asked else 1) if cxid is None else cxid
         txn = files.txn(self.zxid, *change, session, cxid) + digest
         return self.apply(
-            commands.legacy_txn(self.link, session if asked else 0, attach, sequence, asked or Asked(), txn)
+            commands.legacy_txn(self.link, session if asked else 0, attach, sequence, asked or TxnRequest(), txn)
         )
 
     def old_session(self, session=OLD):
@@ -121,11 +121,11 @@ class Following:
     def new_session(self, session=NEW):
         """One that is opened at the cell, with attach 1."""
         self.apply(new_session(START_MS, session, 1, 10_000, None))
-        return self.txn((Op.CREATE_SESSION, encode_int(10_000)), session, Asked(Op.CREATE_SESSION), attach=1)
+        return self.txn((Op.CREATE_SESSION, encode_int(10_000)), session, TxnRequest(Op.CREATE_SESSION), attach=1)
 
     def reconnect(self, session, attach, error=0):
         self.apply(attach_session(START_MS, session, attach, 6_000))
-        return self.txn(multi(CHECK), session, Asked(ATTACH, error, True, encode_int(6_000)), attach)
+        return self.txn(multi(CHECK), session, TxnRequest(ATTACH, error, True, encode_int(6_000)), attach)
 
     def write(self, sequence, session=NEW, attach=1, op=Op.SET_DATA, record=None):
         record = files.set_data(b"/", b"%d" % sequence, -1)[1] if record is None else record
@@ -134,7 +134,7 @@ class Following:
     def check_replicas(self):
         """A member that applies the log in one batch, and one that loads a checkpoint, have the same state."""
         replayed, loaded = Tree(self.tree.options), Tree(self.tree.options)
-        apply_unheard(replayed, 1, self.log)
+        apply_offline(replayed, 1, self.log)
         assert digest_input(replayed) == digest_input(self.tree)
         stored = take_everything(replayed)
         loaded.load(lambda table: sorted(item for item in stored.get(table, {}).items() if item[1] is not None))

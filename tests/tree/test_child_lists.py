@@ -80,7 +80,7 @@ def test_a_listing_equals_the_uncached_one_after_any_changes(monkeypatch, seed, 
         if chance.random() < 0.6:
             listed = chance.choice(parents)
             assert lists.encoded(listed) == uncached(raw, listed)
-        assert lists.size_bytes == sum(kept.size_bytes for kept in lists.kept.values()) <= limit_bytes
+        assert lists.size_bytes == sum(kept.size_bytes for kept in lists.cached.values()) <= limit_bytes
 
 
 @pytest.mark.parametrize("place", [0, 2500, -1])
@@ -104,9 +104,9 @@ def test_a_list_that_changes_without_being_listed_is_dropped():
     tree, client = filled({b"/q": 100})
     tree.child_lists.encoded(b"/q")
     for path in list(tree.children[b"/q"])[:51]:
-        assert b"/q" in tree.child_lists.kept
+        assert b"/q" in tree.child_lists.cached
         client.delete(path)
-    assert (tree.child_lists.kept, tree.child_lists.size_bytes) == ({}, 0)
+    assert (tree.child_lists.cached, tree.child_lists.size_bytes) == ({}, 0)
 
 
 def test_a_list_that_has_been_thinned_out_is_divided_again(encoded_names):
@@ -134,7 +134,7 @@ def test_the_least_recently_listed_is_dropped_and_one_above_the_bound_drops_noth
     tree, _ = filled({b"/a": 10, b"/b": 10, b"/c": 10, b"/large": 200}, child_lists_bytes=2000)
     for parent in (b"/a", b"/b", b"/a", b"/c", b"/large"):
         assert tree.child_lists.encoded(parent) == uncached(tree, parent)
-    assert list(tree.child_lists.kept) == [b"/a", b"/c"]
+    assert list(tree.child_lists.cached) == [b"/a", b"/c"]
 
 
 @pytest.mark.parametrize(("parents", "count"), [(100, 5), (20, 45), (1, 1366), (1, 2731)])

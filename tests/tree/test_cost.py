@@ -81,9 +81,9 @@ def test_every_kind_of_command_and_read_has_a_case():
 @pytest.mark.parametrize(
     ("module", "threshold", "case", "shape"),
     [
-        (indexes, "KEPT_FROM_STEPS", "reset_stats as one_multi", wide),
-        (indexes, "KEPT_FROM_STEPS", "recreate_policy as failing_multis", deep),
-        (indexes, "KEPT_FROM_STEPS", "sessions_with_locks", long_tables),
+        (indexes, "MIN_CACHED_STEPS", "reset_stats as one_multi", wide),
+        (indexes, "MIN_CACHED_STEPS", "recreate_policy as failing_multis", deep),
+        (indexes, "MIN_CACHED_STEPS", "sessions_with_locks", long_tables),
         (acl, "SHORT_ACL_ENTRIES", "check_version as one_multi", long_tables),
     ],
 )

@@ -169,7 +169,7 @@ WITH_CHILDREN = by_multi_with_children, by_failing_multi_first, by_purge
 
 
 def filled(way, history_bytes):
-    tree = TreeHarness(TreeOptions(history_bytes=history_bytes, history_memory_bytes=2 * MIB, room_bytes=40 * MIB))
+    tree = TreeHarness(TreeOptions(history_bytes=history_bytes, history_memory_bytes=2 * MIB, capacity_bytes=40 * MIB))
     client = tree.session(FIRST_SESSION)
     client.create(b"/t")
     for path in PATHS:
@@ -216,8 +216,8 @@ def test_a_proxy_keeps_no_old_copy_of_large_parents():
     with traced_memory():
         tree, client = filled(by_multi, MIB)
         digest = CopyDigest()
-        digest.follow(tree.raw)
-        cost = measure(lambda: (client.multi(*map(create, CHILDREN)), digest.follow(tree.raw)))
+        digest.update(tree.raw)
+        cost = measure(lambda: (client.multi(*map(create, CHILDREN)), digest.update(tree.raw)))
     assert cost.peak_bytes < COUNT * VALUE_BYTES / 4
     assert all(tree.stat(path).num_children == 1 for path in PATHS)
 
@@ -226,7 +226,7 @@ def test_a_proxy_keeps_no_old_copy_of_large_parents():
 def test_the_end_of_a_session_with_many_small_ephemerals_takes_less_than_they_were_counted_as():
     count = 6000
     with traced_memory():
-        tree = TreeHarness(TreeOptions(history_memory_bytes=MIB, room_bytes=64 * MIB))
+        tree = TreeHarness(TreeOptions(history_memory_bytes=MIB, capacity_bytes=64 * MIB))
         client = tree.session()
         client.multi(*(create(b"/%d" % n, flags=EPHEMERAL) for n in range(count)))
         tree.events()

@@ -27,7 +27,7 @@ from tests.tree.world import (
 from znoded.jute.ops import Perm
 from znoded.jute.records import Acl
 from znoded.tree.acl import SUPER
-from znoded.tree.history.block import ACL_BYTES_MOST, NOBODY, Block, ChangeKind
+from znoded.tree.history.block import MAX_ACL_BYTES, NOBODY, Block, ChangeKind
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
 from znoded.tree.history.segment import (
     ABSENT,
@@ -165,7 +165,7 @@ def test_what_a_change_of_the_usage_made_is_the_same_in_every_form_of_the_histor
 
 
 def test_an_acl_that_is_too_long_to_keep_lets_nobody_read_the_past(tree: TreeHarness, client: Client) -> None:
-    long = (Acl(31, b"world", b"anyone"), Acl(31, b"digest", b"u:" + b"h" * ACL_BYTES_MOST))
+    long = (Acl(31, b"world", b"anyone"), Acl(31, b"digest", b"u:" + b"h" * MAX_ACL_BYTES))
     client.create(b"/a", acl=long)
     begin = tree.raw.zxid
     client.set(b"/a")
@@ -453,7 +453,7 @@ def test_a_directory_tells_a_range_of_paths_to_its_end() -> None:
 
 
 def test_what_a_slow_checkpoint_holds_counts_as_memory_after_it_is_dropped() -> None:
-    tree = TreeHarness(TreeOptions(history_memory_bytes=MIB, room_bytes=6 * MIB))
+    tree = TreeHarness(TreeOptions(history_memory_bytes=MIB, capacity_bytes=6 * MIB))
     client, raw = tree.session(), tree.raw
     for _ in range(10):
         client.set(b"/", bytes(300_000))

@@ -17,7 +17,7 @@ from znoded.jute.fields import Record
 from znoded.jute.ops import Op, Perm
 from znoded.tree.acl import Acls, allowed
 from znoded.tree.history.block import ChangeKind
-from znoded.tree.history.history import WIDE, Change
+from znoded.tree.history.history import MAX_SORTED_CHILDREN, Change
 from znoded.tree.history.log import BLOCK_CHANGES
 from znoded.tree.history.segment import decode_segment, first_revision
 from znoded.tree.options import TreeOptions
@@ -209,9 +209,9 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
                 assert (past and past.node) == nodes.get(path), (path, revision)
                 assert past is None or past.acl == acls.get(path), (path, revision)
 
-    @rule(prefix=paths, limit=st.integers(1, 5), wide=st.sampled_from([0, 1, WIDE]), data=st.data())
+    @rule(prefix=paths, limit=st.integers(1, 5), wide=st.sampled_from([0, 1, MAX_SORTED_CHILDREN]), data=st.data())
     def ranges_are_as_they_were(self, prefix: bytes, limit: int, wide: int, data: st.DataObject) -> None:
-        with patch("znoded.tree.history.history.WIDE", wide):
+        with patch("znoded.tree.history.history.MAX_SORTED_CHILDREN", wide):
             self.check_range(prefix, limit, data)
 
     def check_range(self, prefix: bytes, limit: int, data: st.DataObject) -> None:

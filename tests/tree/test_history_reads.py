@@ -15,7 +15,7 @@ from tests.tree.world import (
     world,
 )
 from znoded.jute.ops import Perm
-from znoded.tree.history.history import CHANGES_BYTES, EXTRA_CHANGES, WIDE, Compacted, LargeRevision
+from znoded.tree.history.history import CHANGES_BYTES, EXTRA_CHANGES, MAX_SORTED_CHILDREN, Compacted, LargeRevision
 from znoded.tree.history.log import BLOCK_CHANGES
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.znode import data_of, parsed_stat
@@ -106,7 +106,7 @@ def test_a_range_lacks_what_a_stored_segment_knows_to_be_created_later() -> None
 
 def test_a_range_asks_for_very_many_children_sorted_and_goes_on_below_any_of_them() -> None:
     tree, client, _ = kept()
-    client.multi(*[create(b"/%04d" % number) for number in range(WIDE)])
+    client.multi(*[create(b"/%04d" % number) for number in range(MAX_SORTED_CHILDREN)])
     for path in (b"/a", b"/a/x", b"/a/y", b"/a-b", b"/b"):
         client.create(path)
     history, revision = tree.raw.history, tree.raw.zxid
@@ -164,7 +164,7 @@ def test_the_deletions_of_a_znodes_children_are_told_the_last_one_first(monkeypa
     for path in reversed(paths):
         client.delete(path)
     assert [deletion.path for deletion in history.deletions_below(b"/p", begin) or ()] == [b"/p/a", b"/p/b"]
-    monkeypatch.setattr("znoded.tree.history.history.LOOK_BACK_BYTES", 1)
+    monkeypatch.setattr("znoded.tree.history.history.DELETION_SCAN_BYTES", 1)
     assert history.deletions_below(b"/p", begin) is None
 
 

@@ -27,9 +27,9 @@ from znoded.tree.znode import data_bytes_of, owner_of
 ACLS = OPEN, OPEN, world(63), tuple(Acl(31 + 32 * n, b"world", b"anyone") for n in range(6))
 
 
-@pytest.fixture(params=[1, 16, indexes.KEPT_FROM_STEPS])
+@pytest.fixture(params=[1, 16, indexes.MIN_CACHED_STEPS])
 def kept_from(request, monkeypatch):
-    monkeypatch.setattr(indexes, "KEPT_FROM_STEPS", request.param)
+    monkeypatch.setattr(indexes, "MIN_CACHED_STEPS", request.param)
 
 
 def counted(tree, top):

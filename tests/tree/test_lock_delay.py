@@ -51,8 +51,8 @@ def kept(path: bytes) -> bytes:
 def over(tree: TreeHarness, after_ms: int, limit: int = 100) -> list[tuple[bytes, int, int]]:
     """What is to be deleted so long after the first look."""
     delays = Delays()
-    delays.over(tree.raw, 0, limit)
-    return delays.over(tree.raw, after_ms, limit)
+    delays.expired(tree.raw, 0, limit)
+    return delays.expired(tree.raw, after_ms, limit)
 
 
 def due(tree: TreeHarness, after_ms: int, limit: int = 100) -> list[bytes]:
@@ -250,21 +250,21 @@ def test_a_delay_begins_with_the_first_look_at_each_that_is_kept(tree: TreeHarne
     delays, holders = Delays(), [tree.session(1), tree.session(2)]
     held = [contend(holder, lock, b"x__rlock__") for holder in holders]
     tree.expire(holders[0])
-    assert delays.over(tree.raw, 1_000, 10) == []
+    assert delays.expired(tree.raw, 1_000, 10) == []
     tree.expire(holders[1])
-    assert delays.over(tree.raw, 3_000, 10) == []
-    assert [path for path, _, _ in delays.over(tree.raw, 1_000 + DELAY_MS, 10)] == [kept(held[0])]
-    assert len(delays.over(tree.raw, 3_000 + DELAY_MS, 10)) == 2
+    assert delays.expired(tree.raw, 3_000, 10) == []
+    assert [path for path, _, _ in delays.expired(tree.raw, 1_000 + DELAY_MS, 10)] == [kept(held[0])]
+    assert len(delays.expired(tree.raw, 3_000 + DELAY_MS, 10)) == 2
 
 
 def test_another_one_of_the_same_name_has_its_own_delay(tree: TreeHarness, client: Client, lock: bytes) -> None:
     holder, delays = tree.session(1), Delays()
     held = contend(holder, lock)
     tree.expire(holder)
-    assert delays.over(tree.raw, 0, 10) == []
+    assert delays.expired(tree.raw, 0, 10) == []
     client.set(kept(held))
-    assert delays.over(tree.raw, DELAY_MS, 10) == []
-    assert len(delays.over(tree.raw, 2 * DELAY_MS, 10)) == 1
+    assert delays.expired(tree.raw, DELAY_MS, 10) == []
+    assert len(delays.expired(tree.raw, 2 * DELAY_MS, 10)) == 1
 
 
 @pytest.mark.parametrize("is_ahead", [False, True])

@@ -12,10 +12,10 @@ from znoded.tree import quota, tables
 from znoded.tree.commands import HEAD
 from znoded.tree.commands import with_time as commands_with_time
 from znoded.tree.history.segment import BLOCKS, find_damage
-from znoded.tree.proposals import new_roster, new_term
+from znoded.tree.proposals import new_membership, new_term
 from znoded.tree.reconfig import CONFIG, clear_membership
 from znoded.tree.tree import Tree
-from znoded.tree.znode import data_of, with_data_unnoticed
+from znoded.tree.znode import data_of, with_data_only
 
 
 @pytest.fixture
@@ -51,7 +51,7 @@ def test_a_leader_puts_its_time_into_commands_and_changes_nothing_else(used):
 
 
 def test_a_standalone_server_names_no_members(used):
-    used.apply(new_roster(1, b"roster", b"server.1=a:1:2\n"))
+    used.apply(new_membership(1, b"roster", b"server.1=a:1:2\n"))
     clear_membership(used.raw)
     cleared = used.raw.nodes[CONFIG]
     assert (data_of(cleared), used.raw.membership) == (b"", b"")
@@ -66,7 +66,7 @@ def test_stale_usage_of_quotas_is_counted_again(used):
         client.create(quota.ROOT + top)
         client.create(quota.ROOT + top + b"/zookeeper_limits", b"count=9,bytes=-1")
     client.create(stats)
-    tree.nodes[stats] = with_data_unnoticed(tree.nodes[stats], encode_buffer(b"count=0,bytes=0"))
+    tree.nodes[stats] = with_data_only(tree.nodes[stats], encode_buffer(b"count=0,bytes=0"))
     quota.recount(tree)
     assert data_of(tree.nodes[stats]) == b"count=2,bytes=5"
 

@@ -18,21 +18,21 @@ from znoded.member.offline_tree import OfflineTree
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import ATTACH, HEAD, Command, encode_command
 from znoded.tree.migration import apply, commands
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 from znoded.tree.migration.pieces import Item, session_item
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import (
+    accepted_reconfig,
     attach_session,
     expire_session,
-    made_reconfig,
-    new_roster,
+    new_membership,
     new_session,
     refused_reconfig,
     sweep_node,
 )
 from znoded.tree.reconfig import CONFIG, check_request
-from znoded.tree.sessions import password_if_not_over, zookeeper_password
+from znoded.tree.sessions import password_unless_ended, zookeeper_password
 from znoded.tree.znode import data_of, mzxid_of
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.directory import Origin
@@ -99,7 +99,7 @@ def test_a_write_out_of_turn_is_refused(cell):
 def test_the_end_of_a_link_ends_all_connections_and_their_later_writes(cell, how):
     cell.write(1)
     if how == "link":
-        cell.apply(commands.of_link(Command.LINK_DOWN, cell.link))
+        cell.apply(commands.link_command(Command.LINK_DOWN, cell.link))
     elif how == "term":
         cell.begin_term()
     else:
@@ -117,8 +117,8 @@ def test_a_link_of_another_term_or_generation_and_a_second_one_are_refused(cell)
     assert cell.migration.link == first
     cell.begin_term()
     generation = cell.migration.generation
-    cell.apply(commands.of_link(Command.LINK, first, generation=generation))
-    cell.apply(commands.of_link(Command.LINK, cell.term << 32 | 1, generation=generation - 1))
+    cell.apply(commands.link_command(Command.LINK, first, generation=generation))
+    cell.apply(commands.link_command(Command.LINK, cell.term << 32 | 1, generation=generation - 1))
     assert cell.migration.link == 0
 
 
@@ -145,14 +145,14 @@ def test_a_reconnect_takes_effect_behind_the_old_connections_writes(cell):
     assert cell.reconnect(NEW, 2) == [(NEW, 0, b"")]
     assert (cell.write(1, attach=2), cell.tree.sessions[NEW].timeout_ms) == ([], 6_000)
     assert errors(cell.reconnect(NEW, 2) + cell.reconnect(NEW, 3, error=EXPIRED)) == [MOVED, EXPIRED]
-    assert errors(cell.txn(multi(CHECK), NEW, Asked(ATTACH, 0, True), 4)) == [ErrorCode.MARSHALLING_ERROR]
+    assert errors(cell.txn(multi(CHECK), NEW, TxnRequest(ATTACH, 0, True), 4)) == [ErrorCode.MARSHALLING_ERROR]
 
 
 def test_a_placeholder_carries_the_cells_own_answer(cell):
-    assert cell.txn(multi(failed(-102)), NEW, Asked(Op.SYNC, 0, True, b"path")) == [(NEW, 0, b"path")]
+    assert cell.txn(multi(failed(-102)), NEW, TxnRequest(Op.SYNC, 0, True, b"path")) == [(NEW, 0, b"path")]
     cell.apply(commands.barrier(START_MS, 77))
     assert len(cell.calls("forward")) == 1
-    cell.txn(multi(CHECK), 0, Asked(Command.BARRIER, 0, True), attach=77)
+    cell.txn(multi(CHECK), 0, TxnRequest(Command.BARRIER, 0, True), attach=77)
     assert cell.calls("barrier_passed") == [[77]]
 
 
@@ -168,13 +168,13 @@ def test_only_an_operator_changes_the_members_and_the_zxid_stays(cell):
         check_request(cell.tree, RECONFIG, is_pending=False)
     assert refused.value.err == ErrorCode.RECONFIG_DISABLED
     cell.txn(files.create(b"/a"))
-    assert errors(cell.apply(made_reconfig(RECONFIG, b"roster", b"server.1=a\n"))) == [0]
+    assert errors(cell.apply(accepted_reconfig(RECONFIG, b"roster", b"server.1=a\n"))) == [0]
     assert (cell.tree.membership, cell.tree.zxid, cell.tree.history.oldest) == (b"roster", cell.zxid, cell.zxid)
     assert cell.apply(refused_reconfig(RECONFIG, ErrorCode.BAD_ARGUMENTS)) == []
 
 
 def test_a_retreat_shows_zookeepers_servers_until_it_ends(cell):
-    cell.apply(new_roster(START_MS, b"roster", b"server.1=new\n"))
+    cell.apply(new_membership(START_MS, b"roster", b"server.1=new\n"))
     own = data_of(cell.tree.nodes[CONFIG])
     for text in (b"server.11=old", b"server.12=old"):
         cell.decide(Command.SHOW_CONFIG, encode_buffer(text))
@@ -223,7 +223,7 @@ def test_a_link_that_ends_under_the_marker_calls_the_switch_off(cell):
     cell.begin_term()
     cell.marker()
     cell.linked().cutover()
-    cell.apply(commands.of_link(Command.LINK_DOWN, cell.link))
+    cell.apply(commands.link_command(Command.LINK_DOWN, cell.link))
     cell.cutover()
     assert (cell.migration.phase, cell.migration.held, cell.migration.held_bytes) == (Phase.FOLLOWING, {}, 0)
 
@@ -251,8 +251,8 @@ def test_after_the_switch_only_a_clients_txn_is_an_alarm_and_none_is_applied(own
 
 def test_passwords_are_zookeepers_until_finish(own):
     own.apply(new_session(START_MS, NEW + 1, 1, 10_000, None), commands.note(START_MS, b"hello"))
-    assert own.calls("noted") == [[b"hello"]]
-    assert password_if_not_over(own.tree, NEW + 9) == zookeeper_password(NEW + 9)
+    assert own.calls("note_received") == [[b"hello"]]
+    assert password_unless_ended(own.tree, NEW + 9) == zookeeper_password(NEW + 9)
     finish = commands.decision(START_MS, Command.MIGRATION_FINISH, own.migration.generation)
     own.apply(finish, new_session(START_MS, NEW + 2, 1, 10_000, None))
     guessable = [each.password == zookeeper_password(each.id) for each in own.tree.sessions.values()]
@@ -335,7 +335,7 @@ def test_a_command_of_a_later_version_stops_the_member():
 
 
 def test_malformed_commands_do_nothing(cell):
-    short = commands.of_link(Command.LEGACY_TXN, cell.link, encode_int(0))
+    short = commands.link_command(Command.LEGACY_TXN, cell.link, encode_int(0))
     assert cell.apply(b"", HEAD.pack(0, NEW, 1, 1, Op.SET_DATA, -1), short) == []
     assert cell.migration.is_up
 
@@ -346,6 +346,6 @@ def test_applying_never_raises_and_every_member_does_the_same(entries):
     cell.new_session()
     for op, is_of_link, record in entries:
         generation = cell.migration.generation if cell.migration else 0
-        link = commands.of_link(op, cell.link, record, generation)
+        link = commands.link_command(op, cell.link, record, generation)
         cell.apply(link if is_of_link else commands.decision(START_MS, op, generation, record))
     cell.check_replicas()

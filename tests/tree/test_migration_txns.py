@@ -16,7 +16,7 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_long
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import OPEN_ACL
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 from znoded.tree.migration.pieces import PIECE_BYTES, Item, in_pieces, node_item, removal_item, session_item
 from znoded.tree.migration.state import Phase
 from znoded.tree.options import TreeOptions
@@ -86,22 +86,22 @@ def test_no_acl_scheme_quota_or_limit_refuses_a_txn():
 
 def test_the_reply_has_the_form_that_the_client_asked_for(cell):
     cell.new_session()
-    assert cell.txn(create(b"/a"), NEW, Asked(Op.CREATE)) == [(NEW, 0, encode_buffer(b"/a"))]
-    [(_, _, reply)] = cell.txn(create(b"/b"), NEW, Asked(Op.CREATE2))
+    assert cell.txn(create(b"/a"), NEW, TxnRequest(Op.CREATE)) == [(NEW, 0, encode_buffer(b"/a"))]
+    [(_, _, reply)] = cell.txn(create(b"/b"), NEW, TxnRequest(Op.CREATE2))
     assert reply == encode_buffer(b"/b") + stat_of(cell.tree.nodes[b"/b"])
     changes = create(b"/c"), create(b"/d"), extended(Op.CREATE_CONTAINER, b"/e"), set_data(b"/a", b"", 1), delete(b"/b")
-    [(_, _, reply)] = cell.txn(multi(*changes, CHECK), NEW, Asked(Op.MULTI, detail=b"\0\1\0\0\0\0"))
+    [(_, _, reply)] = cell.txn(multi(*changes, CHECK), NEW, TxnRequest(Op.MULTI, detail=b"\0\1\0\0\0\0"))
     assert [op for op, _ in results_of(reply)] == [Op.CREATE, Op.CREATE2, Op.CREATE2, Op.SET_DATA, Op.DELETE, Op.CHECK]
 
 
 @pytest.mark.parametrize(("sent", "answered"), [(-110, ErrorCode.NODE_EXISTS), (-999, ErrorCode.SYSTEM_ERROR)])
 def test_a_failed_write_takes_a_zxid_and_is_answered_with_a_code_that_clients_know(cell, sent, answered):
-    assert cell.txn(failed(sent), OLD, Asked(Op.CREATE)) == [(OLD, answered, b"")]
+    assert cell.txn(failed(sent), OLD, TxnRequest(Op.CREATE)) == [(OLD, answered, b"")]
     assert cell.tree.zxid == cell.zxid
 
 
 def test_nothing_of_a_failed_multi_is_applied(cell):
-    [(_, error, reply)] = cell.txn(multi(create(b"/a"), failed(-103), failed(-2)), OLD, Asked(Op.MULTI))
+    [(_, error, reply)] = cell.txn(multi(create(b"/a"), failed(-103), failed(-2)), OLD, TxnRequest(Op.MULTI))
     assert (error, [result.err for _, result in results_of(reply)]) == (0, [0, -103, -2])
     assert b"/a" not in cell.tree.nodes
 

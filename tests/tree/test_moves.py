@@ -71,7 +71,7 @@ def held(tree: TreeHarness) -> dict[bytes, tuple[object, ...]]:
 
 
 def state(tree: TreeHarness) -> tuple[TenantState, int]:
-    return tree.raw.moves.whereabouts(b"t")
+    return tree.raw.moves.tenant_status(b"t")
 
 
 @pytest.fixture
@@ -107,7 +107,7 @@ def target() -> TreeHarness:
 def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(copy, "PIECE_ZNODES", 4)
     monkeypatch.setattr(copy, "PIECE_BYTES", 300)
-    monkeypatch.setattr(copy, "SORTED_AT_ONCE", 2)
+    monkeypatch.setattr(copy, "SORT_BATCH_SIZE", 2)
 
 
 def test_a_tenant_arrives_whole_and_can_move_back(
@@ -139,7 +139,7 @@ def test_every_phase_survives_a_checkpoint(tree: TreeHarness, root: Client, targ
             assert (again.moves.by_name, again.moves.hidden) == (each.raw.moves.by_name, each.raw.moves.hidden)
             assert (again.zxid, again.base, again.jumps) == (each.raw.zxid, each.raw.base, each.raw.jumps)
             assert digest_input(again)[1] == digest_input(each.raw)[1]
-            assert again.moves.whereabouts(b"t") == state(each)
+            assert again.moves.tenant_status(b"t") == state(each)
 
     assert b"moves" not in digest_input(tree.raw)[1]
     tree.raw.jumps = tree.raw.jumps._replace(lead=1 << 50)

@@ -47,7 +47,7 @@ def test_new_options_count_from_the_next_term_on() -> None:
 
 def test_how_much_of_the_history_is_kept_is_everybodys_own_choice() -> None:
     kept = TreeOptions(history_bytes=1)
-    assert kept.decided(OTHERS.encode()).history_bytes == 1
+    assert kept.with_encoded(OTHERS.encode()).history_bytes == 1
 
 
 def test_a_term_with_undecodable_options_is_a_marshalling_error() -> None:
@@ -66,8 +66,8 @@ def test_the_replicated_options_are_taken_from_the_configuration() -> None:
 
 def test_an_option_has_its_default_below_its_level(monkeypatch) -> None:
     monkeypatch.setitem(REPLICATED, "acl_entries", REPLICATED["acl_entries"]._replace(level=3))
-    assert OTHERS.decided(OTHERS.encode(2), 2).acl_entries == TreeOptions().acl_entries
-    assert TreeOptions().decided(OTHERS.encode(3), 3) == OTHERS
+    assert OTHERS.with_encoded(OTHERS.encode(2), 2).acl_entries == TreeOptions().acl_entries
+    assert TreeOptions().with_encoded(OTHERS.encode(3), 3) == OTHERS
 
 
 def test_a_create_may_reach_a_limit_and_not_exceed_it() -> None:

@@ -20,5 +20,5 @@ def test_the_deepest_quota_does_not_depend_on_the_length_of_the_path(depth):
     tail = b"/d" * depth
     for top in b"/a", b"/a/b", b"/zookeeper", b"/e" + tail:
         quota.put(tree, top, quota.HardLimits())
-    found = [quota._deepest(tree, top + tail) for top in (b"/a/b", b"/a/bc", b"/ab", b"/zookeeper", b"/e")]
+    found = [quota._deepest_quota(tree, top + tail) for top in (b"/a/b", b"/a/bc", b"/ab", b"/zookeeper", b"/e")]
     assert found == [b"/a/b", b"/a", None, None, b"/e" + tail]

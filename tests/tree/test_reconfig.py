@@ -13,8 +13,8 @@ from znoded.jute.primitives import JuteError
 from znoded.jute.records import ReconfigRequest
 from znoded.tree.commands import Command, encode_command, encode_identities
 from znoded.tree.options import TreeOptions
-from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
-from znoded.tree.reconfig import CONFIG, Asked, check_request, check_rights, original
+from znoded.tree.proposals import accepted_reconfig, new_membership, refused_reconfig
+from znoded.tree.reconfig import CONFIG, CheckedReconfig, check_request, check_rights, original
 
 FIRST = b"server.1=a:1:2:participant;a:3\n"
 SECOND = FIRST + b"server.9=b:1:2:observer;b:3\n"
@@ -26,7 +26,7 @@ READ_ONLY = world(Perm.READ)
 def tree() -> TreeHarness:
     """A cell that has its first membership."""
     tree = TreeHarness(TreeOptions(reconfig=True))
-    assert tree.apply(new_roster(tree.now_ms, b"first", FIRST)) == (0, b"")
+    assert tree.apply(new_membership(tree.now_ms, b"first", FIRST)) == (0, b"")
     tree.events()
     return tree
 
@@ -63,17 +63,17 @@ class TestConfigNode:
     def test_a_cell_that_was_founded_with_its_membership_still_shows_it(self) -> None:
         tree = TreeHarness()
         tree.raw.membership = b"first"
-        tree.apply(new_roster(tree.now_ms, b"first", FIRST))
+        tree.apply(new_membership(tree.now_ms, b"first", FIRST))
         assert tree.data(CONFIG) == FIRST + b"version=%x" % tree.raw.zxid
 
     def test_a_leader_that_says_what_is_known_changes_nothing(self, tree: TreeHarness) -> None:
         before = tree.stat(CONFIG)
-        tree.apply(new_roster(tree.now_ms, b"first", FIRST))
+        tree.apply(new_membership(tree.now_ms, b"first", FIRST))
         assert tree.stat(CONFIG) == before
         assert tree.events() == []
 
     def test_a_leader_whose_members_were_set_by_hand_changes_it(self, tree: TreeHarness) -> None:
-        tree.apply(new_roster(tree.now_ms, b"second", SECOND))
+        tree.apply(new_membership(tree.now_ms, b"second", SECOND))
         assert tree.raw.membership == b"second"
         assert tree.data(CONFIG) == SECOND + b"version=%x" % tree.raw.zxid
         assert tree.events() == [(CHANGED, CONFIG)]
@@ -92,7 +92,7 @@ class TestConfigNode:
 
 class TestDecidedReconfig:
     def test_the_reply_is_the_new_text_and_its_stat(self, tree: TreeHarness, client: Client) -> None:
-        err, body = tree.apply(made_reconfig(command(client), b"second", SECOND))
+        err, body = tree.apply(accepted_reconfig(command(client), b"second", SECOND))
         text = SECOND + b"version=%x" % tree.raw.zxid
         assert (err, body) == (0, string(text) + tree.stat(CONFIG).encode())
         assert tree.stat(CONFIG).version == -1
@@ -100,16 +100,16 @@ class TestDecidedReconfig:
         assert tree.raw.membership == b"second"
 
     def test_watchers_hear_of_it(self, tree: TreeHarness, client: Client) -> None:
-        tree.apply(made_reconfig(command(client), b"second", SECOND))
+        tree.apply(accepted_reconfig(command(client), b"second", SECOND))
         assert tree.events_with_acls() == [(CHANGED, CONFIG, READ_ONLY)]
         assert tree.raw.history.since(tree.raw.zxid - 1) == [(tree.raw.zxid, CHANGED, CONFIG, True)]
 
     def test_the_version_moves_though_the_members_stay(self, tree: TreeHarness, client: Client) -> None:
-        tree.apply(made_reconfig(command(client), b"first", FIRST))
+        tree.apply(accepted_reconfig(command(client), b"first", FIRST))
         assert tree.data(CONFIG) == FIRST + b"version=%x" % tree.raw.zxid
 
     def test_it_counts_as_the_next_command_of_its_session(self, tree: TreeHarness, client: Client) -> None:
-        decided = made_reconfig(command(client), b"second", SECOND)
+        decided = accepted_reconfig(command(client), b"second", SECOND)
         assert tree.apply(decided)[0] == ErrorCode.OK
         assert tree.apply(decided)[0] == ErrorCode.SESSION_MOVED, "a repeat"
         client.sequence += 1
@@ -128,7 +128,7 @@ class TestDecidedReconfig:
             client.create(b"/zookeeper/quota" + path)
         client.create(b"/zookeeper/quota/zookeeper/config/zookeeper_limits", b"")
         client.create(b"/zookeeper/quota/zookeeper/config/zookeeper_stats", b"")
-        tree.apply(made_reconfig(command(client), b"second", SECOND))
+        tree.apply(accepted_reconfig(command(client), b"second", SECOND))
         stats = tree.data(b"/zookeeper/quota/zookeeper/config/zookeeper_stats")
         assert stats == b"count=1,bytes=%d" % tree.stat(CONFIG).data_length
 
@@ -138,7 +138,7 @@ class TestDecidedReconfig:
 
     def test_who_proposed_it_knows_it_again(self, client: Client) -> None:
         asked_for = command(client)
-        assert original(made_reconfig(asked_for, b"second", SECOND)) == asked_for
+        assert original(accepted_reconfig(asked_for, b"second", SECOND)) == asked_for
         assert original(refused_reconfig(asked_for, ErrorCode.BAD_VERSION)) == asked_for
         assert original(asked_for) == asked_for
         assert original(b"short") == b"short"
@@ -151,7 +151,7 @@ class TestDecidedReconfig:
 class TestAsking:
     def test_the_request_and_the_identities_are_told(self, client: Client) -> None:
         asked = check_request(client.tree.raw, command(client), False)
-        assert asked == Asked(REQUEST, encode_identities([(b"super", b"")]))
+        assert asked == CheckedReconfig(REQUEST, encode_identities([(b"super", b"")]))
 
     def test_the_version_may_be_left_out_or_has_to_be_the_present_one(self, client: Client) -> None:
         tree = client.tree.raw
@@ -175,7 +175,7 @@ class TestAsking:
 
     def test_a_repeat_is_not_planned_again(self, tree: TreeHarness, client: Client) -> None:
         asked_for = command(client)
-        tree.apply(made_reconfig(asked_for, b"second", SECOND))
+        tree.apply(accepted_reconfig(asked_for, b"second", SECOND))
         assert refusal(client, asked_for) == ErrorCode.RECONFIG_IN_PROGRESS
 
     def test_a_newer_attach_begins_again(self, client: Client) -> None:

@@ -12,7 +12,7 @@ from tests.tree.world import CHILDREN, DELETED, EPHEMERAL, SECRET, Client, TreeH
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.tree.proposals import attach_session, close_unconnected, commit_probe, new_session
-from znoded.tree.sessions import as_long, attach_member, next_attach, password_if_not_over, session_password
+from znoded.tree.sessions import as_long, attach_member, next_attach, password_unless_ended, session_password
 
 MOVED = ErrorCode.SESSION_MOVED
 
@@ -159,11 +159,11 @@ def test_a_session_without_a_connection_is_closed_unless_it_wrote_since(tree: Tr
 
 def test_a_session_has_a_password_before_it_begins_and_none_after_its_end(tree: TreeHarness) -> None:
     expected = session_password(SECRET, 0x77)
-    assert password_if_not_over(tree.raw, 0x77) == expected
+    assert password_unless_ended(tree.raw, 0x77) == expected
     client = tree.session(0x77)
-    assert password_if_not_over(tree.raw, 0x77) == expected
+    assert password_unless_ended(tree.raw, 0x77) == expected
     client.close()
-    assert password_if_not_over(tree.raw, 0x77) is None
+    assert password_unless_ended(tree.raw, 0x77) is None
 
 
 def test_a_new_connection_begins_at_one(tree: TreeHarness, client: Client) -> None:

@@ -34,8 +34,8 @@ def test_the_largest_subtrees_and_the_total(order, depth, limit):
 
 
 def test_a_report_is_bounded_and_counts_what_it_does_not_name(monkeypatch):
-    monkeypatch.setattr(module, "DENIED_MOST", 1)
-    monkeypatch.setattr(module, "PATHS_BYTES_MOST", 5)
+    monkeypatch.setattr(module, "MAX_DENIED", 1)
+    monkeypatch.setattr(module, "MAX_PATHS_BYTES", 5)
     sizes = Sizes(b"/", 1, 10, "bytes")
     for path in b"/a", b"/b", b"/c":
         sizes.add(1, path, 1, False)

@@ -30,7 +30,7 @@ from znoded.jute.txns import Create, Delete, SetData, Txn
 from znoded.tree import reads
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import encode_identities
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 from znoded.tree.migration.pieces import node_item
 from znoded.tree.migration.txns import apply_txn
 from znoded.tree.tenants import state, writes
@@ -181,7 +181,7 @@ def test_nothing_refuses_a_txn_of_zookeeper(tree: TreeHarness) -> None:
 
     def apply(op: int, change: Any) -> None:
         raw.zxid += 1
-        assert apply_txn(raw, Txn(1, 1, raw.zxid, 1, op, (change,), None), Asked(op))[0] == 0
+        assert apply_txn(raw, Txn(1, 1, raw.zxid, 1, op, (change,), None), TxnRequest(op))[0] == 0
 
     for path in (b"/t", b"/t/a", ROOT + b"/junk"):
         apply(Op.CREATE, Create(Op.CREATE, path, KEY, OPEN_ACL, False, 0, 0))

@@ -18,7 +18,7 @@ from znoded.jute.ops import Perm
 from znoded.jute.primitives import Reader
 from znoded.jute.records import Acl
 from znoded.tree.commands import TXN
-from znoded.tree.txn import LEVELS_MOST, READ_BYTES
+from znoded.tree.txn import MAX_LEVELS, READ_BYTES
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnReply, TxnRequest
 from znoded.tree.znode import data_of, owner_of
 
@@ -177,7 +177,7 @@ def test_missing_parents_are_created_when_asked_for(tree: TreeHarness, carrier: 
 
 def test_only_so_many_levels_may_be_created_by_one(tree: TreeHarness, carrier: Client) -> None:
     """A short record would make very many znodes, and everybody wait for them."""
-    deep = [op(Kind.PUT, b"/%d" % number + b"/a" * (LEVELS_MOST // 4 - 1), parents=True) for number in range(5)]
+    deep = [op(Kind.PUT, b"/%d" % number + b"/a" * (MAX_LEVELS // 4 - 1), parents=True) for number in range(5)]
     assert len(done(txn(carrier, *deep[:4]))) == 4
     before = dict(tree.raw.nodes)
     assert refused(txn(carrier, *deep)) == (4, ErrorCode.QUOTA_EXCEEDED)

@@ -11,7 +11,7 @@ from znoded.config import parse
 from znoded.member.replication import make_peers
 from znoded.zab_raft.core.messages import EntryKind
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.replica.options import Environment, ReplicaOptions, founding_table
+from znoded.zab_raft.replica.options import Environment, ReplicaOptions, bootstrap_table
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.options import StorageOptions
@@ -22,7 +22,7 @@ NEVER_MS = 10**9
 
 def standalone_replica(reactor: PumpReactor, storage: StorageOptions, files: Files | None = None) -> Replica:
     """The replica of a member without peers, not started."""
-    options = ReplicaOptions(storage, Membership(), founding_table(Membership()))
+    options = ReplicaOptions(storage, Membership(), bootstrap_table(Membership()))
     return Replica(reactor, options, partial(make_peers, parse({}), reactor), Environment(files or Files()))
 
 

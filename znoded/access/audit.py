@@ -134,7 +134,7 @@ class AuditLog:
             self._file.write("".join(f"{heads[has_failed]}{line}\n" for line, has_failed in lines))
 
 
-def _request_lines(who: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]:
+def _request_lines(client: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]:
     """Yield (audit line, whether it reports a failure) for the entries of one request.
 
     Entries beyond `FULL_LINES_BYTES` share lines, so that a client cannot hide a write at the end of a padded multi.
@@ -143,7 +143,7 @@ def _request_lines(who: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]
     shared: dict[tuple[str, bool], list[str]] = {}
     for number, (operation, succeeded, znode, znode_type, acl) in enumerate(entries):
         if size_bytes < FULL_LINES_BYTES:
-            text = _line(who, operation, _fields(znode=znode, znode_type=znode_type, acl=acl), succeeded)
+            text = _line(client, operation, _fields(znode=znode, znode_type=znode_type, acl=acl), succeeded)
             size_bytes += _HEAD_BYTES + len(text.encode())
             yield text, not succeeded
         elif size_bytes < MAX_REQUEST_BYTES:
@@ -153,12 +153,12 @@ def _request_lines(who: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]
             shared.setdefault(("multiOperation", succeeded), []).append(f"omitted={len(entries) - number}")
             break
     for (operation, succeeded), fields in shared.items():
-        yield _line(who, operation, "\t".join(fields), succeeded), not succeeded
+        yield _line(client, operation, "\t".join(fields), succeeded), not succeeded
 
 
-def _line(who: str, operation: str, details: str, succeeded: bool) -> str:
+def _line(client: str, operation: str, details: str, succeeded: bool) -> str:
     result = "result=success" if succeeded else "result=failure"
-    return "\t".join(filter(None, (who, f"operation={operation}", details, result)))
+    return "\t".join(filter(None, (client, f"operation={operation}", details, result)))
 
 
 def _fields(**fields: str | bytes | None) -> str:
@@ -169,7 +169,7 @@ def _entries(op: int, record: Reader, error: int, reply: Reader, changes: Change
     if op == Command.DECIDED_RECONFIG:
         yield Entry("reconfig", not error, CONFIG)
     elif op == TXN:
-        yield from _of_transaction(TxnRequest.decode(record), None if error else TxnReply.decode(reply), changes)
+        yield from _transaction_entries(TxnRequest.decode(record), None if error else TxnReply.decode(reply), changes)
     elif op == Op.MULTI:
         results = () if error else MultiReply.decode(reply).results
         if error or any(kind == Op.ERROR for kind, _ in results):
@@ -177,19 +177,19 @@ def _entries(op: int, record: Reader, error: int, reply: Reader, changes: Change
             return
         for (kind, request), (_, result) in zip(MultiRequest.decode(record).ops, results, strict=False):
             if kind in _OPERATIONS:
-                yield _of_request(kind, request, True, getattr(result, "path", None))
+                yield _request_entry(kind, request, True, getattr(result, "path", None))
     else:
         created = reply.buffer() if op in _CREATES and not error else None
-        yield _of_request(op, _RECORDS.get(op, CreateRequest).decode(record), not error, created)
+        yield _request_entry(op, _RECORDS.get(op, CreateRequest).decode(record), not error, created)
 
 
-def _of_request(op: int, request: Any, succeeded: bool, created: bytes | None) -> Entry:
+def _request_entry(op: int, request: Any, succeeded: bool, created: bytes | None) -> Entry:
     znode_type = _ZNODE_TYPES.get(request.flags) if op in _CREATES else None
     acl = b"".join(map(_acl_text, request.acl or ())) if op == Op.SET_ACL else None
     return Entry(_OPERATIONS[op], succeeded, created or request.path, znode_type, acl)
 
 
-def _of_transaction(request: TxnRequest, reply: TxnReply | None, changes: Changes) -> Iterator[Entry]:
+def _transaction_entries(request: TxnRequest, reply: TxnReply | None, changes: Changes) -> Iterator[Entry]:
     """Yield the audit entries of an HTTP API transaction as ZooKeeper operations, including created parents."""
     ops = (request.then if reply is None or reply.holds else request.otherwise) or ()
     if reply is None or reply.failed != NONE_FAILED:

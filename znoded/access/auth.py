@@ -93,7 +93,7 @@ def authenticate(request: AuthRequest, host: str, config: AuthConfig, data_dir: 
     return _LOGINS[request.scheme](_Login(request.auth, host, config, data_dir))
 
 
-def withdrawable_superusers(identities: Identities, config: AuthConfig) -> list[str]:
+def revocable_superusers(identities: Identities, config: AuthConfig) -> list[str]:
     """Return the superusers in `identities` that come from `auth.sasl_users`, and can be revoked without a restart."""
     names = (
         name for scheme, name in identities if scheme == SASL.name and SUPER in with_superuser((scheme, name), config)
@@ -113,7 +113,7 @@ def reads_serializable(request: AuthRequest) -> bool | None:
     return request.auth == b"serializable" if request.scheme == READS else None
 
 
-def require_room(held: Identities, gained: Identities, limit_bytes: int) -> None:
+def check_identity_limit(held: Identities, gained: Identities, limit_bytes: int) -> None:
     """Raise AuthFailed if `held` and `gained` together exceed `limit_bytes`: every command must carry them."""
     size_bytes = sum(len(scheme) + len(name) for scheme, name in {*held, *gained})
     if size_bytes > limit_bytes:
@@ -125,11 +125,11 @@ def require_room(held: Identities, gained: Identities, limit_bytes: int) -> None
 
 def with_identities(held: Identities, gained: Identities) -> tuple[Identities, bytes]:
     """Merge `gained` into `held`. Return the merged identities and their encoding for commands."""
-    return _shared(encode_identities(held + tuple(identity for identity in gained if identity not in held)))
+    return _intern(encode_identities(held + tuple(identity for identity in gained if identity not in held)))
 
 
 @cached_by_identities
-def _shared(record: bytes) -> tuple[Identities, bytes]:
+def _intern(record: bytes) -> tuple[Identities, bytes]:
     """Return the cached (identities, record) pair, so that clients with equal identities share the same objects."""
     return cached_identities(record), record
 
@@ -162,9 +162,9 @@ def sasl_step(connection: SaslClient, token: bytes, config: AuthConfig) -> bytes
         return None
     if connection.sasl is None:
         connection.sasl = _sasl_server(token, config)
-    answer = connection.sasl.step(token)
+    reply = connection.sasl.step(token)
     user = connection.sasl.authorization_id
     if user is not None:
         connection.sasl = None
         connection.add_identities(with_superuser((SASL.name, user), config))
-    return answer
+    return reply

@@ -17,7 +17,7 @@ from znoded.common.input_files import read_pem_or_der
 from znoded.config import Config
 from znoded.config.checks import listeners
 from znoded.config.tls_tables import CellTlsConfig
-from znoded.config.values import ALL_INTERFACES, place_of
+from znoded.config.values import ALL_INTERFACES, bind_address
 from znoded.net.listen import endpoint_tls
 from znoded.net.rate_limited_log import printable
 from znoded.net.tls.certificate_hosts import host_names, names_host
@@ -77,7 +77,7 @@ def _checks(config: Config) -> Iterator[tuple[str, Iterator[str]]]:
 
 
 def _hosts_at(endpoint: str) -> list[str]:
-    place = place_of(endpoint)
+    place = bind_address(endpoint)
     return [place.interface, *["localhost"] * is_loopback(place.interface)] if place else []
 
 
@@ -87,7 +87,7 @@ def _peer_faults(table: CellTlsConfig, accepts: bool, dials: bool, hosts: list[s
     `hosts` holds this member's peer host, and is empty at a proxy.
     """
     settings = settings_of(table)
-    yield from _faults(settings, [AS_SERVER] * accepts + [AS_CLIENT] * (dials and table.asks_for != "none"))
+    yield from _faults(settings, [AS_SERVER] * accepts + [AS_CLIENT] * (dials and table.auth_mode != "none"))
     if table.verify_hosts is not False:
         yield from _name_faults(settings, hosts)
     if hosts and not table.crl_distribution_points:  # this check must not download CRLs

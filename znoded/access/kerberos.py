@@ -55,8 +55,8 @@ class GssapiServer:
         with _library("its Kerberos ticket was refused") as gssapi:
             if self._context is None:
                 self._context = _acceptor(gssapi, self._config, self._config.principal, for_http=False)
-            if not self._context.complete and (answer := _accept(self._context, token)):
-                return answer
+            if not self._context.complete and (reply := _accept(self._context, token)):
+                return reply
             if not self._has_offered:
                 self._has_offered = True
                 return bytes(self._context.wrap(OFFER, False).message)
@@ -79,13 +79,13 @@ def accept_negotiate(credentials: bytes, config: KerberosConfig) -> tuple[bytes,
         raise KerberosFailure("the Negotiate credentials are not base64") from None
     with _library("the Kerberos ticket was refused") as gssapi:
         context = _acceptor(gssapi, config, None, for_http=True)
-        answer = _accept(context, token)
+        reply = _accept(context, token)
         if not context.complete:
             raise KerberosFailure("the Negotiate credentials hold no Kerberos ticket")
         service = str(context.target_name)
         if not service.upper().startswith("HTTP/"):  # Active Directory ignores the case
             raise KerberosFailure(f"the Kerberos ticket is for {printable(service)}, not for HTTP/HOST")
-        return _client_name(gssapi, context, config), base64.b64encode(answer)
+        return _client_name(gssapi, context, config), base64.b64encode(reply)
 
 
 def negotiate_header(host: str) -> str:

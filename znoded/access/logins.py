@@ -43,7 +43,7 @@ def has_required(identities: Iterable[Identity], config: AuthConfig) -> bool:
     return not config.require or any(scheme.decode() in config.require for scheme, _ in identities)
 
 
-def what_is_required(config: AuthConfig) -> str:
+def login_required_text(config: AuthConfig) -> str:
     """Return the error message for a client that does not satisfy `auth.require`."""
     return f"a login with {' or '.join(config.require)} is required (auth.require)"
 

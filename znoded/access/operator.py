@@ -30,8 +30,8 @@ TOKEN_FILE = "operator-token"
 TOKEN_MODE = 0o600
 TOKEN_BYTES = 32
 #: A shorter token, as from an emptied file, is never accepted.
-TOKEN_CHARACTERS_LEAST = 16
-TOKEN_CHARACTERS_MOST = 1024
+MIN_TOKEN_CHARACTERS = 16
+MAX_TOKEN_CHARACTERS = 1024
 
 log = Logger()
 
@@ -39,15 +39,15 @@ log = Logger()
 def read_token(data_dir: str) -> bytes:
     """Read the operator token from a data directory; b"" if the file holds no valid token. Raises OSError."""
     with open(os.path.join(data_dir, TOKEN_FILE), "rb") as file:
-        token = secret_text(file.read(TOKEN_CHARACTERS_MOST)).strip()
+        token = secret_text(file.read(MAX_TOKEN_CHARACTERS)).strip()
     is_printable = all(ord("!") <= byte <= ord("~") for byte in token)
-    return token if is_printable and len(token) >= TOKEN_CHARACTERS_LEAST else b""
+    return token if is_printable and len(token) >= MIN_TOKEN_CHARACTERS else b""
 
 
-def is_operator_token(data_dir: str | None, given: bytes) -> bool:
+def is_operator_token(data_dir: str | None, candidate: bytes) -> bool:
     """Return whether `candidate` is the operator token. Always False at a proxy, whose `data_dir` is None."""
     try:
-        return data_dir is not None and bool(given) and hmac.compare_digest(read_token(data_dir), given)
+        return data_dir is not None and bool(candidate) and hmac.compare_digest(read_token(data_dir), candidate)
     except OSError:
         return False
 
@@ -77,7 +77,7 @@ class OperatorAccess:
         self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth
-        self._complaints = ClientLog(lambda: int(time.monotonic() * 1000))
+        self._refusal_log = ClientLog(lambda: int(time.monotonic() * 1000))
 
     @property
     def auth(self) -> AuthConfig:
@@ -86,7 +86,7 @@ class OperatorAccess:
 
     def log_refusal(self, request: LimitedRequest, why: str) -> None:
         """Log that the credentials of a request were refused, at a limited rate."""
-        self._complaints.add(*request.peer, f"admin login: {why}", "refused")
+        self._refusal_log.add(*request.peer, f"admin login: {why}", "refused")
 
     def create_token(self) -> None:
         """Create the token file unless a valid one exists. A failure, as on a full disk, is only logged."""
@@ -115,8 +115,8 @@ class OperatorAccess:
         """
         scheme, _, value = authorization.strip().partition(b" ")
         user, _, password = password_credentials(authorization).partition(b":")
-        given = value.strip() if scheme.lower() == b"bearer" else b"" if user else password
-        return is_operator_token(self._data_dir, given)
+        candidate = value.strip() if scheme.lower() == b"bearer" else b"" if user else password
+        return is_operator_token(self._data_dir, candidate)
 
     def certificate_identities(self, request: LimitedRequest) -> tuple[Identity, ...]:
         """Return the identities from the request's TLS client certificate."""
@@ -128,9 +128,9 @@ class OperatorAccess:
         if scheme.lower() != b"negotiate" or self.auth.kerberos is None:
             return ()
         if request.kerberos_name is None:
-            request.kerberos_name, answer = accept_negotiate(value.strip(), self.auth.kerberos)
-            if answer:
-                request.setHeader(b"www-authenticate", b"Negotiate " + answer)
+            request.kerberos_name, reply = accept_negotiate(value.strip(), self.auth.kerberos)
+            if reply:
+                request.setHeader(b"www-authenticate", b"Negotiate " + reply)
         return with_superuser((SASL.name, request.kerberos_name), self.auth)
 
     def is_operator(self, request: LimitedRequest) -> bool:

@@ -7,12 +7,12 @@ from typing import SupportsBytes
 from znoded.access.tls import settings_of
 from znoded.config import Config
 from znoded.config.tls_tables import CellTlsConfig
-from znoded.config.values import place_of, read_secret
+from znoded.config.values import bind_address, read_secret
 from znoded.net.http.hosts import LOCALHOST, is_loopback
 from znoded.net.reloaded import ReloadedSecret
 from znoded.net.tls.contexts import ReloadingContext
 from znoded.zab_raft.peers.peers import Tls
-from znoded.zab_raft.peers.proxies import Proxies, ProxyDoor
+from znoded.zab_raft.peers.proxies import Proxies, ProxyAccess
 
 
 def is_unprotected(config: Config, endpoint: str) -> bool:
@@ -20,7 +20,7 @@ def is_unprotected(config: Config, endpoint: str) -> bool:
     cell = config.cell
     if cell.secret_file or cell.secret or (cell.tls and cell.tls.authenticates):
         return False
-    place = place_of(endpoint)
+    place = bind_address(endpoint)
     return place is not None and place.interface != LOCALHOST and not is_loopback(place.interface)
 
 
@@ -36,10 +36,10 @@ def peer_tls(table: CellTlsConfig) -> Tls:
     )
 
 
-def proxy_door(config: Config, proxies: Proxies) -> ProxyDoor:
+def proxy_access(config: Config, proxies: Proxies) -> ProxyAccess:
     """Bundle `proxies` with the credentials required of a connecting proxy: the secret and the allowed hosts."""
-    asks_for_certificates = config.cell.tls is not None and config.cell.tls.asks_for != "none"
-    return ProxyDoor(proxies, proxy_secret(config), config.proxy.hosts if asks_for_certificates else ())
+    asks_for_certificates = config.cell.tls is not None and config.cell.tls.auth_mode != "none"
+    return ProxyAccess(proxies, proxy_secret(config), config.proxy.hosts if asks_for_certificates else ())
 
 
 def proxy_secret(config: Config) -> SupportsBytes:

@@ -93,14 +93,14 @@ class Bucket:
             self.take(count)
             return Claim(self, flow, 0, is_granted=True)
         claim = Claim(self, flow, 0)
-        self._change(claim, count)
+        self._add_unpaid(claim, count)
         self._spend(int(self.level))
         return claim
 
     def withdraw(self, claim: Claim) -> None:
         """Cancel a claim unless it was granted, and pass the tokens it has collected to its protocol's other claims."""
         if not claim.is_granted:
-            self._change(claim, -claim.count)
+            self._add_unpaid(claim, -claim.count)
             self._share(self._queue.groups.get(claim.flow[0], self._queue), claim.paid)
 
     def refill(self, elapsed_s: float) -> None:
@@ -130,17 +130,17 @@ class Bucket:
                 queue.groups.move_to_end(key)
                 self._share(group, max(1, left // len(queue.groups)))
 
-    def _pay(self, claim: Claim, most: int) -> None:
-        count = min(claim.count, most)
+    def _pay(self, claim: Claim, limit: int) -> None:
+        count = min(claim.count, limit)
         claim.paid += count
-        self._change(claim, -count)
+        self._add_unpaid(claim, -count)
         is_overdraft = self._overdrafts.setdefault(claim.flow[0], claim) is claim
         if is_overdraft and not claim.count:
             del self._overdrafts[claim.flow[0]]
         if is_overdraft or not claim.count:
             claim.grant()
 
-    def _change(self, claim: Claim, added: int) -> None:
+    def _add_unpaid(self, claim: Claim, added: int) -> None:
         """Add `added` to a claim's unpaid tokens. A claim or group stays queued only while it has unpaid tokens."""
         queue = self._queue
         claim.count += added

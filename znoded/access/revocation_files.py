@@ -33,11 +33,11 @@ def read_list_files(config: Config) -> dict[str, list[RevocationList]]:
     files = {path: read_lists(path) for path in {table.crl for table in config.all_tls_tables} if path}
     for table in config.all_tls_tables:
         if table.trusted and not files.get(path := os.path.join(os.path.dirname(table.trusted), LIST_FILE)):
-            files[path] = _beside_ca(path, table)
+            files[path] = _read_beside_ca(path, table)
     return files
 
 
-def _beside_ca(path: str, table: TlsTable) -> list[RevocationList]:
+def _read_beside_ca(path: str, table: TlsTable) -> list[RevocationList]:
     """Read the ca.crl beside a CA file. Ignore a bad one unless znoded made the CA: it may be another program's."""
     try:
         return read_lists(path) if os.path.exists(path) else []

@@ -60,38 +60,38 @@ class DigestMd5Server:
         return self._verify(token)
 
     def _verify(self, token: bytes) -> bytes:
-        said = parse_directives(token)
-        self._check(said)
-        user = _text(said[b"username"])
+        fields = parse_directives(token)
+        self._check(fields)
+        user = _text(fields[b"username"])
         password = self._users.get(user)
         proof = None
         for user_bytes, password_bytes in _encodings(user, password or ""):
             secret = md5(user_bytes + b":" + REALM + b":" + password_bytes)
-            if hmac.compare_digest(_hash(secret, said, b"AUTHENTICATE:"), said[b"response"]):
-                proof = _hash(secret, said, b":")
+            if hmac.compare_digest(_hash(secret, fields, b"AUTHENTICATE:"), fields[b"response"]):
+                proof = _hash(secret, fields, b":")
         # Unknown users take the same time as wrong passwords.
         if proof is None or password is None:
             raise SaslFailure(f"unknown user {user!r} or wrong password")
         self.authorization_id = user.encode()
         return b"rspauth=" + proof
 
-    def _check(self, said: dict[bytes, bytes]) -> None:
+    def _check(self, fields: dict[bytes, bytes]) -> None:
         """Raise SaslFailure unless the client's response matches our challenge and uses only options that we offer."""
         for name in REQUIRED:
-            if not said.get(name):
+            if not fields.get(name):
                 raise SaslFailure(f"directive {name.decode()} is missing or empty")
-        if not hmac.compare_digest(said[b"nonce"], self._nonce):
+        if not hmac.compare_digest(fields[b"nonce"], self._nonce):
             raise SaslFailure("the nonce does not match the challenge")
         expected = {b"realm": REALM, b"nc": NONCE_COUNT, b"digest-uri": DIGEST_URI}
-        if b"qop" in said:
+        if b"qop" in fields:
             expected[b"qop"] = QUALITY
-        if b"charset" in said:
+        if b"charset" in fields:
             expected[b"charset"] = b"utf-8"
-        if b"authzid" in said:
-            expected[b"authzid"] = said[b"username"]  # acting as another user is not allowed
+        if b"authzid" in fields:
+            expected[b"authzid"] = fields[b"username"]  # acting as another user is not allowed
         for name, value in expected.items():
-            if said[name] != value:
-                raise SaslFailure(f"directive {name.decode()} is {said[name]!r}; it must be {value!r}")
+            if fields[name] != value:
+                raise SaslFailure(f"directive {name.decode()} is {fields[name]!r}; it must be {value!r}")
 
 
 class DigestMd5Client:
@@ -99,7 +99,7 @@ class DigestMd5Client:
 
     def __init__(self, user: str, password: str, uri: bytes, nonce: bytes) -> None:
         self._user, self._password = user, password
-        self._said = {b"cnonce": base64.b64encode(nonce), b"nc": NONCE_COUNT, b"digest-uri": uri}
+        self._fields = {b"cnonce": base64.b64encode(nonce), b"nc": NONCE_COUNT, b"digest-uri": uri}
         self._proof: bytes | None = None
 
     def respond(self, challenge: bytes) -> bytes:
@@ -108,11 +108,13 @@ class DigestMd5Client:
         if self._proof is not None or not offered.get(b"nonce"):
             raise SaslFailure("a challenge without a nonce, or a second one")
         realm = offered.get(b"realm", b"")
-        said = self._said | {b"username": self._user.encode(), b"realm": realm, b"nonce": offered[b"nonce"]}
+        fields = self._fields | {b"username": self._user.encode(), b"realm": realm, b"nonce": offered[b"nonce"]}
         secret = md5(b":".join((_latin_1_or_utf_8(self._user), realm, _latin_1_or_utf_8(self._password))))
-        self._proof = _hash(secret, said, b":")
-        quoted = [b'%s="%s"' % (name, re.sub(rb'["\\]', rb"\\\g<0>", value)) for name, value in said.items()]
-        return b",".join((b"charset=utf-8", *quoted, b"qop=auth", b"response=" + _hash(secret, said, b"AUTHENTICATE:")))
+        self._proof = _hash(secret, fields, b":")
+        quoted = [b'%s="%s"' % (name, re.sub(rb'["\\]', rb"\\\g<0>", value)) for name, value in fields.items()]
+        return b",".join(
+            (b"charset=utf-8", *quoted, b"qop=auth", b"response=" + _hash(secret, fields, b"AUTHENTICATE:"))
+        )
 
     def check_proof(self, token: bytes) -> None:
         """Raise SaslFailure unless the server's last token shows that it knows the password too."""
@@ -157,14 +159,14 @@ def md5(data: bytes) -> bytes:
     return hashlib.md5(data, usedforsecurity=False).digest()
 
 
-def _hash(secret: bytes, said: dict[bytes, bytes], purpose: bytes) -> bytes:
+def _hash(secret: bytes, fields: dict[bytes, bytes], purpose: bytes) -> bytes:
     """Compute RFC 2831's response-value (2.1.2.1). `purpose` is `AUTHENTICATE:` for a client, `:` for a server."""
-    session = b":".join((secret, said[b"nonce"], said[b"cnonce"]))
-    if b"authzid" in said:
-        session += b":" + said[b"authzid"]
+    session = b":".join((secret, fields[b"nonce"], fields[b"cnonce"]))
+    if b"authzid" in fields:
+        session += b":" + fields[b"authzid"]
     key = md5(session).hex().encode()
-    asked = md5(purpose + said[b"digest-uri"]).hex().encode()
-    text = b":".join((key, said[b"nonce"], said[b"nc"], said[b"cnonce"], QUALITY, asked))
+    uri_hash = md5(purpose + fields[b"digest-uri"]).hex().encode()
+    text = b":".join((key, fields[b"nonce"], fields[b"nc"], fields[b"cnonce"], QUALITY, uri_hash))
     return md5(text).hex().encode()
 
 

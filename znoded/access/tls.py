@@ -26,7 +26,7 @@ def settings_of(table: TlsTable) -> TlsSettings:
         table.trusted,
         password=Password(table.password or "", table.password_file),
         ca_password=Password(table.ca_password or "", table.ca_password_file),
-        client_auth=table.asks_for,
+        client_auth=table.auth_mode,
         crl=table.crl,
         crl_distribution_points=table.crl_distribution_points,
         protocols=table.usable_protocols,
@@ -35,7 +35,7 @@ def settings_of(table: TlsTable) -> TlsSettings:
     )
 
 
-def secured(table: TlsTable | None, factory: Any, reactor: Reactor) -> Any:
+def with_tls(table: TlsTable | None, factory: Any, reactor: Reactor) -> Any:
     """Wrap an HTTP listener's factory in TLS, unless `table` is None. Raises TlsFilesError."""
     if table is None:
         return factory

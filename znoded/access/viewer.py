@@ -19,7 +19,7 @@ from znoded.access.tls import settings_of
 from znoded.common.login_schemes import DIGEST, IP, X509
 from znoded.config import AuthConfig, Config
 from znoded.config.schema import ClientConfig
-from znoded.config.values import place_of
+from znoded.config.values import bind_address
 from znoded.jute.records import AuthRequest
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.http.hosts import LOCALHOST, is_loopback
@@ -78,7 +78,7 @@ class Viewers:
     def writer(self, request: LimitedRequest) -> Identities:
         """Return the identities for a write. Even operators get only their client-port rights. Raises AuthFailed."""
         identities = self.as_client(request) + ((SUPER,) if self._config().auth.skip_acl else ())
-        auth.require_room((), identities, self._config().limits.identity_bytes_per_connection)
+        auth.check_identity_limit((), identities, self._config().limits.identity_bytes_per_connection)
         # The address is for the audit log and the history. With the suffix it matches no `ip:` entry.
         return ((IP.name, request.channel.host.encode() + (b"" if SUPER in identities else b" (page)")), *identities)
 
@@ -89,7 +89,7 @@ class Viewers:
         if needs_certificate(config.client, request.getHost()) and X509.name not in dict(identities):
             raise auth.AuthFailed(NEEDS_CERTIFICATE)
         if IP.text not in config.auth.require and not logins.has_required(identities, config.auth):
-            raise auth.AuthFailed(logins.what_is_required(config.auth))
+            raise auth.AuthFailed(logins.login_required_text(config.auth))
         return identities
 
     def _by_certificate(self, request: LimitedRequest) -> Identities:
@@ -134,12 +134,12 @@ class Viewers:
 
 def needs_certificate(client: ClientConfig, local_address: object) -> bool:
     """Return whether a caller that connected to `local_address` would need a certificate to use a client port."""
-    if client.tls is None or not client.tls.listen or client.tls.asks_for != "need":
+    if client.tls is None or not client.tls.listen or client.tls.auth_mode != "need":
         return False
     host = getattr(local_address, "host", None)
     if host is None:  # a Unix socket
         return not client.listen
-    interfaces = [place.interface for place in map(place_of, client.listen) if place is not None]
+    interfaces = [place.interface for place in map(bind_address, client.listen) if place is not None]
     return all(_is_local(interface) and not is_loopback(host) for interface in interfaces)
 
 

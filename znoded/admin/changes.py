@@ -17,7 +17,7 @@ from znoded.tree.history.rights import PastRights, Version
 from znoded.tree.history.segment import OF_CHILDREN, first_revision
 
 PAGE_CHANGES = 100
-PAGE_CHANGES_MOST = 1_000
+MAX_PAGE_CHANGES = 1_000
 #: The hard limit on a page, as one multi can change a znode tens of thousands of times. Its first change is kept.
 MAX_LISTED = 5_000
 #: A page ends once its values total this many bytes.
@@ -69,7 +69,7 @@ class Changes:
     async def history(self, call: Call) -> Answer:
         """Return one page of a znode's changes, newest first."""
         path = call.znode_path()
-        limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
+        limit = call.number("limit", 1, MAX_PAGE_CHANGES) or PAGE_CHANGES
         before = call.number("before", 1)
         await self._reads.barrier(is_serializable=call.is_serializable)
         async with self._reads.large_page():
@@ -120,48 +120,48 @@ class _Page:
 
     def add(self, block: Block, oldest: int) -> None:
         """Add the znode's changes after revision `oldest` from the next older history block, until the page is full."""
-        places = []
-        place = block.own(self._path, block.first_after(oldest))
-        while place is not None and block.revisions[place] < self._before:
-            places.append(place)
-            place = block.own(self._path, place + 1)
-        for place in reversed(places):
+        indexes = []
+        index = block.find_change(self._path, block.first_after(oldest))
+        while index is not None and block.revisions[index] < self._before:
+            indexes.append(index)
+            index = block.find_change(self._path, index + 1)
+        for index in reversed(indexes):
             has_enough = len(self.changes) + self.hidden >= self._limit or self._size_bytes >= PAGE_BYTES
-            if has_enough and block.revisions[place] != self.last_revision:
+            if has_enough and block.revisions[index] != self.last_revision:
                 self.is_full = True
                 return
-            self.last_revision = block.revisions[place]
-            if not may_see(self._rights, block, place):
+            self.last_revision = block.revisions[index]
+            if not may_see(self._rights, block, index):
                 self.hidden += 1
                 continue
             if len(self.changes) == MAX_LISTED:
                 self.changes.pop()
                 self.omitted += 1
-            self._size_bytes += len(block.before(place)) + len(block.after(place))
-            self.changes.append(change_fields(block, place, self._is_operator))
+            self._size_bytes += len(block.before(index)) + len(block.after(index))
+            self.changes.append(change_fields(block, index, self._is_operator))
 
 
-def version_of(block: Block, place: int) -> Version:
+def version_of(block: Block, index: int) -> Version:
     """Return the (path, revision) of the znode just before the change at `index`, or just after it for a create."""
-    revision = block.revisions[place]
-    return block.paths[place], revision if block.kinds[place] == CREATED else revision - 1
+    revision = block.revisions[index]
+    return block.paths[index], revision if block.kinds[index] == CREATED else revision - 1
 
 
-def may_see(rights: PastRights, block: Block, place: int) -> bool:
+def may_see(rights: PastRights, block: Block, index: int) -> bool:
     """Return whether `rights` allow reading a znode both before and after the change at `index`."""
-    return rights.allow(*version_of(block, place), block.acl(place))
+    return rights.allow(*version_of(block, index), block.acl(index))
 
 
-def change_fields(block: Block, place: int, is_operator: bool) -> Answer:
+def change_fields(block: Block, index: int, is_operator: bool) -> Answer:
     """Return the JSON fields of the change at `index` of a history block."""
-    previous, current = block.before(place), block.after(place)
+    previous, current = block.before(index), block.after(index)
     return {
-        "revision": block.revisions[place],
-        "kind": ChangeKind(block.kinds[place]).name.lower(),
-        "time_ms": block.time_ms(place),
+        "revision": block.revisions[index],
+        "kind": ChangeKind(block.kinds[index]).name.lower(),
+        "time_ms": block.time_ms(index),
         "previous": version_fields(previous) if previous else None,
         "current": version_fields(current) if current else None,
-        "author": author_fields(block.author(place), is_operator),
+        "author": author_fields(block.author(index), is_operator),
     }
 
 

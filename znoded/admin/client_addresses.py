@@ -17,7 +17,7 @@ MAX_SESSIONS = 1_000
 _ID = struct.Struct(">q")
 
 
-class Found(NamedTuple):
+class AddressLookup(NamedTuple):
     """The result of a lookup: client addresses by session id, and the error of each process that did not respond."""
 
     addresses: dict[int, str]
@@ -36,32 +36,36 @@ class ClientAddresses:
     def __init__(self, live: SessionTracker, survey: ClusterSurvey) -> None:
         self._live = live
         self._survey = survey
-        survey.on(TOPIC, self._answer)
+        survey.on(TOPIC, self._handle_query)
 
-    async def find(self, sessions: Iterable[Session]) -> Found:
+    async def find(self, sessions: Iterable[Session]) -> AddressLookup:
         """Look up the client addresses of up to `MAX_SESSIONS` sessions, ignoring other members' stale connections."""
         members = {session.id: member_of(session) for session in sessions}
-        found = Found({each: address for each in members if (address := self._own(each))}, {})
-        asked = {str(index): each for index, each in enumerate(sorted(members.keys() - found.addresses.keys()))}
-        if not asked:
+        found = AddressLookup({each: address for each in members if (address := self._local_address(each))}, {})
+        remote = {str(index): each for index, each in enumerate(sorted(members.keys() - found.addresses.keys()))}
+        if not remote:
             return found
-        for reply in await self._survey.ask(TOPIC, b"".join(map(_ID.pack, asked.values())).hex()):
+        for reply in await self._survey.ask(TOPIC, b"".join(map(_ID.pack, remote.values())).hex()):
             if reply.error:
                 found.unanswered[reply.name] = reply.error
             elif isinstance(reply.answer, dict):
-                for index in reply.answer.keys() & asked.keys():
-                    if members[asked[index]] == reply.member:
-                        found.addresses[asked[index]] = str(reply.answer[index])
+                for index in reply.answer.keys() & remote.keys():
+                    if members[remote[index]] == reply.member:
+                        found.addresses[remote[index]] = str(reply.answer[index])
         return found
 
-    def _answer(self, question: str) -> dict[int, str]:
+    def _handle_query(self, query: str) -> dict[int, str]:
         """Return the local client addresses for a query of hex-encoded session ids, keyed by each id's index."""
-        packed = bytes.fromhex(question)
+        packed = bytes.fromhex(query)
         if len(packed) % _ID.size:
             raise ValueError("not a list of session ids")
-        return {index: address for index, (each,) in enumerate(_ID.iter_unpack(packed)) if (address := self._own(each))}
+        return {
+            index: address
+            for index, (each,) in enumerate(_ID.iter_unpack(packed))
+            if (address := self._local_address(each))
+        }
 
-    def _own(self, session_id: int) -> str | None:
+    def _local_address(self, session_id: int) -> str | None:
         live = self._live.get(session_id)
         connection = live.connection if live else None
         return None if connection is None else str(Address(connection.host, connection.port))

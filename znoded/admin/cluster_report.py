@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from znoded import __version__
-from znoded.common.addresses import dialled
+from znoded.common.addresses import dial_address
 from znoded.http.route import Answer, Call
 from znoded.metrics.metric import Metric, monitor_values
 from znoded.net.reactor.interface import wall_ms
@@ -24,7 +24,7 @@ class ClusterReport:
         """Register the status query. A worker reports nothing, since its parent's metrics include its clients."""
         self._server = server
         self._survey = survey
-        survey.on(TOPIC, lambda _question: None if is_worker else self._own_status())
+        survey.on(TOPIC, lambda _query: None if is_worker else self._own_status())
 
     async def show(self, call: Call) -> Answer:
         """Return all servers' status and the warnings. A cluster member adds the fields of `/members`."""
@@ -94,7 +94,7 @@ def _add_addresses(member: dict[str, Any], server: dict[str, Any]) -> None:
     """Add a server's listen addresses to its `member` row, replacing a wildcard host with the member's peer host."""
     member["admin_url"] = server.get("admin_url", "")
     for key in ("client_addresses", "secure_client_addresses"):
-        member[key] = [dialled(str(each), member["peer"]) for each in server.get(key, ())]
+        member[key] = [dial_address(str(each), member["peer"]) for each in server.get(key, ())]
 
 
 def _add_progress(membership: dict[str, Any], leaders_answer: object) -> None:

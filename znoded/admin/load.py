@@ -29,7 +29,7 @@ _SEQUENTIAL = re.compile(rb"[0-9]{10}\Z")
 #: The unique part that recipes add to a sequential name: a UUID, or another long decimal or hexadecimal number.
 _UNIQUE = re.compile(rb"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}|(?<=-)[0-9a-f]{8,}(?=[-_])")
 #: If a parent has more than MAX_SIBLINGS children, those below SMALL_SHARE of every measure are merged into one row.
-CROWD = 20
+MAX_SIBLINGS = 20
 SMALL_SHARE = 0.05
 #: Deeper names are folded into their ancestor.
 MAX_DEPTH = 64
@@ -37,14 +37,14 @@ MAX_DEPTH = 64
 Names = tuple[bytes, ...]
 
 
-def folded(rows: Mapping[bytes, Counts], top: bytes, depth: int | None) -> dict[bytes, Counts]:
+def fold_paths(rows: Mapping[bytes, Counts], top: bytes, depth: int | None) -> dict[bytes, Counts]:
     """Merge the counts of similar paths under `top`. With `depth`, sum each subtree that many levels below `top`."""
     top = top.rstrip(b"/")
     by_names: dict[Names, Counts] = {}
     for path, counts in rows.items():
         names = path[len(top) :].rstrip(b"/").split(b"/")[1:]
         add_to(by_names, tuple(map(_without_sequence, names[: MAX_DEPTH if depth is None else depth])), counts)
-    found = _without_crowds(by_names) if depth is None else by_names.items()
+    found = _merge_small_siblings(by_names) if depth is None else by_names.items()
     return {b"/".join((top, *names)) or b"/": counts for names, counts in found}
 
 
@@ -52,9 +52,9 @@ def _without_sequence(name: bytes) -> bytes:
     return _UNIQUE.sub(ANY, name[:-10]) + ANY if _SEQUENTIAL.search(name) else name
 
 
-def _without_crowds(rows: Mapping[Names, Counts]) -> Iterator[tuple[Names, Counts]]:
+def _merge_small_siblings(rows: Mapping[Names, Counts]) -> Iterator[tuple[Names, Counts]]:
     """Merge the low-traffic children of a parent with many children into `*`, subtrees included: `/users/*/profile`."""
-    if len(rows) <= CROWD:
+    if len(rows) <= MAX_SIBLINGS:
         yield from rows.items()
         return
     children: dict[bytes, dict[Names, Counts]] = {}
@@ -63,7 +63,7 @@ def _without_crowds(rows: Mapping[Names, Counts]) -> Iterator[tuple[Names, Count
             children.setdefault(names[0], {})[names[1:]] = counts
         else:
             yield names, counts
-    if len(children) > CROWD:
+    if len(children) > MAX_SIBLINGS:
         sums = {name: total(list(below.values())) for name, below in children.items()}
         totals = total(list(sums.values()))
         small = [name for name in children if name != ANY and largest_share(sums[name], totals) < SMALL_SHARE]
@@ -71,7 +71,7 @@ def _without_crowds(rows: Mapping[Names, Counts]) -> Iterator[tuple[Names, Count
             for names, counts in children.pop(name).items():
                 add_to(children.setdefault(ANY, {}), names, counts)
     for name, below in children.items():
-        for names, counts in _without_crowds(below):
+        for names, counts in _merge_small_siblings(below):
             yield (name, *names), counts
 
 
@@ -107,7 +107,7 @@ class LoadReports:
         if not sees_all:
             await self._reads.barrier(is_serializable=call.is_serializable)  # check against current ACLs
         await self._reads.pause()  # all viewers resume together, so serve clients between their reports
-        shown = (lambda path: path) if sees_all else _Sight(self._reads.tree, viewer).shown
+        shown = (lambda path: path) if sees_all else _PathFilter(self._reads.tree, viewer).shown
         is_top_hidden = top != b"/" and shown(top) != top
         if is_top_hidden:
             rows = {}  # even a sum would reveal what exists there
@@ -128,28 +128,31 @@ class LoadReports:
             if is_operator:
                 add_to(clients, client, counts)
             elif top == b"/":  # the clients of a single path would reveal who writes it
-                add_to(clients, _for_others(client), counts)
+                add_to(clients, _redact(client), counts)
         return {
             "interval_ms": interval_ms,
             "path": top.decode(),
             "sort": sort,
             "operator": is_operator,
             "path_hidden": is_top_hidden,
-            "total": _figures(total(list(by_process.values()))),
+            "total": _count_fields(total(list(by_process.values()))),
             "paths": [
-                {"path": path.decode(), **_figures(counts)}
-                for path, counts in _first(folded(paths, top, depth), sort, limit)
+                {"path": path.decode(), **_count_fields(counts)}
+                for path, counts in _top_rows(fold_paths(paths, top, depth), sort, limit)
             ],
-            "clients": [{**_named(client), **_figures(counts)} for client, counts in _first(clients, sort, limit)],
-            "hidden": _figures(total(hidden)) if hidden else None,
+            "clients": [
+                {**_client_fields(client), **_count_fields(counts)}
+                for client, counts in _top_rows(clients, sort, limit)
+            ],
+            "hidden": _count_fields(total(hidden)) if hidden else None,
             "processes": [
-                {"name": name, "error": error or None, **_figures(by_process.pop(name, ZERO))}
+                {"name": name, "error": error or None, **_count_fields(by_process.pop(name, ZERO))}
                 for name, error in processes
             ],
         }
 
 
-class _Sight:
+class _PathFilter:
     """Decides which paths of a load report a viewer who is not a superuser may see."""
 
     def __init__(self, tree: Tree, viewer: Viewer) -> None:
@@ -171,7 +174,7 @@ class _Sight:
         return path if found == path else found.rstrip(b"/") + b"/" + ANY
 
 
-def _for_others(client: NamedClient) -> NamedClient:
+def _redact(client: NamedClient) -> NamedClient:
     """Redact a client for non-operators: drop the login, and an API caller's address. `/sessions` shows the rest.
 
     Even the viewer's own login is dropped: with another password, anybody can be a digest user of any name.
@@ -179,7 +182,7 @@ def _for_others(client: NamedClient) -> NamedClient:
     return client._replace(login="", host=client.host if client.session_id else "")
 
 
-def _named(client: NamedClient) -> Answer:
+def _client_fields(client: NamedClient) -> Answer:
     return {
         "session": session_text(client.session_id) if client.session_id else None,
         "login": client.login or None,
@@ -188,7 +191,7 @@ def _named(client: NamedClient) -> Answer:
     }
 
 
-def _first(rows: Mapping[K, Counts], sort: str, limit: int) -> list[tuple[K, Counts]]:
+def _top_rows(rows: Mapping[K, Counts], sort: str, limit: int) -> list[tuple[K, Counts]]:
     def rank(row: tuple[K, Counts]) -> tuple[float, float]:
         reads, writes, _, events = row[1]
         return 0 if sort == ALL else row[1][MEASURES.index(sort)], reads + writes + events
@@ -196,5 +199,5 @@ def _first(rows: Mapping[K, Counts], sort: str, limit: int) -> list[tuple[K, Cou
     return nlargest(limit, rows.items(), key=rank)
 
 
-def _figures(counts: Counts) -> dict[str, Any]:
+def _count_fields(counts: Counts) -> dict[str, Any]:
     return {measure: round(count) for measure, count in zip(MEASURES, counts, strict=True)}

@@ -14,11 +14,11 @@ from twisted.python.failure import Failure
 from znoded.net.reactor.interface import Reactor
 from znoded.status.cluster_survey import ClusterSurvey, Reply
 from znoded.status.load.recording import MIN_SLICE_S, TOPIC
-from znoded.status.load.rows import MEASURES, Counts, Key, add_to, thinned
+from znoded.status.load.rows import MEASURES, Counts, Key, add_to, downsample
 from znoded.tree.paths import check_path
 
 #: The most rows that a measurement keeps, over all processes.
-MERGED_ROWS = 4000
+MAX_MERGED_ROWS = 4000
 #: A caller joins a measurement at most this old and less than half done. This keeps polling viewers in step.
 JOIN_S = 0.5
 #: Counts are scaled down if a process recorded beyond this multiple of the interval, as when another was slow.
@@ -42,7 +42,7 @@ class Process(NamedTuple):
     error: str
 
 
-class Measured(NamedTuple):
+class Measurement(NamedTuple):
     """The result of a measurement, with rows keyed by (`NamedClient`, path). Callers share it: do not modify it."""
 
     rows: dict[Key, Counts]
@@ -57,27 +57,27 @@ class Measurements:
         self._reactor = reactor
         self._random = Random()
         #: The newest running measurement for each (interval, path): its start time and its waiting callers.
-        self._latest: dict[tuple[float, bytes], tuple[float, list[Deferred[Measured]]]] = {}
+        self._latest: dict[tuple[float, bytes], tuple[float, list[Deferred[Measurement]]]] = {}
 
-    def join(self, interval_s: float, top: bytes) -> Deferred[Measured]:
+    def join(self, interval_s: float, top: bytes) -> Deferred[Measurement]:
         """Measure the load in the subtree `top`, joining an identical measurement if one has just started."""
         key, now_s = (interval_s, top), self._reactor.seconds()
-        done: Deferred[Measured] = Deferred()
+        done: Deferred[Measurement] = Deferred()
         if key in self._latest and 0 <= now_s - self._latest[key][0] < min(JOIN_S, interval_s / 2):
             self._latest[key][1].append(done)
             return done
-        begun = self._latest[key] = now_s, [done]
+        running = self._latest[key] = now_s, [done]
 
-        def deliver(result: Measured | Failure) -> None:
-            if self._latest.get(key) is begun:
+        def deliver(result: Measurement | Failure) -> None:
+            if self._latest.get(key) is running:
                 del self._latest[key]
-            for caller in begun[1]:
+            for caller in running[1]:
                 caller.callback(result)
 
         Deferred.fromCoroutine(self._measure(interval_s, top)).addBoth(deliver)
         return done
 
-    async def _measure(self, interval_s: float, top: bytes) -> Measured:
+    async def _measure(self, interval_s: float, top: bytes) -> Measurement:
         mark = secrets.token_hex(8)
         await self._survey.ask(TOPIC, {"mark": mark, "interval_s": interval_s})
         await deferLater(self._reactor, interval_s)
@@ -94,7 +94,7 @@ class Measurements:
             for key, counts in own.items():
                 add_to(rows, key, counts)
             processes.append(Process(reply.name, error))
-        return Measured(thinned(rows, MERGED_ROWS, self._random), processes)
+        return Measurement(downsample(rows, MAX_MERGED_ROWS, self._random), processes)
 
 
 def _rows_of(reply: Reply, interval_s: float, top: bytes) -> dict[Key, Counts]:

@@ -18,7 +18,7 @@ from znoded.tree.acl import login_texts
 from znoded.tree.proposals import expire_session
 from znoded.tree.sessions import Session, as_long
 
-ID_MOST = (1 << 64) - 1
+MAX_ID = (1 << 64) - 1
 #: The most ephemeral paths shown per session: in a list, and when one session is requested by id.
 LISTED_PATHS = 10
 SINGLE_PATHS = 10_000
@@ -29,7 +29,7 @@ MAX_LOGIN_SESSIONS, LOGINS_BYTES = 50, 200
 
 def session_text(session_id: int) -> str:
     """Format a session id as ZooKeeper's logs do."""
-    return f"0x{session_id & ID_MOST:x}"
+    return f"0x{session_id & MAX_ID:x}"
 
 
 def logins_of(tracker: SessionTracker, session_id: int) -> Answer | None:
@@ -62,10 +62,10 @@ class Sessions:
 
     async def page(self, call: Call) -> Answer:
         """Return a page of the sessions whose ids follow `after`, or the single session `id`."""
-        only, after = call.number("id", most=ID_MOST), call.number("after", most=ID_MOST)
+        only, after = call.number("id", maximum=MAX_ID), call.number("after", maximum=MAX_ID)
         with_logins, is_operator = call.number("identities", 0, 1), call.is_operator
-        most = MAX_LOGIN_SESSIONS if with_logins else MAX_SESSIONS
-        limit = call.number("limit", 1, most) or most
+        max_limit = MAX_LOGIN_SESSIONS if with_logins else MAX_SESSIONS
+        limit = call.number("limit", 1, max_limit) or max_limit
         await self._reads.barrier(is_serializable=call.is_serializable)
         sessions, viewer = self._tree.sessions, call.viewer
         if only is not None:
@@ -85,7 +85,7 @@ class Sessions:
             size_bytes += sum(map(len, owned[-1]))
             if size_bytes >= PATHS_BYTES:
                 break
-        page = list(map(_shown, listed))
+        page = list(map(_session_fields, listed))
         addresses, unanswered = await self._addresses.find(listed)
         for reply in await self._survey.ask(LOGINS_TOPIC, ids[: len(page)]) if with_logins else ():
             for shown, found in zip(page, reply.answer if isinstance(reply.answer, list) else (), strict=False):
@@ -112,7 +112,7 @@ class Sessions:
 
     async def expire(self, call: Call) -> Answer:
         """Expire the session that the parameter `id` names, and wait until it has ended."""
-        tree, number = self._tree, call.number("id", most=ID_MOST)
+        tree, number = self._tree, call.number("id", maximum=MAX_ID)
         if number is None:
             raise bad_request("id is required: POST /sessions/expire?id=0x100...")
         await self._reads.barrier()
@@ -129,7 +129,7 @@ class Sessions:
         return {"expired": name, "ephemeral_count": count}
 
 
-def _shown(session: Session) -> Answer:
+def _session_fields(session: Session) -> Answer:
     """Return a session's JSON fields, except for its client address and ephemeral paths."""
     member = member_of(session)
     return {

@@ -15,12 +15,12 @@ from znoded.http.route import Call
 from znoded.jute.errors import ErrorCode
 from znoded.tree.acl import Identities
 from znoded.tree.reads import GET_DATA, read
-from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
+from znoded.tree.sizes import MAX_DEPTH, MAX_ROWS, ORDERS, Sizes
 from znoded.tree.tree import Tree
 from znoded.tree.znode import NO_OWNER_BYTES, OWNER_SLICE, data_bytes_of
 
 #: The most concurrent walks. Each holds a reference to every child of the znodes on its current path.
-WALKS_MOST = 4
+MAX_WALKS = 4
 SLICE_ZNODES = 500
 PROGRESS_S = 0.25
 ROWS = 100
@@ -37,13 +37,13 @@ class SubtreeSizes:
     async def sizes(self, call: Call) -> Download:
         """Walk a subtree and stream its sizes. If `MAX_WALKS` are running, wait a while for one to end."""
         reads, path, identities = self._reads, call.znode_path(), call.viewer.identities
-        depth, limit = call.number("depth", 0, DEPTH_MOST), call.number("limit", 1, ROWS_MOST) or ROWS
+        depth, limit = call.number("depth", 0, MAX_DEPTH), call.number("limit", 1, MAX_ROWS) or ROWS
         order = call.text("sort").decode(errors="replace") or ORDERS[0]
         if order not in ORDERS:
             raise bad_request(f"sort must be one of {', '.join(ORDERS)}", field="sort")
         await reads.barrier(is_serializable=call.is_serializable)
-        if not await reads.until(lambda: len(self._walks) < WALKS_MOST):
-            message = f"{WALKS_MOST} subtrees are being measured here already; retry, or ask another member"
+        if not await reads.until(lambda: len(self._walks) < MAX_WALKS):
+            message = f"{MAX_WALKS} subtrees are being measured here already; retry, or ask another member"
             raise RouteError(HTTPStatus.TOO_MANY_REQUESTS, "busy", message)
         reads.znode(path, identities)
         sizes = Sizes(path, 1 if depth is None else depth, limit, order)

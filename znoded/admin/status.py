@@ -13,7 +13,7 @@ from znoded.status.commands import BY_NAME
 from znoded.status.four_letter_words import Words
 
 #: A check that soon fires with the reason why the process cannot serve clients, or with "" if it can.
-LookAtReadiness = Callable[[], Deferred[str]]
+ReadinessCheck = Callable[[], Deferred[str]]
 
 
 def readiness_reply(missing: str) -> Reply:
@@ -26,7 +26,7 @@ def readiness_reply(missing: str) -> Reply:
 class Status:
     """The health and status handlers of one member or proxy."""
 
-    def __init__(self, words: Words, readiness: LookAtReadiness) -> None:
+    def __init__(self, words: Words, readiness: ReadinessCheck) -> None:
         self._words = words
         self._readiness = readiness
 
@@ -59,12 +59,12 @@ class Status:
         if not command.is_allowed(self._words):
             message = f"{name} shows znode paths, and is served only if words.allow lists {command.word}"
             raise not_found(message, command=name)
-        await refreshed(self._words, command.word.encode())
+        await refresh_word(self._words, command.word.encode())
         is_list = command.shows_paths or command.word in ("cons", "stat")
         return json_reply({"command": name, **command.run(self._words)}, indent=None if is_list else 2)
 
 
-def refreshed(words: Words, word: bytes) -> Deferred[None]:
+def refresh_word(words: Words, word: bytes) -> Deferred[None]:
     """Fetch the data for a four-letter word from the worker processes, if any. The Deferred fires when it is in."""
     done: Deferred[None] = Deferred()
     words.refresh(word, lambda: done.callback(None))

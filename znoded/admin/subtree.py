@@ -17,7 +17,7 @@ from znoded.tree.paths import check_path, parent_of
 from znoded.tree.znode import created_count, parsed_stat
 
 PAGE_ZNODES = 1_000
-PAGE_ZNODES_MOST = 2_000
+MAX_PAGE_ZNODES = 2_000
 #: A page ends once its paths, values and ACLs total this many bytes.
 PAGE_BYTES = 1024 * 1024
 
@@ -32,7 +32,7 @@ class Subtree:
     async def page(self, call: Call) -> Answer:
         """Return a page of the descendants that sort after `after`. An unreadable znode is listed by path only."""
         reads, root = self._reads, call.znode_path()
-        limit, revision = call.number("limit", 1, PAGE_ZNODES_MOST) or PAGE_ZNODES, call.number("revision")
+        limit, revision = call.number("limit", 1, MAX_PAGE_ZNODES) or PAGE_ZNODES, call.number("revision")
         await (reads.barrier() if revision is None else reads.past_revision(revision))
         async with reads.large_page():
             return await self._page(call, root, self._tree.zxid if revision is None else revision, limit)
@@ -87,19 +87,19 @@ class Subtree:
                 if block.revisions[-1] <= after:
                     break
                 counters = _deleted_counters(block, paths, max(after, tree.history.oldest))
-                rights = await self._reads.past_rights(identities, (version_of(block, place) for place in counters))
-                for place, counter in counters.items():
-                    path = block.paths[place].decode()
+                rights = await self._reads.past_rights(identities, (version_of(block, index) for index in counters))
+                for index, counter in counters.items():
+                    path = block.paths[index].decode()
                     if (known := highest.get(path, 0)) is not None:
-                        highest[path] = max(known, counter) if may_see(rights, block, place) else None
+                        highest[path] = max(known, counter) if may_see(rights, block, index) else None
         return {"counters": highest, "oldest_revision": tree.history.oldest}
 
 
 def _deleted_counters(block: Block, paths: set[bytes], after: int) -> dict[int, int]:
     """Find the deletions of `paths` after revision `after`. Return their nonzero sequence counters by block index."""
-    places = () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds))
-    deletions = (place for place in places if block.kinds[place] == DELETED and block.paths[place] in paths)
-    return {place: counter for place in deletions if (counter := created_count(parsed_stat(block.before(place))))}
+    indexes = () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds))
+    deletions = (index for index in indexes if block.kinds[index] == DELETED and block.paths[index] in paths)
+    return {index: counter for index in deletions if (counter := created_count(parsed_stat(block.before(index))))}
 
 
 class _Listing:

@@ -14,9 +14,9 @@ from functools import partial
 from operator import itemgetter
 
 from znoded.admin.changes import (
+    MAX_PAGE_CHANGES,
     PAGE_BYTES,
     PAGE_CHANGES,
-    PAGE_CHANGES_MOST,
     author_fields,
     change_fields,
     may_see,
@@ -40,7 +40,7 @@ MAX_PAUSE_MS = 10_000
 #: The most mass deletions that a full page completes. The rest continue as new entries on the next page.
 MAX_COMPLETED = 64
 #: The work budget of one reactor iteration, and the cost of searching the history for an ACL. A change costs 1.
-TURN_WORK, SEARCH_WORK = 500, 100
+SLICE_WORK, SEARCH_WORK = 500, 100
 #: The size of the cache of parents' ACLs.
 MAX_PARENTS = 20_000
 #: The JSON overhead of one ACL entry.
@@ -62,7 +62,7 @@ class SubtreeChanges:
         `fold=false` lists each deletion. `deleted_after` selects deletions of persistent znodes after that revision.
         """
         reads, path = self._reads, call.znode_path()
-        limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
+        limit = call.number("limit", 1, MAX_PAGE_CHANGES) or PAGE_CHANGES
         if (cursor := call.text("cursor")) and not _CURSOR.fullmatch(cursor):
             raise bad_request("cursor must be the `next` of an earlier answer", field="cursor")
         await reads.barrier(is_serializable=call.is_serializable)
@@ -92,12 +92,12 @@ class SubtreeChanges:
                 if block is not None:
                     if after is not None and block.revisions[-1] <= after:
                         break
-                    places = page.places(block, max(history.oldest, after or 0))
-                    async for place, is_shown in rights.verdicts(block, places):
-                        is_selected = after is None or _deletes_persistent(block, place)
+                    indexes = page.indexes(block, max(history.oldest, after or 0))
+                    async for index, is_shown in rights.verdicts(block, indexes):
+                        is_selected = after is None or _deletes_persistent(block, index)
                         has_hidden |= is_selected and not is_shown
                         if is_selected and is_shown:
-                            page.add(block, place)
+                            page.add(block, index)
                 if page.is_done:
                     break
                 await reads.pause()
@@ -110,17 +110,17 @@ class SubtreeChanges:
             "next": page.cursor(),
         }
 
-    def _fields(self, call: Call, block: Block, place: int) -> Answer:
+    def _fields(self, call: Call, block: Block, index: int) -> Answer:
         """Return a change's JSON fields. With `deleted_after`, include the deleted znode's ACL and kind."""
-        fields, path = change_fields(block, place, call.is_operator), block.paths[place]
+        fields, path = change_fields(block, index, call.is_operator), block.paths[index]
         if call.text("deleted_after"):
-            deleted = PastNode(path, block.before(place), block.acl(place), block.lifetime(place))
+            deleted = PastNode(path, block.before(index), block.acl(index), block.lifetime(index))
             fields["previous"] = znode_fields(self._reads.tree, deleted, call.viewer.identities, known_identities(call))
         return {**fields, "path": path.decode(), "count": 1}
 
 
-def _deletes_persistent(block: Block, place: int) -> bool:
-    return block.kinds[place] == DELETED and not parsed_stat(block.before(place)).ephemeral_owner
+def _deletes_persistent(block: Block, index: int) -> bool:
+    return block.kinds[index] == DELETED and not parsed_stat(block.before(index)).ephemeral_owner
 
 
 class _Rights:
@@ -137,21 +137,21 @@ class _Rights:
         self._parent_acls: dict[bytes, Acls | None] = {}
         self._work = 0
 
-    async def verdicts(self, block: Block, places: range) -> AsyncIterator[tuple[int, bool]]:
+    async def verdicts(self, block: Block, indexes: range) -> AsyncIterator[tuple[int, bool]]:
         """Yield (index, whether the viewer may see it) for each change in `indexes` that lies in the subtree."""
         below = self._root.rstrip(b"/") + b"/"
-        for start in range(0, len(places), TURN_WORK):
-            part = places[start : start + TURN_WORK]
-            inside = [place for place in part if (block.paths[place] + b"/").startswith(below)]
+        for start in range(0, len(indexes), SLICE_WORK):
+            part = indexes[start : start + SLICE_WORK]
+            inside = [index for index in part if (block.paths[index] + b"/").startswith(below)]
             await self._count_work(len(part) - len(inside))
             rights = None if SUPER in self._identities else await self._look_up(block, inside)
-            for place in inside:
-                yield place, rights is None or self._shows(rights, block, place)
+            for index in inside:
+                yield index, rights is None or self._shows(rights, block, index)
                 await self._count_work(1)
 
-    async def _look_up(self, block: Block, places: list[int]) -> PastRights:
+    async def _look_up(self, block: Block, indexes: list[int]) -> PastRights:
         """Look up the viewer's past rights on the znodes changed at `indexes`, and on their ancestors."""
-        versions = [version_of(block, place) for place in reversed(places)]
+        versions = [version_of(block, index) for index in reversed(indexes)]
         ancestors: dict[bytes, int] = {}
         for path, revision in versions:
             while path != self._root and (path := parent_of(path)) not in ancestors:
@@ -159,30 +159,30 @@ class _Rights:
                 await self._count_work(1)
         return await self._reads.past_rights(self._identities, [*versions, *ancestors.items()])
 
-    def _shows(self, rights: PastRights, block: Block, place: int) -> bool:
-        path = block.paths[place]
-        if path in self._parent_acls or block.kinds[place] == DELETED:
-            self._remember(path, block.acl(place))
-        return may_see(rights, block, place) and self._may_find(rights, block, place)
+    def _shows(self, rights: PastRights, block: Block, index: int) -> bool:
+        path = block.paths[index]
+        if path in self._parent_acls or block.kinds[index] == DELETED:
+            self._cache_acl(path, block.acl(index))
+        return may_see(rights, block, index) and self._may_find(rights, block, index)
 
     async def _count_work(self, work: int) -> None:
         self._work += work
-        if self._work > TURN_WORK:
+        if self._work > SLICE_WORK:
             self._work = 0
             await self._reads.pause()
 
-    def _may_find(self, rights: PastRights, block: Block, place: int) -> bool:
-        path, revision = version_of(block, place)
+    def _may_find(self, rights: PastRights, block: Block, index: int) -> bool:
+        path, revision = version_of(block, index)
         while path != self._root:
             path = parent_of(path)
-            acl = self._parent_acls[path] if path in self._parent_acls else self._acl_at(path, block.revisions[place])
-            self._remember(path, acl)
+            acl = self._parent_acls[path] if path in self._parent_acls else self._acl_at(path, block.revisions[index])
+            self._cache_acl(path, acl)
             self._work += 1
             if not rights.allow(path, revision, acl):
                 return False
         return True
 
-    def _remember(self, path: bytes, acl: Acls | None) -> None:
+    def _cache_acl(self, path: bytes, acl: Acls | None) -> None:
         """Cache a path's ACL. A full cache evicts its least recently used half."""
         acls = self._parent_acls
         if path in acls:
@@ -219,22 +219,22 @@ class _Deletions:
     includes_path: bool = False
     listed: list[tuple[int, Answer]] = field(default_factory=list)
 
-    def add(self, block: Block, place: int) -> None:
-        path = block.paths[place]
+    def add(self, block: Block, index: int) -> None:
+        path = block.paths[index]
         while self.path not in (path, b"/") and not path.startswith(self.path + b"/"):
             self.path, self.includes_path = parent_of(self.path), False
         self.includes_path |= path == self.path
-        self.first_revision, self.first_time_ms = block.revisions[place], block.time_ms(place)
-        self.last_czxid = max(self.last_czxid, czxid_of(block.before(place)))
+        self.first_revision, self.first_time_ms = block.revisions[index], block.time_ms(index)
+        self.last_czxid = max(self.last_czxid, czxid_of(block.before(index)))
         self.count += 1
 
-    def began_after(self, block: Block, place: int) -> bool:
+    def began_after(self, block: Block, index: int) -> bool:
         """Return whether this run of deletions began after an older change by the same author.
 
         That is so if the change is from another revision, and is a create or precedes a long pause.
         """
-        is_apart = block.kinds[place] == CREATED or self.first_time_ms - block.time_ms(place) > MAX_PAUSE_MS
-        return is_apart and block.revisions[place] != self.first_revision
+        is_apart = block.kinds[index] == CREATED or self.first_time_ms - block.time_ms(index) > MAX_PAUSE_MS
+        return is_apart and block.revisions[index] != self.first_revision
 
     def entry(self) -> Answer:
         """Return the run of deletions as one JSON entry, with the revision of the first deletion.
@@ -282,7 +282,7 @@ class _Page:
     def is_done(self) -> bool:
         return self._is_full and not self._open
 
-    def places(self, block: Block, oldest: int) -> range:
+    def indexes(self, block: Block, oldest: int) -> range:
         """Return the indexes of the changes to examine in the next older history block, newest first."""
         end = block.first_after(self._start)
         if self._is_full and end:
@@ -292,46 +292,46 @@ class _Page:
                 return range(0)
         return range(end - 1, block.first_after(oldest) - 1, -1)
 
-    def add(self, block: Block, place: int) -> None:
-        revision, kind, author = block.revisions[place], block.kinds[place], block.author(place)
+    def add(self, block: Block, index: int) -> None:
+        revision, kind, author = block.revisions[index], block.kinds[index], block.author(index)
         if self._to_skip and revision == self._start:
             self._to_skip -= 1
             return
         was_shown = kind == DELETED and revision >= self._shown.get(author, revision + 1)
         if not (self._is_full or was_shown) and (self._count >= self._limit or self._size_bytes >= PAGE_BYTES):
-            self._fill()
+            self._mark_full()
         if not self._is_full:
             self._revision, self._taken = revision, self._taken + 1 if revision == self._revision else 1
         if was_shown:
             return
         deletions = self._open.get(author)
-        if deletions is not None and deletions.began_after(block, place):
+        if deletions is not None and deletions.began_after(block, index):
             del self._open[author]
             deletions = None
         if not self._is_full:
-            deletions = self._list(block, place, deletions)
+            deletions = self._list(block, index, deletions)
         if kind == DELETED and deletions is not None:
-            deletions.add(block, place)
+            deletions.add(block, index)
 
-    def _list(self, block: Block, place: int, deletions: _Deletions | None) -> _Deletions | None:
+    def _list(self, block: Block, index: int, deletions: _Deletions | None) -> _Deletions | None:
         entries = self._entries
-        if block.kinds[place] == DELETED and self._folds:
+        if block.kinds[index] == DELETED and self._folds:
             if deletions is None:
-                author = author_fields(block.author(place), self._is_operator)
-                deletions = _Deletions(self._count, author, block.paths[place], block.revisions[place])
-                self._open[block.author(place)] = deletions
+                author = author_fields(block.author(index), self._is_operator)
+                deletions = _Deletions(self._count, author, block.paths[index], block.revisions[index])
+                self._open[block.author(index)] = deletions
                 self._all_deletions.append(deletions)
             if deletions.count >= MIN_FOLDED:
                 return deletions
             entries = deletions.listed
-        entries.append((self._count, self._fields(block, place)))
+        entries.append((self._count, self._fields(block, index)))
         self._count += 1
-        self._size_bytes += len(block.paths[place]) + len(block.before(place)) + len(block.after(place))
-        if acl := block.acl(place):
+        self._size_bytes += len(block.paths[index]) + len(block.before(index)) + len(block.after(index))
+        if acl := block.acl(index):
             self._size_bytes += size_bytes(acl) + len(acl) * ACL_ENTRY_BYTES
         return deletions
 
-    def _fill(self) -> None:
+    def _mark_full(self) -> None:
         """Mark the page as full, and choose which unfinished mass deletions to complete: the latest and largest."""
         self._is_full = True
         self._shown = {author: first for author, first in self._shown.items() if first <= self._revision}

@@ -16,7 +16,7 @@ from znoded.tree.tree import Tree
 from znoded.tree.znode import parsed_stat
 
 PAGE_CHILDREN = 1_000
-PAGE_CHILDREN_MOST = 20_000
+MAX_PAGE_CHILDREN = 20_000
 
 
 class Znodes:
@@ -26,7 +26,7 @@ class Znodes:
         self._reads = reads
         self._tree = reads.tree
 
-    async def _readable(self, call: Call) -> tuple[PastNode, int]:
+    async def _read_znode(self, call: Call) -> tuple[PastNode, int]:
         """Read the znode that a request names, checking its ACL. Return it with the revision at which it was read."""
         path, revision = call.znode_path(), call.number("revision")
         await (self._reads.barrier() if revision is None else self._reads.past_revision(revision))
@@ -35,14 +35,14 @@ class Znodes:
 
     async def znode(self, call: Call) -> Answer:
         """Return a znode's value, Stat and ACL."""
-        found, revision = await self._readable(call)
+        found, revision = await self._read_znode(call)
         fields = znode_fields(self._tree, found, call.viewer.identities, known_identities(call))
         return {"path": found.path.decode(), "revision": revision, **fields}
 
     async def children(self, call: Call) -> Answer:
         """Return one page of the sorted names of a znode's children."""
-        limit = call.number("limit", 1, PAGE_CHILDREN_MOST) or PAGE_CHILDREN
-        (path, node, *_), revision = await self._readable(call)
+        limit = call.number("limit", 1, MAX_PAGE_CHILDREN) or PAGE_CHILDREN
+        (path, node, *_), revision = await self._read_znode(call)
         prefix, count = path.rstrip(b"/") + b"/", parsed_stat(node).num_children
         names: list[str] = []
         size_bytes = 0

@@ -9,9 +9,9 @@ from twisted.internet.defer import Deferred
 
 from znoded.api import errors
 from znoded.api.calls import Call
-from znoded.api.errors import named_errors
+from znoded.api.errors import api_errors
 from znoded.api.items import Fields, text_of
-from znoded.api.waiting import PATIENCE_S, Waiting
+from znoded.api.waiting import WAIT_TIMEOUT_S, Waiting
 from znoded.http.reads import READ_LANE, Reads
 from znoded.http.turns import WAKE_LANE
 from znoded.jute.errors import ErrorCode
@@ -48,13 +48,13 @@ class TenantRules(Protocol):
     The `charge` and `count` methods raise ApiError to reject a call.
     """
 
-    async def charge(self, call: Call, operation: str, asked: Fields, identities: Identities) -> None: ...
+    async def charge(self, call: Call, operation: str, request: Fields, identities: Identities) -> None: ...
 
     def charge_root_range(self, call: Call, items: list[Fields], identities: Identities) -> Deferred[float]: ...
 
     def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None: ...
 
-    def explained(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError: ...
+    def explain(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError: ...
 
 
 class Backend:
@@ -116,20 +116,20 @@ class Backend:
 
     def require_role(self, path: bytes, identities: Identities) -> None:
         """Raise no_auth unless the caller's tenant roles allow reading `path`. Call this before looking it up."""
-        with named_errors():
+        with api_errors():
             self.reads.require_role(path, identities)
 
-    async def fresh(self, lane: str = READ_LANE) -> None:
+    async def read_barrier(self, lane: str = READ_LANE) -> None:
         """Wait until this member has applied every write that was committed before the call. Raises not_leader."""
-        with named_errors():
-            await self.reads.barrier(PATIENCE_S, lane=lane)
+        with api_errors():
+            await self.reads.barrier(WAIT_TIMEOUT_S, lane=lane)
 
     async def require_session(self, session_id: int, lane: str = WAKE_LANE) -> None:
         """Wait until the leader has received this member's keep-alives for a session, and confirmed that it is alive.
 
         Raises session_expired, not_leader and outcome_unknown.
         """
-        await self.fresh(lane)
+        await self.read_barrier(lane)
         if (live := self.state.sessions.get(session_id)) is not None:
             # A standalone server has no read index to wait for, and may be writing the expiry.
             await self.waiting.until(lambda: not live.closing or session_id not in self.tree.sessions)

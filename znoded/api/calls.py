@@ -119,10 +119,10 @@ class Call(Protocol):
 
     def setHeader(self, name: bytes, value: bytes) -> None: ...
 
-    def on_gone(self, act: Callable[[], object]) -> None:
+    def on_gone(self, callback: Callable[[], object]) -> None:
         """Register a callback to run if the client disconnects or cancels before the response is complete."""
 
-    def on_end(self, act: Callable[[], object]) -> None:
+    def on_end(self, callback: Callable[[], object]) -> None:
         """Register a callback to run when the call ends, with a complete response or a disconnect."""
 
     def park(self) -> None:

@@ -15,7 +15,7 @@ from znoded.tree.history.history import Compacted, FutureRevision
 from znoded.tree.history.segment import Unreadable
 
 
-def named(error: RouteError) -> ApiError:
+def api_error_of(error: RouteError) -> ApiError:
     """Convert the error of a failed read to the corresponding ApiError."""
     match error.__cause__, error.code:
         case Compacted(oldest=oldest), _:
@@ -32,13 +32,13 @@ def named(error: RouteError) -> ApiError:
 
 
 @contextmanager
-def named_errors() -> Iterator[None]:
+def api_errors() -> Iterator[None]:
     """Re-raise the block's errors from `Reads` and from the history as ApiError."""
     try:
         with history_errors():
             yield
     except RouteError as error:
-        raise named(error) from None
+        raise api_error_of(error) from None
 
 
 class ApiError(Exception):
@@ -118,7 +118,7 @@ def no_such_key(key: str = "") -> ApiError:
     return ApiError("no_such_key", 404, "the key or its parent does not exist", action, key=key)
 
 
-def not_there(key: str, revision: int, consistency: str) -> ApiError:
+def no_such_key_at(key: str, revision: int, consistency: str) -> ApiError:
     """Return the error for a read of a missing key. Like a successful read, it reports the revision that was read."""
     action = "To wait for it, watch the key after this revision."
     message = f"the key does not exist at revision {revision}"
@@ -342,9 +342,9 @@ def of_refusal(error: int, key: str = "", op: int | None = None, rule: tuple[str
     `op` is the index of the failed op in its transaction. `rule` is the violated limit or role, as in `Refused`.
     """
     if rule:
-        made = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)
+        api_error = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)
     else:
-        made = _BY_ERROR[error](key) if error in _BY_ERROR else internal()
+        api_error = _BY_ERROR[error](key) if error in _BY_ERROR else internal()
     if op is not None:
-        made.body["op"] = op
-    return made
+        api_error.body["op"] = op
+    return api_error

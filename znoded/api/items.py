@@ -58,10 +58,10 @@ def session_id_of(owner: int) -> str | None:
     return f"0x{owner & (1 << 64) - 1:x}" if owner else None
 
 
-def bytes_of(asked: Fields) -> bytes:
+def bytes_of(fields: Fields) -> bytes:
     """Return the value in a validated request or op: its `text` as UTF-8, or else its `value` decoded from base64."""
-    text: str | None = asked.get("text")
-    return base64.b64decode(asked.get("value", "")) if text is None else text.encode()
+    text: str | None = fields.get("text")
+    return base64.b64decode(fields.get("value", "")) if text is None else text.encode()
 
 
 def with_text(content: Any) -> Any:

@@ -23,25 +23,25 @@ class Caller(NamedTuple):
     port: int = 0
 
 
-def observe(load: Load, caller: Caller, operation: str, asked: Fields) -> None:
+def observe(load: Load, caller: Caller, operation: str, fields: Fields) -> None:
     """Record an incoming call in the load statistics. A transaction counts its compares and first non-empty branch."""
-    path = _path_of(asked)
+    path = _path_of(fields)
     if operation.startswith("session_") or not (weight := load.api_weight()):
         return
     if operation == "txn":
-        operations: list[Operation] = [(True, _path_of(compare), 0) for compare in asked["compare"]]
-        operations += [(op["op"] == "get", _path_of(op), _value_bytes(op)) for op in asked["then"] or asked["else"]]
+        operations: list[Operation] = [(True, _path_of(compare), 0) for compare in fields["compare"]]
+        operations += [(op["op"] == "get", _path_of(op), _value_bytes(op)) for op in fields["then"] or fields["else"]]
         load.writes(caller, operations, weight)
     elif operation in WRITES:
-        load.writes(caller, [(False, path, _value_bytes(asked))], weight)
+        load.writes(caller, [(False, path, _value_bytes(fields))], weight)
     else:
         load.read(caller, _READS.get(operation, Op.SYNC), path, weight)
 
 
-def observe_range(load: Load, caller: Caller, asked: Fields, reply_bytes: int) -> None:
+def observe_range(load: Load, caller: Caller, fields: Fields, reply_bytes: int) -> None:
     """Record the size of a range response, which was not yet known when the call arrived."""
     if load.recording.slices:
-        load.recording.add(caller, _path_of(asked), (0, 0, reply_bytes, 0))
+        load.recording.add(caller, _path_of(fields), (0, 0, reply_bytes, 0))
 
 
 def _path_of(fields: Fields) -> bytes:

@@ -46,14 +46,14 @@ def check(schema: Schema, value: Any, at: str) -> Any:
     """Validate `value` and return it with defaults filled in. Raises bad_request, naming the field path `at`."""
     schema = resolved(schema)
     if "oneOf" in schema:
-        return check(_chosen(schema["oneOf"], value, at), value, at)
+        return check(_choose_alternative(schema["oneOf"], value, at), value, at)
     kind: type[Any] = _PYTHON_TYPES[schema["type"]]
     if kind is int and isinstance(value, float) and value.is_integer():
         value = int(value)  # to JSON Schema, 1.0 is an integer
     if not isinstance(value, kind) or (kind is int and isinstance(value, bool)):
-        raise _wrong(at, value, f"of type {schema['type']}")
+        raise _invalid_value(at, value, f"of type {schema['type']}")
     if "enum" in schema and value not in schema["enum"]:
-        raise _wrong(at, value, f"one of {', '.join(schema['enum'])}")
+        raise _invalid_value(at, value, f"one of {', '.join(schema['enum'])}")
     if kind is dict:
         return _checked_object(schema, value, at)
     if kind is list:
@@ -62,7 +62,7 @@ def check(schema: Schema, value: Any, at: str) -> Any:
     if kind is str:
         _check_text(schema, value, at)
     elif not schema.get("minimum", value) <= value <= schema.get("maximum", value):
-        raise _wrong(at, value, f"a number from {schema['minimum']} to {schema['maximum']}")
+        raise _invalid_value(at, value, f"a number from {schema['minimum']} to {schema['maximum']}")
     return value
 
 
@@ -70,7 +70,7 @@ def _checked_object(schema: Schema, value: dict[str, Any], at: str) -> dict[str,
     properties = schema["properties"]
     for name in value:
         if name not in properties:
-            raise bad_request(f"unknown field {shown(name)}; the fields are {', '.join(properties)}", at)
+            raise bad_request(f"unknown field {abbreviate(name)}; the fields are {', '.join(properties)}", at)
     for name in schema["required"]:
         if name not in value:
             raise bad_request(f"the field {name} is missing", at)
@@ -94,7 +94,7 @@ def _check_alternatives(schema: Schema, value: dict[str, Any], at: str) -> None:
         raise bad_request(f"give either {' or '.join(schema['not']['required'])}, not both", at)
 
 
-def _chosen(alternatives: list[Schema], value: Any, at: str) -> Schema:
+def _choose_alternative(alternatives: list[Schema], value: Any, at: str) -> Schema:
     """Return the `oneOf` alternative for `value`. Each alternative's first property is its tag: a one-value enum."""
     name = next(iter(alternatives[0]["properties"]))
     choices = {alternative["properties"][name]["enum"][0]: alternative for alternative in alternatives}
@@ -107,11 +107,11 @@ def _chosen(alternatives: list[Schema], value: Any, at: str) -> Schema:
 def _check_text(schema: Schema, value: str, at: str) -> None:
     _check_length(schema, len(value), "Length", at)
     if "pattern" in schema and not _matches(schema, value):
-        raise _wrong(at, value, _expected_text(schema, value))
+        raise _invalid_value(at, value, _expected_text(schema, value))
     try:
         value.encode()
     except UnicodeEncodeError:
-        raise _wrong(at, ascii(value), "a string without lone surrogates") from None
+        raise _invalid_value(at, ascii(value), "a string without lone surrogates") from None
 
 
 def _matches(schema: Schema, value: str) -> bool:
@@ -133,13 +133,13 @@ def _expected_text(schema: Schema, value: str) -> str:
         return "a path that begins with a slash"
     if "//" in value:
         return "a path without an empty name (two slashes in a row)"
-    return f"a path without a trailing slash; use {shown(value[:-1])}"
+    return f"a path without a trailing slash; use {abbreviate(value[:-1])}"
 
 
 def _check_length(schema: Schema, length: int, what: str, at: str) -> None:
-    least, most = schema.get("min" + what, 0), schema.get("max" + what, length)
-    if not least <= length <= most:
-        raise bad_request(f"its length is {length}, and must be from {least} to {most}", at)
+    minimum, maximum = schema.get("min" + what, 0), schema.get("max" + what, length)
+    if not minimum <= length <= maximum:
+        raise bad_request(f"its length is {length}, and must be from {minimum} to {maximum}", at)
 
 
 @lru_cache
@@ -148,11 +148,11 @@ def _pattern(pattern: str) -> re.Pattern[str]:
     return re.compile(re.sub(r"\$$", r"\\Z", pattern))
 
 
-def _wrong(at: str, value: object, expected: str) -> Exception:
-    return bad_request(f"{shown(value)} is invalid: it must be {expected}", at)
+def _invalid_value(at: str, value: object, expected: str) -> Exception:
+    return bad_request(f"{abbreviate(value)} is invalid: it must be {expected}", at)
 
 
-def shown(value: object) -> str:
+def abbreviate(value: object) -> str:
     """Format a value for an error message, in at most 80 characters."""
     if isinstance(value, str):
         value = value[:80]

@@ -12,7 +12,7 @@ from znoded.jute.primitives import LONG
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import LiveSession
 from znoded.tree.proposals import close_unconnected
-from znoded.tree.sessions import Session, password_if_not_over, session_password
+from znoded.tree.sessions import Session, password_unless_ended, session_password
 from znoded.tree.tree import Tree
 
 
@@ -27,7 +27,7 @@ class Sessions:
         """Create a session, with `timeout_ms` clamped to the configured range, and wait until it is committed."""
         config = self._backend.state.config
         timeout_ms = min(max(timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
-        if not self._backend.availability.serving or self._backend.availability.turns_clients_away:
+        if not self._backend.availability.serving or self._backend.availability.rejects_clients:
             raise errors.not_leader()
         if len(self._backend.state.sessions) >= self._backend.state.limits.sessions:
             raise errors.busy()
@@ -39,31 +39,31 @@ class Sessions:
             raise errors.busy()
         return self._tree.sessions[ids[-1]]
 
-    async def opened_by(self, secret: str) -> Session:
+    async def authenticate(self, secret: str) -> Session:
         """Return the session that `secret` belongs to, and reset its timeout. Raises session_expired."""
         if _parse_secret(secret)[0] not in self._tree.sessions:
-            await self._backend.fresh()
-        (live,) = await self._hear([secret], READ_LANE)
+            await self._backend.read_barrier()
+        (live,) = await self._touch([secret], READ_LANE)
         if live is None:
             raise errors.session_expired()
         return self._tree.sessions[live.session_id]
 
     async def keep_alive(self, secrets: list[str], lane: str) -> list[int | None]:
         """Renew sessions and return their ids. None means unconfirmed by the leader, but not necessarily expired."""
-        heard = await self._hear(secrets, lane)
-        await self._backend.fresh(lane)
-        still = [None if live is None else self._live(secret) for secret, live in zip(secrets, heard, strict=True)]
+        touched = await self._touch(secrets, lane)
+        await self._backend.read_barrier(lane)
+        still = [None if live is None else self._live(secret) for secret, live in zip(secrets, touched, strict=True)]
         return [None if live is None or live.closing else live.session_id for live in still]
 
-    async def _hear(self, secrets: list[str], lane: str) -> list[LiveSession | None]:
+    async def _touch(self, secrets: list[str], lane: str) -> list[LiveSession | None]:
         """Reset the sessions' timeouts and return the sessions, with None for an invalid secret. Raises not_leader."""
         backend = self._backend
         shortest_ms = backend.state.config.session_timeout_min_ms
-        if backend.availability.turns_clients_away or not backend.sessions.has_lease(shortest_ms):
-            await backend.fresh(lane)
-        heard = [self._live(secret) for secret in secrets]
-        backend.sessions.heard(*filter(None, heard))
-        return heard
+        if backend.availability.rejects_clients or not backend.sessions.has_lease(shortest_ms):
+            await backend.read_barrier(lane)
+        touched = [self._live(secret) for secret in secrets]
+        backend.sessions.touch(*filter(None, touched))
+        return touched
 
     def _live(self, secret: str) -> LiveSession | None:
         session_id, _ = _parse_secret(secret)
@@ -103,7 +103,7 @@ def is_issued(tree: Tree, secret: str) -> bool:
 def has_ended(tree: Tree, secret: str) -> bool:
     """Return whether the secret's session is known to have ended. The secret must have been issued by this cluster."""
     session_id, _ = _parse_secret(secret)
-    return session_id in tree.moves.ending or password_if_not_over(tree, session_id) is None
+    return session_id in tree.moves.ending or password_unless_ended(tree, session_id) is None
 
 
 def _parse_secret(secret: str) -> tuple[int, bytes]:

@@ -20,7 +20,7 @@ from znoded.tree.tree import Tree
 log = Logger()
 
 #: How long a request waits, such as for the leader or for a commit, before it fails.
-PATIENCE_S = 10.0
+WAIT_TIMEOUT_S = 10.0
 #: The interval between retries, and between polls of a condition.
 RETRY_S = 0.05
 
@@ -42,9 +42,9 @@ class Waiting(TreeObserver):
         self._is_waking = False
         self._until: dict[Deferred[None], Callable[[], bool]] = {}
         self._gone: dict[bytes, dict[Deferred[None], None]] = {}
-        self._work: dict[Deferred[Any], None] = {}
+        self._tasks: dict[Deferred[Any], None] = {}
         #: Callbacks to run after commands were applied, at most once per reactor iteration.
-        self.woken: list[Callable[[], None]] = []
+        self.on_applied: list[Callable[[], None]] = []
 
     def start(self) -> None:
         """Start observing the tree."""
@@ -59,13 +59,13 @@ class Waiting(TreeObserver):
         """Sleep for `time_s` seconds, and then resume from the scheduler queue `lane`."""
         await scheduled(self._reactor, deferLater(self._reactor, time_s), lane)
 
-    async def until(self, holds: Callable[[], bool]) -> None:
+    async def until(self, condition: Callable[[], bool]) -> None:
         """Wait until `condition()` is true, rechecking as commands are applied. Raises outcome_unknown on timeout."""
-        if holds():
+        if condition():
             return
         done: Deferred[None] = Deferred()
-        self._until[done] = holds
-        done.addTimeout(PATIENCE_S, self._reactor)
+        self._until[done] = condition
+        done.addTimeout(WAIT_TIMEOUT_S, self._reactor)
         try:
             await scheduled(self._reactor, done, WAKE_LANE)
         except TimeoutError:
@@ -98,20 +98,20 @@ class Waiting(TreeObserver):
 
     def spawn(self, work: Coroutine[Any, Any, object]) -> Deferred[Any]:
         """Run `work` as a background task, which continues even if the request that started it ends."""
-        working: Deferred[Any] = Deferred.fromCoroutine(work)
-        self._work[working] = None
-        working.addBoth(self._worked, working)
-        return working
+        task: Deferred[Any] = Deferred.fromCoroutine(work)
+        self._tasks[task] = None
+        task.addBoth(self._on_task_done, task)
+        return task
 
-    def _worked(self, result: Any, working: Deferred[Any]) -> None:
-        del self._work[working]
+    def _on_task_done(self, result: Any, task: Deferred[Any]) -> None:
+        del self._tasks[task]
         if isinstance(result, Failure) and not result.check(CancelledError, errors.ApiError):
             log.failure("internal error in a background task of the API", result)
 
-    async def for_work(self, working: Deferred[Any], timeout_s: float) -> bool:
+    async def until_done(self, task: Deferred[Any], timeout_s: float) -> bool:
         """Wait for a background task; return False on timeout. Neither a timeout nor a cancellation stops the task."""
         done: Deferred[None] = Deferred()
-        working.addBoth(lambda _result: None if done.called else done.callback(None))
+        task.addBoth(lambda _result: None if done.called else done.callback(None))
         done.addTimeout(timeout_s, self._reactor)
         try:
             await done
@@ -122,7 +122,7 @@ class Waiting(TreeObserver):
     async def idle(self, timeout_s: float) -> None:
         """Wait until all background tasks have finished, for at most `timeout_s`."""
         deadline_s = self._reactor.seconds() + timeout_s
-        while self._work and self._reactor.seconds() < deadline_s:
+        while self._tasks and self._reactor.seconds() < deadline_s:
             await self.sleep(RETRY_S)
 
     def after_replies(self, commands: list[bytes]) -> None:
@@ -132,13 +132,13 @@ class Waiting(TreeObserver):
 
     def _wake(self) -> None:
         self._is_waking = False
-        for done, holds in list(self._until.items()):
-            if not done.called and holds() and self._until.pop(done, None) is not None:
+        for done, condition in list(self._until.items()):
+            if not done.called and condition() and self._until.pop(done, None) is not None:
                 done.callback(None)
         nodes = self._tree.nodes
         for path in [path for path in self._gone if path not in nodes]:
             for done in list(self._gone.get(path, ())):
                 if not done.called:
                     done.callback(None)
-        for wake in self.woken:
+        for wake in self.on_applied:
             wake()

@@ -46,7 +46,7 @@ class NothingToBackUp(CheckpointFailed):
     """The member has no data to back up, because it has not joined its cluster yet."""
 
 
-class NoRoomForBackup(CheckpointFailed):
+class NoSpaceForBackup(CheckpointFailed):
     """A local backup is refused, because it could use up the disk space that the log needs."""
 
 
@@ -95,7 +95,7 @@ class Backups:
             text = "When a requested backup failed at this member, unless one has succeeded here since"
             yield gauge("failed_backup_timestamp_seconds", self._request_failed_s, "seconds since 1970", text, PARENT)
 
-    def found(self, time_s: float) -> None:
+    def note_existing(self, time_s: float) -> None:
         """Advance the last-backup time to that of a backup found in the store, which any member may have made."""
         self._last_done_s = max(time_s, self._last_done_s or 0)
 
@@ -120,7 +120,7 @@ class Backups:
         beside = f"{directory.path}.backup-"
         try:
             if is_limited and os.access(os.path.dirname(os.path.abspath(beside)), os.W_OK):
-                await self._in_thread(self._require_room, beside, is_limited)
+                await self._in_thread(self._require_space, beside, is_limited)
             path = await self._copy(beside)
         except OSError as error:
             if error.errno not in _NOT_WRITABLE:
@@ -128,7 +128,7 @@ class Backups:
             inside = os.path.join(directory.path, INNER_FOLDER, "backup-")
             directory.files.make_directory(os.path.dirname(inside))
             directory.files.sync_directory(directory.path)
-            await self._in_thread(self._require_room, inside, is_limited)
+            await self._in_thread(self._require_space, inside, is_limited)
             path = await self._copy(inside)
         self.done(f"written to {path}")
         return path
@@ -141,15 +141,15 @@ class Backups:
     def _in_thread(self, work: Callable[..., T], *arguments: object) -> Deferred[T]:
         return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *arguments)
 
-    def _require_room(self, prefix: str, counts_copies: bool) -> None:
+    def _require_space(self, prefix: str, counts_copies: bool) -> None:
         folder = os.path.dirname(os.path.abspath(prefix))
         sizes = _copies_bytes(prefix) if counts_copies else []
         needed_bytes = 2 * os.path.getsize(os.path.join(self._replica.directory.state_path, DATA_FILE)) + sum(sizes)
         advice = "move earlier backups away, or use `znoded backup FILE`, which needs no room there"
         if len(sizes) >= MAX_COPIES:
-            raise NoRoomForBackup(f"{folder} holds {len(sizes)} backups; {advice}")
+            raise NoSpaceForBackup(f"{folder} holds {len(sizes)} backups; {advice}")
         if shutil.disk_usage(folder).free < needed_bytes:
-            raise NoRoomForBackup(f"{folder} has less than {needed_bytes} bytes free; {advice}")
+            raise NoSpaceForBackup(f"{folder} has less than {needed_bytes} bytes free; {advice}")
 
     async def _to_archive(self) -> ArchiveWriter:
         is_current = await self._catch_up()
@@ -162,7 +162,7 @@ class Backups:
 
     def _catch_up(self) -> Deferred[bool]:
         """Wait until every acknowledged write is applied here. Fires with False if no quorum confirms that in time."""
-        if not self._replica.has_entered or not self._replica.applied_index:
+        if not self._replica.has_joined or not self._replica.applied_index:
             raise NothingToBackUp("the member has not joined its cluster yet: there is nothing to back up")
         confirmed: Deferred[bool] = Deferred()
         self._replica.confirm_reads(lambda is_current: None if confirmed.called else confirmed.callback(is_current))

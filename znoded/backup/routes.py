@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from http import HTTPStatus
 
-from znoded.backup.backups import Backups, NoRoomForBackup, NothingToBackUp
+from znoded.backup.backups import Backups, NoSpaceForBackup, NothingToBackUp
 from znoded.http.download import Download
 from znoded.http.errors import RouteError
 from znoded.http.route import Answer, Call
@@ -18,7 +18,7 @@ DOWNLOADS_LIMIT = 2
 _REFUSALS: dict[type[Exception], tuple[int, str]] = {
     BackupExists: (HTTPStatus.CONFLICT, "conflict"),
     NothingToBackUp: (HTTPStatus.SERVICE_UNAVAILABLE, "unavailable"),
-    NoRoomForBackup: (HTTPStatus.INSUFFICIENT_STORAGE, "no_room"),
+    NoSpaceForBackup: (HTTPStatus.INSUFFICIENT_STORAGE, "no_room"),
 }
 
 

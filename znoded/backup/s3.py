@@ -36,7 +36,7 @@ class S3Store:
         self._prefix = prefix.rstrip("/") + "/" if prefix else ""
         self._endpoint, self._region = endpoint, region
 
-    def place_of(self, name: str) -> str:
+    def location_of(self, name: str) -> str:
         return f"s3://{self._bucket}/{self._prefix}{name}"
 
     def names(self) -> list[str]:
@@ -59,8 +59,8 @@ class S3Store:
 
     def open(self, name: str) -> tuple[Source, int]:
         with self._errors(name):
-            answer = self._client.get_object(**self._key(name))
-        return _Download(answer["Body"], self.place_of(name)), answer["ContentLength"]
+            response = self._client.get_object(**self._key(name))
+        return _Download(response["Body"], self.location_of(name)), response["ContentLength"]
 
     def delete(self, name: str) -> None:
         with self._errors(name):
@@ -85,7 +85,7 @@ class S3Store:
         try:
             client = boto3.Session().client("s3", endpoint_url=self._endpoint, region_name=self._region, config=_CLIENT)
         except ValueError as error:
-            raise BackupError(f"{self.place_of('')}: {error}") from error
+            raise BackupError(f"{self.location_of('')}: {error}") from error
         for operation in ("PutObject", "UploadPart"):
             client.meta.events.register(f"before-parameter-build.s3.{operation}", _add_md5)
         return client
@@ -98,7 +98,7 @@ class S3Store:
         try:
             yield
         except (BotoCoreError, ClientError) as error:
-            raise BackupError(f"{self.place_of(name)}: {' '.join(str(error).split())}") from error
+            raise BackupError(f"{self.location_of(name)}: {' '.join(str(error).split())}") from error
 
 
 def _add_md5(params: dict[str, Any], **_context: object) -> None:
@@ -109,14 +109,14 @@ def _add_md5(params: dict[str, Any], **_context: object) -> None:
 
 
 class _Download:
-    def __init__(self, body: Any, place: str) -> None:
-        self._body, self._place = body, place
+    def __init__(self, body: Any, location: str) -> None:
+        self._body, self._location = body, location
 
     def read(self, count: int) -> bytes:
         try:
             data: bytes = self._body.read(count)
         except BotoCoreError as error:
-            raise BackupError(f"the download of {self._place} broke off: {error}") from error
+            raise BackupError(f"the download of {self._location} broke off: {error}") from error
         return data
 
     def close(self) -> None:

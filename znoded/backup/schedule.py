@@ -52,7 +52,7 @@ class Schedule:
         self._backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S)
         self._term = 0
         #: When the pending backup became due at this leader, and how many attempts have failed since.
-        self._owed_since_s: float | None = None
+        self._due_since_s: float | None = None
         self._failures = 0
         self._running: Deferred[None] | None = None
         self._store_call: Deferred[Any] | None = None
@@ -70,7 +70,7 @@ class Schedule:
 
     def metrics(self) -> Iterator[Metric]:
         """Yield how long the scheduled backup has been due, and its failed attempts. Requested backups do not count."""
-        due_s = 0 if self._owed_since_s is None else self._reactor.seconds() - self._owed_since_s
+        due_s = 0 if self._due_since_s is None else self._reactor.seconds() - self._due_since_s
         yield gauge("scheduled_backup_due_seconds", due_s, "seconds", "For how long a backup has been due", PARENT)
         yield gauge("scheduled_backup_failures", self._failures, "attempts", "Failures since it became due", PARENT)
 
@@ -78,9 +78,9 @@ class Schedule:
         replica = self._replica
         is_due = replica.term != self._term or self._reactor.seconds() >= self._due_s
         if not replica.leads:
-            self._owed_since_s, self._failures = None, 0
-        elif is_due and self._owed_since_s is None:
-            self._owed_since_s = self._reactor.seconds()
+            self._due_since_s, self._failures = None, 0
+        elif is_due and self._due_since_s is None:
+            self._due_since_s = self._reactor.seconds()
         if is_due and replica.leads and (self._running is None or self._running.called):
             self._term = replica.term
             self._running = Deferred.fromCoroutine(self._run())
@@ -93,14 +93,14 @@ class Schedule:
         try:
             stored = [each for each in backups_among(await self._in_thread(self._store.names)) if each.cell == cell]
             if stored:
-                self._backups.found(stored[-1].time_s)
+                self._backups.note_existing(stored[-1].time_s)
             # Check all backups, not just the last: one dated by a fast clock can sort last until the next write.
             wait_s = max((interval_s - abs(time.time() - each.time_s) for each in stored), default=0.0)
             if wait_s <= 0:
                 await self._take(cell)
                 await self._in_thread(self._clean_up, cell, stored)
             self._backoff.reset()
-            self._owed_since_s, self._failures = None, 0
+            self._due_since_s, self._failures = None, 0
         except (BackupError, StorageError, OSError) as error:
             self._failures += 1
             wait_s = min(self._backoff.next(), interval_s)
@@ -114,7 +114,7 @@ class Schedule:
                 raise BackupError("no quorum confirmed that this member is up to date")
             name = Stored(cell, archive.header.zxid, int(time.time()), bool(self._config.age_recipients)).name
             await self._in_thread(self._upload, archive, name)
-        self._backups.done(f"written to {self._store.place_of(name)}")
+        self._backups.done(f"written to {self._store.location_of(name)}")
 
     def _upload(self, archive: ArchiveWriter, name: str) -> None:
         with self._encode(io.BufferedReader(_ArchiveStream(archive))) as content:

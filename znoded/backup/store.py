@@ -56,7 +56,7 @@ def backups_among(names: Iterable[str]) -> list[Stored]:
 class Store(Protocol):
     """A place that holds backups: a directory, or a prefix in a bucket. Methods raise BackupError or OSError."""
 
-    def place_of(self, name: str) -> str:
+    def location_of(self, name: str) -> str:
         """Return the path or URL of a backup."""
 
     def names(self) -> list[str]:
@@ -84,7 +84,7 @@ class DirectoryStore:
     def __init__(self, path: str) -> None:
         self._path = path
 
-    def place_of(self, name: str) -> str:
+    def location_of(self, name: str) -> str:
         return os.path.join(self._path, name)
 
     def names(self) -> list[str]:
@@ -92,16 +92,16 @@ class DirectoryStore:
 
     def put(self, name: str, content: BinaryIO) -> None:
         os.makedirs(self._path, DIRECTORY_MODE, exist_ok=True)
-        with atomic_file(self.place_of(name), FILE_MODE, temporary=self.place_of(name + _PARTIAL)) as file:
+        with atomic_file(self.location_of(name), FILE_MODE, temporary=self.location_of(name + _PARTIAL)) as file:
             copyfileobj(content, file)
 
     def open(self, name: str) -> tuple[Source, int]:
-        path = self.place_of(name)
+        path = self.location_of(name)
         return open(path, "rb"), os.path.getsize(path)
 
     def delete(self, name: str) -> None:
         with suppress(FileNotFoundError):
-            os.unlink(self.place_of(name))
+            os.unlink(self.location_of(name))
 
     def drop_unfinished(self, cell: str) -> None:
         for name in self.names():

@@ -23,7 +23,7 @@ import click
 
 PREVIEW_CHARACTERS = 60
 #: Cells up to this width are aligned. One longer cell does not widen its whole column.
-COLUMN_WIDTH_MOST = 72
+MAX_COLUMN_WIDTH = 72
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
@@ -89,7 +89,7 @@ def print_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> No
 
     if headings:
         cells.insert(0, [(heading, "bold") for heading in headings])
-    widths = [min(max(cell_len(text) for text, _ in column), COLUMN_WIDTH_MOST) for column in zip(*cells, strict=True)]
+    widths = [min(max(cell_len(text) for text, _ in column), MAX_COLUMN_WIDTH) for column in zip(*cells, strict=True)]
     for row in cells:
         pairs = zip(row, widths, strict=True)
         print(

@@ -18,9 +18,9 @@ class Seconds(click.FloatRange):
     name = "duration"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        given_ms = duration_ms(str(value))
+        parsed_ms = duration_ms(str(value))
         try:
-            number = float(value) if given_ms is None else given_ms / 1000
+            number = float(value) if parsed_ms is None else parsed_ms / 1000
         except ValueError:
             number = math.nan
         if math.isnan(number):
@@ -35,6 +35,6 @@ class Days(click.IntRange):
     name = "number of days"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        given_ms = duration_ms(str(value))
-        days: int = super().convert(given_ms // DAY_MS if given_ms and not given_ms % DAY_MS else value, param, ctx)
+        parsed_ms = duration_ms(str(value))
+        days: int = super().convert(parsed_ms // DAY_MS if parsed_ms and not parsed_ms % DAY_MS else value, param, ctx)
         return days

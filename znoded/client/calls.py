@@ -6,7 +6,7 @@ from typing import Protocol
 
 CONNECT_TIMEOUT_S = 3.0
 #: How long an idle connection may be reused. A member keeps it open for a minute.
-IDLE_MOST_S = 30.0
+MAX_IDLE_S = 30.0
 
 
 class Call(Protocol):

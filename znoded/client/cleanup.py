@@ -48,7 +48,7 @@ class Cleanup:
                     self._outcome = await request()
                 except Exception as error:
                     self._outcome = error
-                if not (_may_pass(self._outcome) and is_needed()):
+                if not (_is_transient(self._outcome) and is_needed()):
                     return
                 attempted, self._attempted = self._attempted, new_signal(self._io)
                 attempted.set()
@@ -57,7 +57,7 @@ class Cleanup:
             self._attempted.set()
 
 
-def _may_pass(outcome: Fields | Exception) -> bool:
+def _is_transient(outcome: Fields | Exception) -> bool:
     """Return whether a failure may be temporary: outage, overload, full disk, tenant move or missing permission."""
     if isinstance(outcome, ApiError):
         return outcome.status >= 500 or outcome.status in (403, 429)

@@ -27,13 +27,13 @@ from znoded.common.backoff import Backoff
 from znoded.common.forks import Origin
 
 #: The timeout of one attempt. A working member responds sooner, if only with an error.
-ANSWER_TIMEOUT_S = 15.0
+RESPONSE_TIMEOUT_S = 15.0
 #: The time limit for one request of a recursive delete, well below RESPONSE_TIMEOUT_S.
 DELETE_STEP_MS = 2000
 #: The longest lock wait that a member allows.
-WAIT_MOST_S = 600.0
+MAX_WAIT_S = 600.0
 #: The first and the longest backoff delay before trying the next member.
-PAUSE_S, PAUSE_MOST_S = 0.05, 1.0
+PAUSE_S, MAX_PAUSE_S = 0.05, 1.0
 #: For a call with `within_s`: the fraction of each member's time that is reserved for backoff.
 PAUSE_SHARE = 0.2
 #: A stream that is silent for this long is broken, since the server sends a progress line every ten seconds.
@@ -45,7 +45,7 @@ URGENT = {
     "session/close": RELEASE,
     "lock/release": RELEASE,
 }
-NEW_CALL = "call the client again in this process"
+FORK_REMEDY = "call the client again in this process"
 
 
 class Client:
@@ -85,9 +85,9 @@ class Client:
         self._members = parse_members(members)
         random.shuffle(self._members)
         authorization = None if user is None else basic(*user)
-        members_in_turn = self._members
+        rotation = self._members
         self._new_connections: Callable[[], Connections] = lambda: Connections(
-            io, lambda: members_in_turn[0], tls, authorization, max_plain_waits
+            io, lambda: rotation[0], tls, authorization, max_plain_waits
         )
         self._own_connections = self._new_connections()
         self._keep_alives = KeepAlives(self)
@@ -132,12 +132,12 @@ class Client:
     async def get(self, key: str, *, revision: int | None = None, serializable: bool = False) -> Item | None:
         """Read a key, now or at a past `revision`. Returns None if the key does not exist."""
         try:
-            answer = await self.call("get", {"key": key, **_when(revision, serializable)})
+            response = await self.call("get", {"key": key, **_read_options(revision, serializable)})
         except ApiError as error:
             if error.code == "no_such_key":
                 return None
             raise
-        return Item.of(answer["item"])
+        return Item.of(response["item"])
 
     async def range(
         self,
@@ -150,9 +150,9 @@ class Client:
         serializable: bool = False,
     ) -> Page:
         """Read one page of the subtree at `prefix`, starting after the key `after`."""
-        fields = {"prefix": prefix, "limit": limit, "keys_only": keys_only, **_when(revision, serializable)}
-        answer = await self.call("range", {**fields, **({"after": after} if after else {})})
-        return Page(tuple(map(Item.of, answer["items"])), answer["more"], answer["revision"])
+        fields = {"prefix": prefix, "limit": limit, "keys_only": keys_only, **_read_options(revision, serializable)}
+        response = await self.call("range", {**fields, **({"after": after} if after else {})})
+        return Page(tuple(map(Item.of, response["items"])), response["more"], response["revision"])
 
     async def all(self, prefix: str, *, revision: int | None = None) -> Page:
         """Read the whole subtree at `prefix`, fetching all pages at the same revision."""
@@ -174,10 +174,10 @@ class Client:
         serializable: bool = False,
     ) -> Children:
         """Read one page of a key's direct children, starting after the child whose key is `after`."""
-        fields = {"key": key, "limit": limit, "keys_only": keys_only, **_when(revision, serializable)}
-        answer = await self.call("list", {**fields, **({"after": after} if after else {})})
-        children = tuple(map(Child.of, answer["children"]))
-        return Children(children, answer["child_count"], answer["more"], answer["revision"])
+        fields = {"key": key, "limit": limit, "keys_only": keys_only, **_read_options(revision, serializable)}
+        response = await self.call("list", {**fields, **({"after": after} if after else {})})
+        children = tuple(map(Child.of, response["children"]))
+        return Children(children, response["child_count"], response["more"], response["revision"])
 
     def txn(self, session: Session | None = None) -> Txn:
         """Return an empty transaction to build and commit."""
@@ -194,11 +194,11 @@ class Client:
     async def delete_recursive(self, key: str) -> int:
         """Delete a key and all below it, children first and not atomically. Returns the number of deleted keys."""
         fields = {"key": key, "recursive": True, "timeout_ms": DELETE_STEP_MS}
-        answer = await self.call("delete", fields, is_repeatable=False)
-        deleted: int = answer["deleted"]
-        while answer["more"]:
-            answer = await self.call("delete", fields, is_repeatable=False)
-            deleted += answer["deleted"]
+        response = await self.call("delete", fields, is_repeatable=False)
+        deleted: int = response["deleted"]
+        while response["more"]:
+            response = await self.call("delete", fields, is_repeatable=False)
+            deleted += response["deleted"]
         return deleted
 
     # ---- sessions, locks, elections
@@ -219,18 +219,20 @@ class Client:
         """
         if grace_s is not None and not grace_s >= 0:
             raise ValueError(f"grace_s is {grace_s:g}; it must be 0 or more")
-        asked_s = self.io.now_s()
-        answer = await self.call("session/create", {"timeout_ms": timeout_ms, **({"tenant": tenant} if tenant else {})})
-        if self.io.now_s() - asked_s > answer["timeout_ms"] / 1000 / KEEP_ALIVES:
+        sent_s = self.io.now_s()
+        response = await self.call(
+            "session/create", {"timeout_ms": timeout_ms, **({"tenant": tenant} if tenant else {})}
+        )
+        if self.io.now_s() - sent_s > response["timeout_ms"] / 1000 / KEEP_ALIVES:
             # The create was slow and may have been retried, so the session's age is unknown. Refresh it.
-            asked_s = self.io.now_s()
-            await self.call("session/keepalive", {"session": answer["session"]})
+            sent_s = self.io.now_s()
+            await self.call("session/keepalive", {"session": response["session"]})
         session = Session(
             self,
-            answer["session"],
-            answer["id"],
-            answer["timeout_ms"],
-            asked_s,
+            response["session"],
+            response["id"],
+            response["timeout_ms"],
+            sent_s,
             self._keep_alives,
             tenant,
             survive_outage=survive_outage,
@@ -256,8 +258,8 @@ class Client:
         Raises ApiError with lock_timeout if the lock was not free in time, or with session_expired if the session may
         have expired. Also raises ValueError and ForkError.
         """
-        if not 0 <= timeout_s <= WAIT_MOST_S:
-            raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {WAIT_MOST_S:g}")
+        if not 0 <= timeout_s <= MAX_WAIT_S:
+            raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {MAX_WAIT_S:g}")
         session.require_own()
         fields: dict[str, Any] = {"session": session.secret, "lock": lock, "value": encoded(value)}
         if acl is not None:
@@ -265,7 +267,7 @@ class Client:
         if shared:
             fields["shared"] = True
         # A free lock must not wait for a connection behind the waiters for other locks.
-        tries_first = self._connections.is_crowded and lock not in self._waiters
+        tries_first = self._connections.is_saturated and lock not in self._waiters
         waiters = self._waiters
         waiters[lock] += 1
         try:
@@ -295,7 +297,7 @@ class Client:
         if (key is None) == (prefix is None):
             raise ValueError("give either key or prefix")
         query: dict[str, object] = {"key": key} if key is not None else {"prefix": prefix}
-        async with aclosing(self._resumed("watch", query, after)) as lines:
+        async with aclosing(self._resuming_stream("watch", query, after)) as lines:
             async for line in lines:
                 if line["type"] == "events":
                     yield Events(line["revision"], tuple(map(Event.of, line["events"])))
@@ -304,52 +306,54 @@ class Client:
 
     async def observe(self, election: str) -> AsyncGenerator[Leader, None]:
         """Yield an election's current leader, and then each change. A reconnect may repeat the same leader."""
-        async with aclosing(self._resumed("election/observe", {"election": election}, None)) as lines:
+        async with aclosing(self._resuming_stream("election/observe", {"election": election}, None)) as lines:
             async for line in lines:
                 if line["type"] != "leader":
                     continue
                 leader = line["leader"] or {"token": None, "value": None, "key": None, "session": None}
-                told = leader["token"], decoded(leader["value"]), leader["key"], leader["session"]
-                yield Leader(line["revision"], *told)
+                fields = leader["token"], decoded(leader["value"]), leader["key"], leader["session"]
+                yield Leader(line["revision"], *fields)
 
-    async def _resumed(self, path: str, query: Mapping[str, object], after: int | None) -> AsyncGenerator[Fields, None]:
+    async def _resuming_stream(
+        self, path: str, query: Mapping[str, object], after: int | None
+    ) -> AsyncGenerator[Fields, None]:
         """Yield the JSON lines of a streaming endpoint, reconnecting and resuming after failures."""
-        pauses, origin = self._pauses(), Origin()
+        retries, origin = self._new_retries(), Origin()
         while True:
-            origin.check("this stream", NEW_CALL)
+            origin.check("this stream", FORK_REMEDY)
             member = self._members[0]
-            asked = {**query, **({} if after is None else {"after": after})}
+            parameters = {**query, **({} if after is None else {"after": after})}
             try:
-                async with aclosing(self._stream(path, asked)) as lines:
+                async with aclosing(self._stream(path, parameters)) as lines:
                     async for line in lines:
                         if line["type"] == "error":
                             raise ApiError(0, line["error"])
                         if path == "watch":
                             after = line["revision"]
-                        pauses = self._pauses()
+                        retries = self._new_retries()
                         yield line
-                        origin.check("this stream", NEW_CALL)
+                        origin.check("this stream", FORK_REMEDY)
             except (OSError, ProtocolError, TimeoutError) as failure:
-                await pauses.next(member, failure)
+                await retries.next(member, failure)
             except ApiError as error:
                 if error.code not in TRY_ELSEWHERE | {"slow_reader"}:
                     raise
-                await pauses.next(member, error)
+                await retries.next(member, error)
 
     async def _stream(self, path: str, query: Mapping[str, object]) -> AsyncGenerator[Fields, None]:
         """Yield the JSON lines of one streaming request. It always ends in ApiError, OSError or ProtocolError."""
-        with closing(await self._connections.open_stream(ANSWER_TIMEOUT_S)) as call:
+        with closing(await self._connections.open_stream(RESPONSE_TIMEOUT_S)) as call:
             call.send("GET", f"/v1/{path}?{urlencode(query)}", b"")
-            lines, refusal = Lines(), b""
+            lines, error_body = Lines(), b""
             while not call.is_done:
                 content = await self.io.within(STREAM_TIMEOUT_S, call.read())
                 if call.status == 200:
                     for line in lines.feed(content):
                         yield line
                 else:
-                    refusal += content
+                    error_body += content
             if call.status != 200:
-                raise _refusal(call.status, refusal)
+                raise _parse_error(call.status, error_body)
             raise ConnectionError("the stream ended")
 
     # ---- requests
@@ -370,15 +374,15 @@ class Client:
         request that blocks at the member: each attempt sends the remaining time as its timeout. `within_s` is a time
         budget, split evenly among the members. Each attempt is appended to `sent`. Raises ApiError, Unavailable.
         """
-        timeout_s, pauses = ANSWER_TIMEOUT_S, self._pauses()
+        timeout_s, retries = RESPONSE_TIMEOUT_S, self._new_retries()
         if within_s is not None:
             share_s = within_s / len(self._members)
             timeout_s = (1 - PAUSE_SHARE) * share_s
-            pauses = _Pauses(self, within_s, PAUSE_SHARE * share_s)
+            retries = _Retries(self, within_s, PAUSE_SHARE * share_s)
         origin = Origin()
         while True:
-            origin.check("this request", NEW_CALL)
-            member = pauses.untried(self._members) if within_s is not None else self._members[0]
+            origin.check("this request", FORK_REMEDY)
+            member = retries.least_failed(self._members) if within_s is not None else self._members[0]
             failure: Exception
             began_s = self.io.now_s()
             lane, queue_s = URGENT.get(path, REQUEST), None
@@ -387,7 +391,7 @@ class Client:
             try:
                 opened = await self._connections.open(member, lane, timeout_s, queue_s)
             except (OSError, ProtocolError, TimeoutError) as error:
-                await pauses.next(member, error)
+                await retries.next(member, error)
                 continue
             if opened is None:
                 continue
@@ -403,23 +407,23 @@ class Client:
                     call.send("POST", f"/v1/{path}", json.dumps(fields).encode())
                     if sent is not None:
                         sent.append(call)
-                    answer = await self.io.within(left_s, _answer(call))
+                    response = await self.io.within(left_s, _read_response(call))
             except (OSError, ProtocolError, TimeoutError) as error:
                 if not is_repeatable:
                     self.next_member(member)
                     raise Unavailable("the connection broke before the response arrived") from error
                 failure = error
             else:
-                if not isinstance(answer, ApiError):
-                    return answer
-                if answer.code not in TRY_ELSEWHERE and not (is_repeatable and answer.code == "outcome_unknown"):
-                    if lane is RELEASE and answer.code == "disk_full":  # the retry may find space elsewhere
+                if not isinstance(response, ApiError):
+                    return response
+                if response.code not in TRY_ELSEWHERE and not (is_repeatable and response.code == "outcome_unknown"):
+                    if lane is RELEASE and response.code == "disk_full":  # the retry may find space elsewhere
                         self.next_member(member)
-                    raise answer
-                failure = answer
-            if wait_until_s is not None and sent_s + PAUSE_MOST_S < self.io.now_s() < wait_until_s:
-                pauses = self._pauses()  # the member was healthy during the wait, so start a new retry period
-            await pauses.next(member, failure)
+                    raise response
+                failure = response
+            if wait_until_s is not None and sent_s + MAX_PAUSE_S < self.io.now_s() < wait_until_s:
+                retries = self._new_retries()  # the member was healthy during the wait, so start a new retry period
+            await retries.next(member, failure)
 
     def next_member(self, failed: Member) -> None:
         """Switch to the next member, unless another task has already switched away from `failed`."""
@@ -427,22 +431,22 @@ class Client:
             self._members.append(self._members.pop(0))
             self.close()
 
-    def _pauses(self) -> _Pauses:
-        return _Pauses(self, self.patience_s, PAUSE_MOST_S)
+    def _new_retries(self) -> _Retries:
+        return _Retries(self, self.patience_s, MAX_PAUSE_S)
 
 
-class _Pauses:
+class _Retries:
     """The retry state of one request: its backoff, its deadline and the failures per member."""
 
-    def __init__(self, client: Client, patience_s: float, pause_most_s: float) -> None:
+    def __init__(self, client: Client, timeout_s: float, max_pause_s: float) -> None:
         self._client = client
-        self._patience_s = patience_s
-        self._backoff = Backoff(PAUSE_S, pause_most_s, random.random)
+        self._timeout_s = timeout_s
+        self._backoff = Backoff(PAUSE_S, max_pause_s, random.random)
         #: Set at the first failure, since the time before may have been a long wait at a healthy member.
         self._deadline_s: float | None = None
         self._failures: Counter[Member] = Counter()
 
-    def untried(self, members: list[Member]) -> Member:
+    def least_failed(self, members: list[Member]) -> Member:
         """Return the first of the members that have failed this request least often.
 
         The client's current member is a poor choice: other tasks skip members that fail fast, and stop at a hung one.
@@ -455,18 +459,18 @@ class _Pauses:
         self._client.next_member(member)
         self._failures[member] += 1
         if self._deadline_s is None:
-            self._deadline_s = io.now_s() + self._patience_s
+            self._deadline_s = io.now_s() + self._timeout_s
         if io.now_s() >= self._deadline_s:
-            raise Unavailable(f"no member answered within {self._patience_s:g} s") from failure
+            raise Unavailable(f"no member answered within {self._timeout_s:g} s") from failure
         await io.sleep(self._backoff.next())
 
 
-async def _answer(call: Call) -> Fields | ApiError:
+async def _read_response(call: Call) -> Fields | ApiError:
     body = b""
     while not call.is_done:
         body += await call.read()
     if call.status != 200:
-        return _refusal(call.status, body)
+        return _parse_error(call.status, body)
     try:
         content: dict[str, Any] = json.loads(body)
     except ValueError as error:
@@ -474,7 +478,7 @@ async def _answer(call: Call) -> Fields | ApiError:
     return content
 
 
-def _refusal(status: int, body: bytes) -> ApiError:
+def _parse_error(status: int, body: bytes) -> ApiError:
     """Parse an error response. Raises ProtocolError if the body is not an API error, as from an HTTP proxy."""
     try:
         return ApiError(status, json.loads(body)["error"])
@@ -482,7 +486,7 @@ def _refusal(status: int, body: bytes) -> ApiError:
         raise ProtocolError(f"HTTP status {status} without an API error (possibly from a proxy)") from error
 
 
-def _when(revision: int | None, serializable: bool) -> dict[str, object]:
+def _read_options(revision: int | None, serializable: bool) -> dict[str, object]:
     if revision is not None:
         return {"revision": revision}
     return {"consistency": "serializable"} if serializable else {}

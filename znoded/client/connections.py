@@ -22,7 +22,7 @@ UNAVAILABLE = frozenset((429, 502, 503, 504))
 #: The default for `max_plain_waits`. With the other lanes it stays below 250 connections and 256 descriptors.
 PLAIN_WAITS = 180
 #: The number of lock-wait slots that streams may never take.
-LOCK_PLACES = 32
+RESERVED_LOCK_SLOTS = 32
 
 
 class Lane(NamedTuple):
@@ -65,7 +65,7 @@ class Connections:
         self._plain_gates = {lane: Gate(io, plain_waits if lane is WAIT else lane.plain) for lane in lanes}
 
     @property
-    def is_crowded(self) -> bool:
+    def is_saturated(self) -> bool:
         """Whether a new lock wait would have to queue for a connection."""
         return self._current() in self._pools and self._plain_gates[WAIT].is_full
 
@@ -106,7 +106,7 @@ class Connections:
         It takes a spare lock-wait slot if there is one, but never queues, since no slot may ever become free.
         """
         route = await self._route(self._current(), WAIT, timeout_s)
-        leave = self._gate(route, WAIT).take_spare(LOCK_PLACES)
+        leave = self._gate(route, WAIT).take_spare(RESERVED_LOCK_SLOTS)
         try:
             return await _open(route, timeout_s, leave)
         except BaseException:
@@ -134,12 +134,12 @@ class Connections:
     def _link(self, member: Member, channel: str) -> Link:
         """Return the channel's busy connection, else an idle one, else a new one. So sequential calls share one."""
         links = self._links[member] = [link for link in self._links.get(member, ()) if link.is_usable()]
-        fitting = [link for link in links if link.channel == channel and not link.is_idle]
-        fitting += [link for link in links if link.is_idle]
-        if not fitting:
-            fitting.append(Link(self._io, partial(self._upgrade, member)))
-            links += fitting
-        link = fitting[0]
+        candidates = [link for link in links if link.channel == channel and not link.is_idle]
+        candidates += [link for link in links if link.is_idle]
+        if not candidates:
+            candidates.append(Link(self._io, partial(self._upgrade, member)))
+            links += candidates
+        link = candidates[0]
         link.channel = channel
         link.keep()
         return link
@@ -158,7 +158,7 @@ class Connections:
         """Connect and upgrade to the multiplex protocol. Returns None if the member does not support it."""
         stream, exchange = await self._connect(member, CONNECT_TIMEOUT_S)
         try:
-            await self._io.within(multiplex.SILENCE_S, _ask_to_upgrade(stream, exchange))
+            await self._io.within(multiplex.SILENCE_S, _request_upgrade(stream, exchange))
         except BaseException:
             stream.close()
             raise
@@ -176,7 +176,7 @@ async def _open(route: Link | Pool, timeout_s: float, on_close: Callable[[], Non
     return await route.open(min(timeout_s, CONNECT_TIMEOUT_S), on_close)
 
 
-async def _ask_to_upgrade(stream: Stream, exchange: Exchange) -> None:
+async def _request_upgrade(stream: Stream, exchange: Exchange) -> None:
     await stream.write(exchange.request("GET", multiplex.PATH, b"", upgrade=multiplex.PROTOCOL))
     while not exchange.is_done:
         list(exchange.receive(await stream.read()))

@@ -27,20 +27,20 @@ class Gate:
         if not self.is_full:
             self._free -= 1
             return
-        turn = new_signal(self._io)
-        self._waiting[turn] = None
+        waiter = new_signal(self._io)
+        self._waiting[waiter] = None
         try:
-            await turn.wait()
+            await waiter.wait()
         except BaseException:
-            if turn in self._waiting:
-                del self._waiting[turn]
+            if waiter in self._waiting:
+                del self._waiting[waiter]
             else:
                 self.leave()
             raise
 
-    def take_spare(self, kept: int) -> Callable[[], None]:
+    def take_spare(self, reserved: int) -> Callable[[], None]:
         """Take a slot only if more than `reserved` are free, without waiting. Return a function that undoes this."""
-        if self._free <= kept:
+        if self._free <= reserved:
             return lambda: None
         self._free -= 1
         return self.leave

@@ -36,7 +36,7 @@ class HeldKeys:
         """Return the keys for the next keep-alive to check: the least recently confirmed ones."""
         return list(islice(self._reports, KEYS_PER_KEEP_ALIVE))
 
-    def doubt_all(self) -> None:
+    def mark_unconfirmed(self) -> None:
         """Mark every key as unconfirmed, and notify its lock."""
         self.unconfirmed = set(self._reports)
         for report in list(self._reports.values()):

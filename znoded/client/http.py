@@ -12,7 +12,7 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError("znoded.client needs h11: pip install 'znoded[client]'", name="h11") from error
 
-HEADERS_BYTES_MOST = 64 * 1024
+MAX_HEADER_BYTES = 64 * 1024
 
 
 class ProtocolError(Exception):
@@ -25,7 +25,7 @@ class Exchange:
     def __init__(self, host: str, authorization: str | None) -> None:
         self._host = host
         self._authorization = authorization
-        self._connection = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEADERS_BYTES_MOST)
+        self._connection = h11.Connection(h11.CLIENT, max_incomplete_event_size=MAX_HEADER_BYTES)
         self.status = 0
         self.is_done = False
 

@@ -10,7 +10,7 @@ from znoded.common.backoff import Backoff
 T = TypeVar("T")
 
 #: The first and the longest polling interval of a `PolledSignal`.
-POLL_S, POLL_MOST_S = 0.001, 0.05
+POLL_S, MAX_POLL_S = 0.001, 0.05
 
 
 class Signal(Protocol):
@@ -72,7 +72,7 @@ class PolledSignal:
         self._is_set = True
 
     async def wait(self) -> None:
-        backoff = Backoff(POLL_S, POLL_MOST_S)
+        backoff = Backoff(POLL_S, MAX_POLL_S)
         while not self._is_set:
             await self._io.sleep(backoff.next())
 

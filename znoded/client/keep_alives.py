@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from znoded.client.client import Client
 
 #: Up to this many sessions, keep-alives are not batched.
-FEW_SESSIONS = 8
+BATCH_THRESHOLD = 8
 #: How long a batch collects keep-alives, as a fraction of the session timeout, and its maximum number of sessions.
 DELAY_SHARE, BATCH_SESSIONS = 0.01, 1000
 #: The maximum number of lock keys in a batch.
@@ -58,7 +58,7 @@ class KeepAlives:
         """
         io = self._client.io
         until_s = io.now_s() + within_s
-        if self.session_count > FEW_SESSIONS:
+        if self.session_count > BATCH_THRESHOLD:
             key = timeout_ms, tenant
             batch = self._collecting.get(key)
             if batch is None or len(batch.secrets) >= BATCH_SESSIONS or len(batch.keys) + len(keys) > BATCH_KEYS:
@@ -76,8 +76,8 @@ class KeepAlives:
                 raise
             if secret in batch.alive:
                 return batch.missing
-        answer = await self._call("session/keepalive", {"session": secret}, keys, max(until_s - io.now_s(), 0.001))
-        return set(answer.get("missing", ()))
+        response = await self._call("session/keepalive", {"session": secret}, keys, max(until_s - io.now_s(), 0.001))
+        return set(response.get("missing", ()))
 
     async def _call(self, path: str, fields: Fields, keys: list[str], within_s: float) -> Fields:
         """Send a keep-alive request. If the server rejects `keys`, as before 0.6, resend it without them."""
@@ -102,10 +102,10 @@ class KeepAlives:
             fields = {"sessions": batch.secrets, **({"tenant": tenant} if tenant else {})}
             within_s = max(batch.until_s - io.now_s(), 0.001)
             with suppress(ApiError, Unavailable, TimeoutError, ForkError):
-                answer = await io.within(within_s, self._call("session/keepalives", fields, batch.keys, within_s))
-                batch.missing = set(answer.get("missing", ()))
+                response = await io.within(within_s, self._call("session/keepalives", fields, batch.keys, within_s))
+                batch.missing = set(response.get("missing", ()))
                 batch.alive = {
-                    secret for secret, is_alive in zip(batch.secrets, answer["alive"], strict=True) if is_alive
+                    secret for secret, is_alive in zip(batch.secrets, response["alive"], strict=True) if is_alive
                 }
         finally:
             batch.done.set()

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from znoded.client.txn import Txn
 
 #: The error codes that prove the contender is not queued. Other errors may come from a member that is unaware of it.
-NOT_IN_LINE = frozenset(("lock_timeout", "lock_lost", "session_expired"))
+NOT_QUEUED = frozenset(("lock_timeout", "lock_lost", "session_expired"))
 MAY_HAVE_EXPIRED = {
     "code": "session_expired",
     "message": "the session may have expired, since no keep-alive was confirmed in time",
@@ -139,23 +139,23 @@ async def acquire(
     fields = {**fields, "contender": secrets.token_hex(16)}
     deadline_s = client.io.now_s() + timeout_s
     sent: list[Call] = []
-    answer: Fields | None = None
+    response: Fields | None = None
     try:
         if tries_first and timeout_s:
             try:
-                answer = await _ask(client, session, fields, client.io.now_s(), sent)
+                response = await _request_lock(client, session, fields, client.io.now_s(), sent)
             except ApiError as error:
-                if error.code != "lock_timeout" or not _has_left(error, sent):
+                if error.code != "lock_timeout" or not _has_left_queue(error, sent):
                     raise
                 sent.clear()
-        answer = answer or await _ask(client, session, fields, deadline_s, sent)
-        held = Held(client, session, fields["lock"], answer["key"], answer["token"])
+        response = response or await _request_lock(client, session, fields, deadline_s, sent)
+        held = Held(client, session, fields["lock"], response["key"], response["token"])
         if not await held.wait_until_safe():  # the session may have ended since the response was sent
             raise ApiError(410, MAY_HAVE_EXPIRED) if session.is_lost else ApiError(409, KEY_DELETED)
     except BaseException as error:
-        if answer:
-            session.leave(answer["key"])
-        has_left = answer is None and _has_left(error, sent)
+        if response:
+            session.leave(response["key"])
+        has_left = response is None and _has_left_queue(error, sent)
         if sent and not has_left and not session.origin.is_inherited:
             _clean_up(client, session, partial(_withdraw, client, session, fields, sent))
         raise
@@ -163,11 +163,11 @@ async def acquire(
     return held
 
 
-def _has_left(error: BaseException, sent: list[Call]) -> bool:
+def _has_left_queue(error: BaseException, sent: list[Call]) -> bool:
     """Return whether a failed acquire's `error` proves that none of the `sent` requests is still queued."""
     if not isinstance(error, ApiError) or error.details.get("withdrawn") is False:
         return False
-    return error.code in NOT_IN_LINE or len(sent) == 1
+    return error.code in NOT_QUEUED or len(sent) == 1
 
 
 def _clean_up(client: Client, session: Session, request: Callable[[], Awaitable[Fields]]) -> Cleanup:
@@ -175,7 +175,9 @@ def _clean_up(client: Client, session: Session, request: Callable[[], Awaitable[
     return Cleanup(client.io, session.origin, request, lambda: not session.is_closing)
 
 
-async def _ask(client: Client, session: Session, fields: Fields, deadline_s: float, sent: list[Call]) -> Fields:
+async def _request_lock(
+    client: Client, session: Session, fields: Fields, deadline_s: float, sent: list[Call]
+) -> Fields:
     """Send `lock/acquire`, and return the response.
 
     Resend it if an earlier, interrupted attempt arrives late and supersedes it. That attempt gives up when it loses.
@@ -208,5 +210,5 @@ async def _withdraw(client: Client, session: Session, fields: Fields, sent: list
     # A server before 0.6 cannot release by contender id. There a non-blocking acquire takes over the contender, and
     # either leaves the queue or gets the lock.
     exclusive = {name: value for name, value in fields.items() if name != "shared"}
-    answer = await _ask(client, session, exclusive, client.io.now_s(), [])
-    return await client.call("lock/release", {**release, "token": answer["token"]})
+    response = await _request_lock(client, session, exclusive, client.io.now_s(), [])
+    return await client.call("lock/release", {**release, "token": response["token"]})

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from itertools import count
 
-from znoded.client.calls import IDLE_MOST_S
+from znoded.client.calls import MAX_IDLE_S
 from znoded.client.http import ProtocolError
 from znoded.client.io import Io, Signal, Stream, new_signal
 from znoded.common import multiplex
@@ -50,7 +50,7 @@ class Link:
         A request on a connection that the member has closed never arrives, but the client cannot tell that from the
         error, and so could not retry a transaction.
         """
-        is_old = self.io.now_s() - self._used_s >= IDLE_MOST_S
+        is_old = self.io.now_s() - self._used_s >= MAX_IDLE_S
         if self.is_idle and (is_old or (self._stream is not None and self._stream.is_closed())):
             self._fail(ConnectionError("the connection is closed"))
         return self._failure is None
@@ -100,7 +100,7 @@ class Link:
                 self._is_writing = True
                 self.io.spawn(self._write())
 
-    def closed(self) -> None:
+    def call_closed(self) -> None:
         """Record that a call was closed. A retired connection closes with its last call."""
         self._users -= 1
         if self._is_retired:
@@ -206,7 +206,7 @@ class SharedCall:
 
     async def read(self) -> bytes:
         if self._is_open and not self._received:
-            await self._change()
+            await self._wait_for_change()
         if self._failure is not None and not self._received:
             raise _copy(self._failure)
         data, self._received = b"".join(self._received), []
@@ -219,12 +219,12 @@ class SharedCall:
     def close(self) -> None:
         if self._is_open:
             self._link.write(self.number, multiplex.CANCEL)
-        self._link.closed()
+        self._link.call_closed()
         self._on_close()
 
     async def is_withdrawn(self) -> bool:
         while self._is_open:
-            await self._change()
+            await self._wait_for_change()
         with suppress(ValueError, LookupError, TypeError):
             return json.loads(b"".join(self._received))["error"]["withdrawn"] is True
         return False
@@ -242,7 +242,7 @@ class SharedCall:
         self._is_open = False
         self._wake()
 
-    async def _change(self) -> None:
+    async def _wait_for_change(self) -> None:
         self._changed = new_signal(self._link.io)
         await self._changed.wait()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from znoded.client.calls import IDLE_MOST_S
+from znoded.client.calls import MAX_IDLE_S
 from znoded.client.http import Exchange
 from znoded.client.io import Io, Stream
 
@@ -25,7 +25,7 @@ class Pool:
         """Open a call on an idle connection that is still usable, or on a new one. Raises OSError, TimeoutError."""
         while self._idle:
             stream, exchange, since_s = self._idle.pop()
-            if self._io.now_s() - since_s < IDLE_MOST_S and not stream.is_closed():
+            if self._io.now_s() - since_s < MAX_IDLE_S and not stream.is_closed():
                 return PlainCall(self, stream, exchange, on_close)
             stream.close()
         return PlainCall(self, *await self._connect(timeout_s), on_close)

@@ -120,7 +120,7 @@ class Session:
                 callback()
             except Exception:
                 log.exception("on_lost failed for the session %s", self.id)
-        self.held_keys.doubt_all()
+        self.held_keys.mark_unconfirmed()
 
     def _close(self) -> Cleanup:
         """Start closing the session at the cluster, which may have kept it through an outage."""
@@ -150,30 +150,30 @@ class Session:
         io = self._client.io
         while self.standing is Standing.SAFE:
             await io.sleep(self._tenure.changes_in_s(io.now_s()))
-        self.held_keys.doubt_all()
+        self.held_keys.mark_unconfirmed()
 
-    async def _keep_alive(self, asked_s: float) -> None:
+    async def _keep_alive(self, sent_s: float) -> None:
         self._keep_alives.session_count += 1
         try:
-            await self._until_lost(asked_s)
+            await self._renew_until_lost(sent_s)
         finally:
             self._keep_alives.session_count -= 1
         self._end()
         if not self.is_closing:
             self._stop_delaying = self._client.io.spawn(self._close_after_delays())
 
-    async def _until_lost(self, asked_s: float) -> None:
+    async def _renew_until_lost(self, sent_s: float) -> None:
         io, timeout_s = self._client.io, self.timeout_ms / 1000
         interval_s = timeout_s / KEEP_ALIVES
-        due_s = asked_s + interval_s
+        due_s = sent_s + interval_s
         while not self.is_lost:
             await io.sleep(max(min(due_s, self._tenure.ends_s) - io.now_s(), 0))
             if self.is_lost:
                 return
-            asked_s, keys = io.now_s(), self.held_keys.due()
+            sent_s, keys = io.now_s(), self.held_keys.due()
             # Count from the request, not from its response: a slow response leaves less time for the next request.
-            due_s = asked_s + interval_s
-            left_s = max(min(self._tenure.ends_s - asked_s, timeout_s - interval_s), 0.001)
+            due_s = sent_s + interval_s
+            left_s = max(min(self._tenure.ends_s - sent_s, timeout_s - interval_s), 0.001)
             try:
                 request = self._keep_alives.send(self.secret, self.timeout_ms, self._tenant, keys, left_s)
                 missing = await io.within(left_s, request)
@@ -181,16 +181,16 @@ class Session:
                 if isinstance(failure, ApiError) and failure.code == "session_expired":
                     return
             else:
-                self._confirm(asked_s)
+                self._confirm(sent_s)
                 self.held_keys.confirm(keys, missing)
                 if self.held_keys.unconfirmed:
-                    due_s = asked_s
+                    due_s = sent_s
 
-    def _confirm(self, asked_s: float) -> None:
+    def _confirm(self, sent_s: float) -> None:
         io, was_safe = self._client.io, self.standing is Standing.SAFE
         if not was_safe:
-            self.held_keys.doubt_all()
-        self._tenure.heard(asked_s, io.now_s())
+            self.held_keys.mark_unconfirmed()
+        self._tenure.confirm(sent_s, io.now_s())
         self.lost_at_s = self._tenure.certain_until_s
         if not was_safe:
             self._stop_watching()

@@ -127,6 +127,6 @@ class Txn:
         if self._session is not None:
             self._session.require_own()
             fields["session"] = self._session.secret
-        answer = await self._client.call("txn", fields, is_repeatable=False)
-        results = tuple((each["key"], each["item"] and Item.of(each["item"])) for each in answer["results"])
-        return Committed(answer["succeeded"], results, answer["revision"])
+        response = await self._client.call("txn", fields, is_repeatable=False)
+        results = tuple((each["key"], each["item"] and Item.of(each["item"])) for each in response["results"])
+        return Committed(response["succeeded"], results, response["revision"])

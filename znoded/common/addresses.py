@@ -7,14 +7,14 @@ import re
 from typing import NamedTuple
 
 #: The wildcard hosts. A server can listen on them, but they do not tell a client where to connect.
-EVERY_INTERFACE = ("0.0.0.0", "[::]")
-HOST_CHARACTERS_MOST = 255
-PORT_MOST = 65_535
+WILDCARD_HOSTS = ("0.0.0.0", "[::]")
+MAX_HOST_CHARACTERS = 255
+MAX_PORT = 65_535
 
 _LABEL = r"[0-9A-Za-z_](?:[0-9A-Za-z_-]{0,61}[0-9A-Za-z_])?"
 #: The pattern for the host before `:PORT`: a DNS name, or an IPv6 address in brackets. Underscores are allowed, because
 #: Docker Compose and Swarm put them into names.
-HOST = rf"(?:(?=.{{1,{HOST_CHARACTERS_MOST}}}:){_LABEL}(?:\.{_LABEL}){{0,126}}\.?|\[[0-9A-Fa-f:.]{{2,45}}\])"
+HOST = rf"(?:(?=.{{1,{MAX_HOST_CHARACTERS}}}:){_LABEL}(?:\.{_LABEL}){{0,126}}\.?|\[[0-9A-Fa-f:.]{{2,45}}\])"
 
 
 class Address(NamedTuple):
@@ -50,10 +50,10 @@ def with_port(address: str, port: int) -> str:
 
 def is_wildcard(address: str) -> bool:
     """Return whether the host of HOST:PORT is `0.0.0.0` or `[::]`."""
-    return address.rpartition(":")[0] in EVERY_INTERFACE
+    return address.rpartition(":")[0] in WILDCARD_HOSTS
 
 
-def dialled(address: str, peer: str) -> str:
+def dial_address(address: str, peer: str) -> str:
     """Return a member's `address` for clients to connect to: a wildcard host is replaced by the host of `peer`."""
     return with_port(peer, Address.parse(address).port) if is_wildcard(address) else address
 
@@ -90,7 +90,7 @@ def endpoint_at(port: str, interface: str = "") -> str:
 
 def is_port(text: str) -> bool:
     """Return whether `text` is a valid port to listen on. That includes 0, which means any free port."""
-    return re.fullmatch("[0-9]{1,5}", text) is not None and int(text) <= PORT_MOST
+    return re.fullmatch("[0-9]{1,5}", text) is not None and int(text) <= MAX_PORT
 
 
 def is_ip_address(host: str) -> bool:

@@ -25,7 +25,7 @@ BUILD_ID = build_id(__version__)
 _VERSION_PART_LIMIT = 50
 
 
-def release_in(srvr: bytes) -> tuple[int, ...]:
+def parse_release(srvr: bytes) -> tuple[int, ...]:
     """Return the znoded version in a `srvr` response, or an empty tuple if the server is not znoded."""
     found = re.search(rb"-([0-9a-f]{40})", srvr)
     return _versions_by_build_id().get(found[1].decode(), ()) if found else ()

@@ -22,7 +22,7 @@ DELAY_ROOT = b"/zookeeper/lock_delay"
 MAX_DELAY_MS = 60_000
 _MAX_DELAY_DIGITS = len(str(MAX_DELAY_MS))
 #: Marks the names of the extra znodes that a `znoded.recipes` contender creates for compatibility with Curator.
-_SECOND = b"__lock-"
+_EXTRA_MARKER = b"__lock-"
 #: A trailing sequence number. It is negative once the parent's counter has passed 2147483647. A single `-` before it is
 #: part of the name, as in `lock-`, and not a sign.
 _SEQUENCE = re.compile(rb"(?:(?<=[_-])-[0-9]{9,10}|[0-9]{10})\Z")
@@ -85,7 +85,7 @@ class Contender(NamedTuple):
     path: bytes
     is_shared: bool
     #: Whether it is one of the extra znodes that `znoded.recipes` creates for Curator.
-    is_second: bool
+    is_extra: bool
     #: False for an extra znode and for a lock-delay's placeholder. Both still block later contenders.
     can_hold: bool
     #: The revision that created it; 0 where only names are known.
@@ -107,9 +107,9 @@ def parse(path: bytes, token: int = 0) -> Contender | None:
     sequence, name = sequence_of(path), path.rpartition(b"/")[2]
     if sequence is None:
         return None
-    is_second = _SECOND in name[-_NAME_END_BYTES:]
-    can_hold = not is_second and not name.startswith(KEPT)
-    return Contender(sequence % _SEQUENCES, path, is_shared(name[-_NAME_END_BYTES:]), is_second, can_hold, token)
+    is_extra = _EXTRA_MARKER in name[-_NAME_END_BYTES:]
+    can_hold = not is_extra and not name.startswith(KEPT)
+    return Contender(sequence % _SEQUENCES, path, is_shared(name[-_NAME_END_BYTES:]), is_extra, can_hold, token)
 
 
 class LockQueue:
@@ -137,8 +137,8 @@ class LockQueue:
         return len(self._all)
 
     def __contains__(self, contender: Contender) -> bool:
-        place = bisect_left(self._all, contender)
-        return self._all[place : place + 1] == [contender]
+        index = bisect_left(self._all, contender)
+        return self._all[index : index + 1] == [contender]
 
     def __iter__(self) -> Iterator[Contender]:
         """Iterate over all contenders in queue order."""
@@ -169,6 +169,6 @@ class LockQueue:
         for each in self:
             if each.can_hold:
                 yield each, WAITS if self.blocker_of(each) else HOLDS
-            elif not each.is_second or not previous.startswith(each.path.rpartition(_SECOND)[0]):
+            elif not each.is_extra or not previous.startswith(each.path.rpartition(_EXTRA_MARKER)[0]):
                 yield each, DELAYED
             previous = each.path

@@ -42,8 +42,8 @@ def encode(call: int, kind: int, payload: bytes = b"") -> bytes:
 class Decoder:
     """An incremental frame decoder. A payload that `accepts_size` rejects is skipped, not buffered."""
 
-    def __init__(self, takes: Callable[[int], bool] = lambda _size_bytes: True) -> None:
-        self._takes = takes
+    def __init__(self, accepts_size: Callable[[int], bool] = lambda _size_bytes: True) -> None:
+        self._accepts_size = accepts_size
         self._buffer = bytearray()
         self._skip_bytes = 0
 
@@ -64,8 +64,8 @@ class Decoder:
                 return
             call, kind, size_bytes = _HEADER.unpack_from(buffer)
             end = _HEADER.size + size_bytes
-            is_taken = self._takes(size_bytes)
-            if is_taken and len(buffer) < end:
+            is_accepted = self._accepts_size(size_bytes)
+            if is_accepted and len(buffer) < end:
                 return
             self._skip_bytes = end
-            yield Frame(call, kind, size_bytes, bytes(buffer[_HEADER.size : end]) if is_taken else None)
+            yield Frame(call, kind, size_bytes, bytes(buffer[_HEADER.size : end]) if is_accepted else None)

@@ -32,14 +32,14 @@ class PathIndex:
 
     def at_or_above(self, path: bytes) -> list[bytes]:
         """Return the paths in the set that equal the absolute `path` or are its ancestors, from the root down."""
-        node, key, at = self._root, path + b"/", 1
+        node, key, offset = self._root, path + b"/", 1
         found = [] if node.path is None else [node.path]
         while node.children:  # `_descend` inlined without its list, since this may run for every write
-            child = node.children.get(key[at : key.find(b"/", at)])
-            if child is None or not key.startswith(child.label, at):
+            child = node.children.get(key[offset : key.find(b"/", offset)])
+            if child is None or not key.startswith(child.label, offset):
                 break
             node = child
-            at += len(child.label)
+            offset += len(child.label)
             if child.path is not None:
                 found.append(child.path)
         return found
@@ -53,15 +53,15 @@ class PathIndex:
             node.path = path
             return
         children = node.children = node.children or {}
-        other = children.get(_first(rest))
+        other = children.get(_first_component(rest))
         if other is None:
-            children[_first(rest)] = _Node(rest, path)
+            children[_first_component(rest)] = _Node(rest, path)
             return
         shared = 0
         while (end := rest.find(b"/", shared) + 1) and other.label.startswith(rest[shared:end], shared):
             shared = end
         other.label = other.label[shared:]
-        children[_first(rest)] = _Node(rest[:shared], None, {_first(other.label): other})
+        children[_first_component(rest)] = _Node(rest[:shared], None, {_first_component(other.label): other})
         self.add(path)
 
     def discard(self, path: bytes) -> None:
@@ -73,7 +73,7 @@ class PathIndex:
         if nodes and not node.children:
             parent = nodes.pop()
             assert parent.children is not None
-            del parent.children[_first(node.label)]
+            del parent.children[_first_component(node.label)]
             node = parent
         if nodes and node.path is None and node.children and len(node.children) == 1:
             _, child = node.children.popitem()
@@ -81,15 +81,15 @@ class PathIndex:
 
     def _descend(self, path: bytes) -> tuple[list[_Node], bytes]:
         """Walk from the root towards `path`. Return the nodes visited and the unmatched rest of the path."""
-        nodes, key, at = [self._root], path if path == b"/" else path + b"/", 1
+        nodes, key, offset = [self._root], path if path == b"/" else path + b"/", 1
         while children := nodes[-1].children:
-            child = children.get(key[at : key.find(b"/", at)])
-            if child is None or not key.startswith(child.label, at):
+            child = children.get(key[offset : key.find(b"/", offset)])
+            if child is None or not key.startswith(child.label, offset):
                 break
             nodes.append(child)
-            at += len(child.label)
-        return nodes, key[at:]
+            offset += len(child.label)
+        return nodes, key[offset:]
 
 
-def _first(label: bytes) -> bytes:
+def _first_component(label: bytes) -> bytes:
     return label[: label.index(b"/")]

@@ -11,7 +11,7 @@ from __future__ import annotations
 from enum import Enum
 
 #: The fraction of the session timeout without a confirmation after which jeopardy begins, even while connected.
-SILENCE = 1 / 2
+JEOPARDY_FRACTION = 1 / 2
 #: The default grace period.
 GRACE_S = 45.0
 
@@ -33,9 +33,11 @@ class Tenure:
     The lease is lost when the grace period ends or, without `survive_outage`, as soon as its session may have expired.
     """
 
-    def __init__(self, heard_s: float, session_timeout_s: float, grace_s: float, survive_outage: bool = False) -> None:
+    def __init__(
+        self, confirmed_s: float, session_timeout_s: float, grace_s: float, survive_outage: bool = False
+    ) -> None:
         self._survive_outage = survive_outage
-        self._heard_s = heard_s
+        self._confirmed_s = confirmed_s
         self._session_timeout_s = session_timeout_s
         self._granted_s = session_timeout_s
         self._grace_s = grace_s
@@ -55,7 +57,7 @@ class Tenure:
     @property
     def certain_until_s(self) -> float:
         """The time until which the lock is surely held. `contact_lost` may shorten it by starting the grace period."""
-        return min(self._heard_s + self._session_timeout_s, self._grace_ends_s)
+        return min(self._confirmed_s + self._session_timeout_s, self._grace_ends_s)
 
     @property
     def ends_s(self) -> float:
@@ -80,26 +82,26 @@ class Tenure:
         if self._contact_lost_s is None:
             self._contact_lost_s = now_s
 
-    def heard(self, sent_s: float, now_s: float) -> None:
+    def confirm(self, sent_s: float, now_s: float) -> None:
         """Record that a request sent at `sent_s` confirmed the lock. Ignored if the lease is already lost."""
         if self.standing(now_s) is Standing.LOST:
             return
-        self._heard_s = max(self._heard_s, sent_s)
+        self._confirmed_s = max(self._confirmed_s, sent_s)
         self._session_timeout_s = self._granted_s
         if self._contact_lost_s is not None and sent_s >= self._contact_lost_s:
             self._contact_lost_s = None
 
-    def session_heard(self, sent_s: float, now_s: float) -> None:
+    def confirm_session(self, sent_s: float, now_s: float) -> None:
         """Record that the session was confirmed, but not the lock's znodes.
 
         A lease in jeopardy stays in jeopardy, but its grace period restarts.
         """
         if self.standing(now_s) is Standing.JEOPARDY:
             self._contact_lost_s = self._jeopardy_s
-            self._heard_s = max(self._heard_s, sent_s)
+            self._confirmed_s = max(self._confirmed_s, sent_s)
             self._session_timeout_s = self._granted_s
 
-    def granted(self, session_timeout_s: float) -> None:
+    def set_timeout(self, session_timeout_s: float) -> None:
         """Record a renegotiated session timeout. It takes effect with the next confirmation."""
         self._granted_s = session_timeout_s
 
@@ -109,7 +111,7 @@ class Tenure:
 
     @property
     def _grace_ends_s(self) -> float:
-        return max(self._jeopardy_s, self._heard_s) + self._grace_s
+        return max(self._jeopardy_s, self._confirmed_s) + self._grace_s
 
     @property
     def _jeopardy_s(self) -> float:
@@ -117,4 +119,4 @@ class Tenure:
 
     @property
     def _silent_s(self) -> float:
-        return self._heard_s + self._session_timeout_s * SILENCE
+        return self._confirmed_s + self._session_timeout_s * JEOPARDY_FRACTION

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable
 
 #: Entries that a file system, a file server or Windows creates. Dot files, such as `.snapshot`, are ignored too.
-_OF_THE_VOLUME = frozenset(
+_SYSTEM_ENTRIES = frozenset(
     {"lost+found", "#recycle", "#snapshot", "@eaDir", "~snapshot", "$RECYCLE.BIN", "System Volume Information"}
 )
 
@@ -18,7 +18,7 @@ KEEP_LOG_FILE = ".keep-log-here"
 
 def contents_of(path: str) -> set[str]:
     """List a directory, without dot files and system entries such as `lost+found`. Raises OSError."""
-    return {name for name in os.listdir(path) if not name.startswith(".")} - _OF_THE_VOLUME
+    return {name for name in os.listdir(path) if not name.startswith(".")} - _SYSTEM_ENTRIES
 
 
 def paths_in(path: str, folders: Iterable[str]) -> list[str]:

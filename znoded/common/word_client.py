@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:  # a container's health check must start quickly
     import ssl
 
-MAX_ANSWER_BYTES = 1 << 26
+MAX_RESPONSE_BYTES = 1 << 26
 #: Requests for a znoded server's `Directory`, without or with the other members. Other servers treat them as `srvr`.
-ASK_IDENTITY, ASK_MEMBERS = b"srvr znoded identity\n", b"srvr znoded members\n"
+IDENTITY_REQUEST, MEMBERS_REQUEST = b"srvr znoded identity\n", b"srvr znoded members\n"
 
 
 def connect(address: tuple[str, int], timeout_s: float, tls: ssl.SSLContext | None, name: str) -> socket.socket:
@@ -22,21 +22,21 @@ def connect(address: tuple[str, int], timeout_s: float, tls: ssl.SSLContext | No
     return tls.wrap_socket(plain, server_hostname=name) if tls else plain
 
 
-def ask_word(address: tuple[str, int], word: bytes, timeout_s: float, tls: ssl.SSLContext | None = None) -> str:
+def send_word(address: tuple[str, int], word: bytes, timeout_s: float, tls: ssl.SSLContext | None = None) -> str:
     """Send a four-letter word and return the response. An empty word only tests the connection. Raises OSError."""
     with connect(address, timeout_s, tls, address[0]) as stream:
-        return b"".join(answer_parts(stream, word, timeout_s)).decode(errors="replace") if word else ""
+        return b"".join(response_chunks(stream, word, timeout_s)).decode(errors="replace") if word else ""
 
 
-def answer_parts(stream: Any, word: bytes, timeout_s: float) -> Iterator[bytes]:
+def response_chunks(stream: Any, word: bytes, timeout_s: float) -> Iterator[bytes]:
     """Send a four-letter word on a socket, and yield response chunks until EOF, the timeout or the size limit."""
     deadline_s, size_bytes = time.monotonic() + timeout_s, 0
     stream.sendall(word)
-    while size_bytes < MAX_ANSWER_BYTES and time.monotonic() < deadline_s and (part := stream.recv(1 << 16)):
+    while size_bytes < MAX_RESPONSE_BYTES and time.monotonic() < deadline_s and (part := stream.recv(1 << 16)):
         size_bytes += len(part)
         yield part
 
 
-def mode_in(answer: str) -> str:
+def parse_mode(response: str) -> str:
     """Return the mode in a `srvr` response, such as `leader`; empty if the server is not serving."""
-    return found[1] if (found := re.search(r"^Mode: (\S+)", answer, re.MULTILINE)) else ""
+    return found[1] if (found := re.search(r"^Mode: (\S+)", response, re.MULTILINE)) else ""

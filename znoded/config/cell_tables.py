@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from znoded.common.addresses import PORT_MOST
+from znoded.common.addresses import MAX_PORT
 from znoded.config import values
 from znoded.config.fields import key, section, section_reader
 from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import Problem, Reader, shown, wrong
 
-CELLS_MOST = 64
+MAX_CELLS = 64
 #: A placeholder in a route's condition. It matches any name, and that name selects the tenant.
 ANY_TENANT = "{tenant}"
 #: A cell's name appears in URLs and metric labels.
@@ -57,7 +57,7 @@ class FollowedCell:
 class RouteConfig:
     """A routing rule: a connection that meets all its conditions goes to `cell`, or to the cell that has `tenant`."""
 
-    port: int | None = key(values.integer(1, PORT_MOST, ""), None)
+    port: int | None = key(values.integer(1, MAX_PORT, ""), None)
     server_name: str | None = key(_server_name, None)
     #: Attributes that the subject of the client's certificate must have, among others and in any order.
     certificate: str | None = key(_subject, None)
@@ -75,8 +75,8 @@ def read_cells(value: object, key: str, problems: list[Problem]) -> dict[str, Fo
     cells = values.table_of(section_reader(FollowedCell), f"tables [{key}.NAME]")(value, key, problems) or {}
     expected = "a name of up to 63 letters, digits, hyphens and underscores"
     problems.extend(wrong(f"{key}.{name}", shown(name), expected) for name in cells if not _CELL_NAME.fullmatch(name))
-    if len(cells) > CELLS_MOST:
-        problems.append(Problem(key, f"has {len(cells)} cells; a proxy follows at most {CELLS_MOST}"))
+    if len(cells) > MAX_CELLS:
+        problems.append(Problem(key, f"has {len(cells)} cells; a proxy follows at most {MAX_CELLS}"))
     return dict(cells)
 
 

@@ -9,7 +9,7 @@ from znoded.common.login_schemes import REQUIRABLE
 from znoded.config import values
 from znoded.config.old_ensemble import migration_problems
 from znoded.config.protections import protection_problems
-from znoded.config.schema import CELL_COMMAND_BYTES_MOST, ELECTION_HEARTBEATS, Config
+from znoded.config.schema import ELECTION_HEARTBEATS, MAX_CLUSTER_COMMAND_BYTES, Config
 from znoded.config.several_cells import cell_problems
 from znoded.config.values import Problem, shown, wrong
 
@@ -19,17 +19,17 @@ def contradictions(config: Config) -> Iterator[Problem]:
     if not config.client.listen and not config.client.tls_listen:
         yield Problem("client.listen", 'no client listener: set one here, such as ["tcp:2181"], or in [client.tls]')
     if config.session_timeout_min_ms > config.session_timeout_max_ms:
-        greatest = f"at most {config.session_timeout_max_ms} ms, the maximum session timeout"
-        yield wrong("limits.session_timeout_min_ms", f"{config.session_timeout_min_ms} ms", greatest)
-    yield from _contradictions_of_listeners(config)
-    yield from _contradictions_in_the_cell(config)
-    yield from _contradictions_of_protections(config)
+        expected = f"at most {config.session_timeout_max_ms} ms, the maximum session timeout"
+        yield wrong("limits.session_timeout_min_ms", f"{config.session_timeout_min_ms} ms", expected)
+    yield from _listener_conflicts(config)
+    yield from _cluster_conflicts(config)
+    yield from _security_conflicts(config)
     yield from protection_problems(config)
     yield from migration_problems(config)
     yield from cell_problems(config)
 
 
-def _contradictions_of_protections(config: Config) -> Iterator[Problem]:
+def _security_conflicts(config: Config) -> Iterator[Problem]:
     for name, table in config.tls_tables.items():
         yield from table.problems(f"{name}.tls")
         if name not in ("client", "cluster") and (getattr(config, name).listen or "").startswith("ssl:"):
@@ -40,39 +40,39 @@ def _contradictions_of_protections(config: Config) -> Iterator[Problem]:
         yield Problem("audit.file", "needs audit.enabled = true")
     if config.auth.kerberos:
         yield from config.auth.kerberos.problems("auth.kerberos")
-    yield from _contradictions_of_the_admin_login(config)
+    yield from _admin_login_conflicts(config)
     required = [REQUIRABLE[name] for name in config.auth.require]
     if required and not any(scheme.is_enabled(config) for scheme in required):
         missing = " or ".join(scheme.needs for scheme in required)
         yield Problem("auth.require", f"no client could log in: it needs {missing}")
 
 
-def _contradictions_of_the_admin_login(config: Config) -> Iterator[Problem]:
+def _admin_login_conflicts(config: Config) -> Iterator[Problem]:
     admin, auth = config.admin, config.auth
     needs = {
         "digest": (auth.super_digest or admin.digest_users, "auth.super_digest or admin.digest_users"),
         "sasl": (auth.sasl_users, "auth.sasl_users"),
         "kerberos": (auth.kerberos, "[auth.kerberos]"),
-        "x509": (admin.tls and admin.tls.asks_for != "none", "[admin.tls] with client_ca"),
+        "x509": (admin.tls and admin.tls.auth_mode != "none", "[admin.tls] with client_ca"),
     }
-    for scheme, (is_there, needed) in needs.items():
-        if scheme in admin.require and not is_there:
+    for scheme, (is_configured, needed) in needs.items():
+        if scheme in admin.require and not is_configured:
             yield Problem("admin.require", f"nobody could log in with {scheme}: it needs {needed}")
     if admin.digest_users and "digest" not in admin.require:
         yield Problem("admin.digest_users", 'has no effect without "digest" in admin.require')
 
 
-def _contradictions_of_listeners(config: Config) -> Iterator[Problem]:
+def _listener_conflicts(config: Config) -> Iterator[Problem]:
     """Yield a problem for each listener whose port and interface another listener already uses."""
-    taken: dict[str, values.Place] = {}
+    taken: dict[str, values.BindAddress] = {}
     for key, endpoint in listeners(config):
-        place = values.place_of(endpoint)
-        if place is None:
+        bind = values.bind_address(endpoint)
+        if bind is None:
             continue
-        other = next((other for other, where in taken.items() if place.collides(where)), None)
+        other = next((other for other, where in taken.items() if bind.collides(where)), None)
         if other:
             yield wrong(key, shown(endpoint), f"a different port or interface from {other}")
-        taken[key] = place
+        taken[key] = bind
 
 
 def listeners(config: Config) -> Iterator[tuple[str, str]]:
@@ -87,17 +87,19 @@ def listeners(config: Config) -> Iterator[tuple[str, str]]:
     yield from ((f"proxy.cells.{name}.listen", cell.listen) for name, cell in config.proxy.cells.items() if cell.listen)
 
 
-def _contradictions_in_the_cell(config: Config) -> Iterator[Problem]:
+def _cluster_conflicts(config: Config) -> Iterator[Problem]:
     cell, members = config.cell, config.cell.members
     if cell.election_ms < ELECTION_HEARTBEATS * cell.heartbeat_ms:
-        least_ms = ELECTION_HEARTBEATS * cell.heartbeat_ms
+        min_ms = ELECTION_HEARTBEATS * cell.heartbeat_ms
         yield wrong(
-            "cluster.election_ms", f"{cell.election_ms} ms", f"at least {least_ms} ms, {ELECTION_HEARTBEATS} heartbeats"
+            "cluster.election_ms", f"{cell.election_ms} ms", f"at least {min_ms} ms, {ELECTION_HEARTBEATS} heartbeats"
         )
     limits = config.limits
-    if members and limits.frame_bytes + limits.identity_bytes_per_connection > CELL_COMMAND_BYTES_MOST:
-        most = f"at most {CELL_COMMAND_BYTES_MOST} bytes in a cluster, limits.identity_bytes_per_connection included"
-        yield wrong("limits.frame_bytes", f"{limits.frame_bytes} bytes", most)
+    if members and limits.frame_bytes + limits.identity_bytes_per_connection > MAX_CLUSTER_COMMAND_BYTES:
+        expected = (
+            f"at most {MAX_CLUSTER_COMMAND_BYTES} bytes in a cluster, limits.identity_bytes_per_connection included"
+        )
+        yield wrong("limits.frame_bytes", f"{limits.frame_bytes} bytes", expected)
     if members and config.member not in members:
         yield Problem(
             "member", f"{config.member} is not in cluster.members, which lists {', '.join(map(str, members))}"

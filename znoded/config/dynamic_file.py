@@ -19,7 +19,7 @@ from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes
 #: Keys of zoo.cfg that the dynamic file replaces.
 _MEMBERSHIP_KEY = re.compile(r"(zookeeper\.)?((server|group|weight)\..*|dynamicConfigFile|peerType)")
 _CLIENT_PORT_KEY = re.compile(r"(zookeeper\.)?clientPort(Address)?")
-_MARKS = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
+_BOM_ENCODINGS = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
 _SERVER_KEY = re.compile(r"server\.([0-9]{1,3})")
 _VERSIONED_NAME = re.compile(r".*\.dynamic\.[0-9a-f]+")
 
@@ -96,7 +96,7 @@ class DynamicFile:
 def _read(path: str) -> tuple[str, str]:
     """Return a file's text, and the encoding with which to write it back unchanged."""
     content = read_bytes(path, MAX_TEXT_BYTES)
-    encoding = next((name for mark, name in _MARKS.items() if content.startswith(mark)), "latin-1")
+    encoding = next((name for mark, name in _BOM_ENCODINGS.items() if content.startswith(mark)), "latin-1")
     return content.decode(encoding, "surrogateescape"), encoding
 
 

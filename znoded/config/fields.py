@@ -74,7 +74,7 @@ def read_section(kind: type[Section], table: object, at: str, problems: list[Pro
     known_before = len(problems)
     prefix = f"{at}." if at else ""
     keys = {name_in_files(key): key for key in dataclasses.fields(kind)}  # type: ignore[arg-type]
-    problems.extend(Problem(f"{prefix}{name}", _unknown(name, keys)) for name in table if name not in keys)
+    problems.extend(Problem(f"{prefix}{name}", _unknown_key_message(name, keys)) for name in table if name not in keys)
     values = {}
     for name, key in keys.items():
         if name in table:
@@ -84,6 +84,6 @@ def read_section(kind: type[Section], table: object, at: str, problems: list[Pro
     return kind(**values) if len(problems) == known_before else None
 
 
-def _unknown(name: str, keys: Mapping[str, object]) -> str:
+def _unknown_key_message(name: str, keys: Mapping[str, object]) -> str:
     near = difflib.get_close_matches(name, keys, n=1)
     return "unknown key" + (f"; did you mean {near[0]}?" if near else f"; the keys are {', '.join(keys)}")

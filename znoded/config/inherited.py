@@ -36,17 +36,17 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
             continue
         value = settings[path]
         if key not in own_keys or (key in _CAPPED and isinstance(value, int) and value < attrgetter(path)(config)):
-            config = _replaced(config, path.split("."), key, value, problems)
+            config = _with_value(config, path.split("."), key, value, problems)
     if problems := problems or list(contradictions(config)):
         raise ConfigError("the proxy's configuration with the settings of its cluster", problems)
     return config
 
 
-def _replaced(table: Any, names: list[str], key: str, value: object, problems: list[Problem]) -> Any:
+def _with_value(table: Any, names: list[str], key: str, value: object, problems: list[Problem]) -> Any:
     """Validate `value`, and return a copy of `table` with that value at the attribute path `names`."""
     name, *inner = names
     if inner:
-        value = _replaced(getattr(table, name), inner, key, value, problems)
+        value = _with_value(getattr(table, name), inner, key, value, problems)
     else:
         (field,) = (field for field in dataclasses.fields(table) if field.name == name)
         value = field.metadata["read"](value, key, problems)

@@ -10,7 +10,7 @@ from typing import Any
 from znoded.common.addresses import is_loopback
 from znoded.config.schema import Config
 from znoded.config.tls_tables import TlsTable
-from znoded.config.values import EVERY_WORD, place_of
+from znoded.config.values import EVERY_WORD, bind_address
 
 #: The key under which an upstream sends the result of `exposure_of` to its proxies.
 EXPOSURE = "exposure"
@@ -29,7 +29,7 @@ def exposure_of(config: Config) -> dict[str, int]:
     tables = [table for table in (config.client.tls, config.api.tls) if table]
     has = {
         "TLS for clients": bool(tables),
-        "client certificates": any(table.asks_for == "need" for table in tables),
+        "client certificates": any(table.auth_mode == "need" for table in tables),
         "admin.require": bool(config.admin.require),
     }
     return {name: int(reach) for name, reach in _reach_without(config).items() if has[name]}
@@ -47,19 +47,19 @@ def laxer_than(config: Config, settings: Mapping[str, Any]) -> list[str]:
         for name, reach in _reach_without(config).items()
         if isinstance(exposure.get(name), int) and reach > exposure[name]
     ]
-    return [*(key for key, is_laxer in _compared(config, settings) if is_laxer), *lacking]
+    return [*(key for key, is_laxer in _compare_keys(config, settings) if is_laxer), *lacking]
 
 
-def _compared(config: Config, settings: Mapping[str, Any]) -> Iterator[tuple[str, bool]]:
-    def theirs(key: str) -> set[str]:
+def _compare_keys(config: Config, settings: Mapping[str, Any]) -> Iterator[tuple[str, bool]]:
+    def upstream(key: str) -> set[str]:
         value = settings.get(key)
         return set(map(str, value)) if isinstance(value, list | tuple) else set()
 
-    auth, words = config.auth, theirs("words.allow")
+    auth, words = config.auth, upstream("words.allow")
     yield "auth.skip_acl", auth.skip_acl and not settings.get("auth.skip_acl")
     for key, own in ("auth.require", auth.require), ("auth.ensemble_names", auth.ensemble_names):
-        yield key, bool(theirs(key)) and not (own and theirs(key).issuperset(own))
-    yield "auth.superusers", not theirs("auth.superusers").issuperset(auth.superusers)
+        yield key, bool(upstream(key)) and not (own and upstream(key).issuperset(own))
+    yield "auth.superusers", not upstream("auth.superusers").issuperset(auth.superusers)
     yield "auth.super_digest", auth.super_digest not in (None, settings.get("auth.super_digest"))
     yield "audit.enabled", bool(settings.get("audit.enabled")) and not config.audit.enabled
     yield "words.allow", EVERY_WORD not in words and not words.issuperset(config.words.allow)
@@ -74,17 +74,17 @@ def _reach_without(config: Config) -> dict[str, Reach]:
         ports.append((api.listen, None if api.tls and api.tls.port_unification else api.tls))
     return {
         "TLS for clients": _reach(each for each, tls in ports if not (tls or each.startswith("ssl:"))),
-        "client certificates": _reach(each for each, tls in ports if not (tls and tls.asks_for == "need")),
+        "client certificates": _reach(each for each, tls in ports if not (tls and tls.auth_mode == "need")),
         "admin.require": _reach([config.admin.listen] if config.admin.listen and not config.admin.require else []),
     }
 
 
 def _reach(endpoints: Iterable[str]) -> Reach:
-    def of(endpoint: str) -> Reach:
+    def reach_of(endpoint: str) -> Reach:
         if endpoint.startswith("ssl:"):  # `bind_address` would load the certificate again
             endpoint = "tcp:0" + "".join(re.findall(r":interface=(?:\\.|[^:])*", endpoint))
-        place = place_of(endpoint)
-        is_local = is_loopback(place.interface) if place else endpoint.startswith("unix:")
+        bind = bind_address(endpoint)
+        is_local = is_loopback(bind.interface) if bind else endpoint.startswith("unix:")
         return Reach.THIS_MACHINE if is_local else Reach.NETWORK
 
-    return max(map(of, endpoints), default=Reach.NOBODY)
+    return max(map(reach_of, endpoints), default=Reach.NOBODY)

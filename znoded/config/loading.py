@@ -79,7 +79,7 @@ def parse(
         advice = "[cell] is the former name of [cluster], and both are given: move its keys and tables to [cluster]"
         raise ConfigError(source, [*problems, Problem("cell", advice)])
     current = {current_name(name): value for name, value in table.items()}
-    merged = _merged(current, {current_name(dotted): value for dotted, value in (overrides or {}).items()})
+    merged = _with_overrides(current, {current_name(dotted): value for dotted, value in (overrides or {}).items()})
     reading = contextvars.copy_context()
     if table.get("paths_relative_to_file") is True:
         reading.run(BASE_DIRECTORY.set, os.path.dirname(source))
@@ -111,7 +111,7 @@ def _as_written(dotted: str, origins: Mapping[str, str]) -> str:
     return dotted
 
 
-def _merged(table: Mapping[str, object], overrides: Mapping[str, object]) -> dict[str, object]:
+def _with_overrides(table: Mapping[str, object], overrides: Mapping[str, object]) -> dict[str, object]:
     """Return a copy of the nested tables with the dotted keys of `overrides` applied."""
     merged = dict(table)
     for dotted, value in overrides.items():
@@ -120,5 +120,5 @@ def _merged(table: Mapping[str, object], overrides: Mapping[str, object]) -> dic
         if not rest:
             merged[name] = value
         elif isinstance(inner, dict):
-            merged[name] = _merged(inner, {rest: value})
+            merged[name] = _with_overrides(inner, {rest: value})
     return merged

@@ -12,7 +12,7 @@ BASE_BYTES = 96 * MIB
 #: The process memory at which buffers reach their full sizes. Below it they shrink in proportion.
 FULL_BUFFERS_AT_BYTES = 2048 * MIB
 #: A buffer holds at least one request of the default size.
-BUFFER_BYTES_LEAST = MIB
+MIN_BUFFER_BYTES = MIB
 #: The limit on changes held in memory until a checkpoint: its full size, and its minimum.
 UNSTORED_BYTES, MIN_UNSTORED_BYTES = 128 * MIB, 16 * MIB
 #: The memory assumed for a process that has no limit.
@@ -45,7 +45,7 @@ def unstored_limit_bytes(config: Config) -> int:
     return max(buffer_bytes(config, UNSTORED_BYTES), MIN_UNSTORED_BYTES)
 
 
-def tree_room_bytes(config: Config, memory_bytes: int) -> int:
+def tree_capacity_bytes(config: Config, memory_bytes: int) -> int:
     """Return the tree's memory capacity: the largest estimated size it may have in a process with `memory_bytes`.
 
     The rest is `BASE_BYTES`, up to a quarter for buffers, and an eighth for clients and heap fragmentation. A lower
@@ -58,10 +58,10 @@ def tree_room_bytes(config: Config, memory_bytes: int) -> int:
 
 def buffer_bytes(config: Config, full_bytes: int) -> int:
     """Return a buffer's size: `full_bytes`, scaled down if the process has little memory."""
-    return min(full_bytes, max(full_bytes * process_bytes(config) // FULL_BUFFERS_AT_BYTES, BUFFER_BYTES_LEAST))
+    return min(full_bytes, max(full_bytes * process_bytes(config) // FULL_BUFFERS_AT_BYTES, MIN_BUFFER_BYTES))
 
 
-def fitted(config: Config, memory_bytes: int) -> Config:
+def fit_to_memory(config: Config, memory_bytes: int) -> Config:
     """Return `config` limited to `memory_bytes` per process, with buffers of default size scaled down to fit."""
     config = replace(config, limits=replace(config.limits, memory_bytes=memory_bytes * process_count(config)))
     tables: dict[str, Any] = {}

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
-from znoded.common.addresses import HOST, PORT_MOST, bracketed
+from znoded.common.addresses import HOST, MAX_PORT, bracketed
 from znoded.config import zoo_cfg
 from znoded.config.schema import Config
 from znoded.config.values import Problem
@@ -192,8 +192,8 @@ def _interface(text: str) -> str:
 def _lines(file: Translation) -> Iterator[tuple[int, ServerLine]]:
     for key in file.matching(r"server\.\+?[0-9]{1,18}"):
         line = file.get(key, server_line)
-        if line and max(line.port, line.client_port or 0, line.secure_port or 0) > PORT_MOST:
-            file.refuse(key, f"has a port above {PORT_MOST}")
+        if line and max(line.port, line.client_port or 0, line.secure_port or 0) > MAX_PORT:
+            file.refuse(key, f"has a port above {MAX_PORT}")
         elif line and line.host in WILDCARDS:  # a member would connect to its own host, and find the client port closed
             file.refuse(key, f"has the host {line.host}: in this copy, write the host at which the members reach it")
         elif line:

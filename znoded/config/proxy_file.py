@@ -34,7 +34,7 @@ def load_proxy(path: str | None, overrides: Mapping[str, object]) -> ProxyFile:
 
 def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], source: str) -> ProxyFile:
     """Build a proxy's configuration from parsed TOML. `source` names the file in errors. Raises ConfigError."""
-    own_keys = frozenset(map(current_name, (*_dotted(table), *overrides)))
+    own_keys = frozenset(map(current_name, (*_dotted_keys(table), *overrides)))
     defaults = {key: value for key, value in DEFAULTS.items() if key not in own_keys}
     config = parse(table, {**defaults, **overrides}, source=source)
     if not config.is_proxy:
@@ -48,7 +48,7 @@ def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], so
     return ProxyFile(config, own_keys, notes)
 
 
-def _dotted(table: Mapping[str, object]) -> Iterator[str]:
+def _dotted_keys(table: Mapping[str, object]) -> Iterator[str]:
     for name, value in table.items():
         yield name
         if isinstance(value, dict):

@@ -23,14 +23,14 @@ HARMLESS_WORDS = ("ruok", "srvr", "stat", "mntr", "conf", "envi", "isro", "cons"
 ADMIN_SCHEMES = ("digest", "sasl", "kerberos", "x509", "token")
 
 MIB = 1 << 20
-FRAME_BYTES_MOST = 64 * MIB
-WORKERS_MOST = 64
+MAX_FRAME_BYTES = 64 * MIB
+MAX_WORKERS = 64
 HOUR_MS = 3_600_000
 INT32_MAX = (1 << 31) - 1
 #: The minimum election timeout, in heartbeat intervals. With less, one late heartbeat would trigger an election.
 ELECTION_HEARTBEATS = 4
 #: The largest command in a cluster. It must fit into a 16 MiB peer frame together with a batch of other commands.
-CELL_COMMAND_BYTES_MOST = 14 * MIB
+MAX_CLUSTER_COMMAND_BYTES = 14 * MIB
 #: The default leader priority. It is above 0 so that a single member can be ranked either up or down.
 DEFAULT_PRIORITY = 100
 NETWORKS = values.list_of(values.network, '["192.0.2.7", "10.0.0.0/24"]')
@@ -47,7 +47,7 @@ class ClientConfig:
     #: The time over which a shutdown gradually closes the connections of ZooKeeper clients and of the HTTP API.
     drain_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="all at once"), 0)
     #: The number of extra processes that serve the connections of these listeners.
-    workers: int = key(values.integer(1, WORKERS_MOST, "", zero="none"), 0)
+    workers: int = key(values.integer(1, MAX_WORKERS, "", zero="none"), 0)
     tls: TlsConfig | None = section(TlsConfig, optional=True)
 
     @property
@@ -131,7 +131,7 @@ class ApiConfig:
 class Limits:
     """The server's resource limits. docs/reference/limits.md says what happens when each is reached."""
 
-    frame_bytes: int = key(values.integer(1024, FRAME_BYTES_MOST, "bytes"), 1_048_575, proxy=OnProxy.CAPPED)
+    frame_bytes: int = key(values.integer(1024, MAX_FRAME_BYTES, "bytes"), 1_048_575, proxy=OnProxy.CAPPED)
     connections_per_address: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 60)
     connections: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 12_000)
     sessions: int = key(values.integer(1, INT32_MAX, "sessions"), 100_000, proxy=OnProxy.INHERITED)
@@ -230,9 +230,9 @@ class MemberConfig:
 def _read_members(value: object, key: str, problems: list[Problem]) -> dict[int, MemberConfig | None] | None:
     expected = f"tables [{key}.1], [{key}.2] and so on"
     members = values.table_of(section_reader(MemberConfig), expected)(value, key, problems) or {}
-    strange = [name for name in members if not (re.fullmatch("0|[1-9][0-9]{0,2}", name) and int(name) <= 254)]
-    problems.extend(wrong(f"{key}.{name}", shown(name), "a number from 0 to 254") for name in strange)
-    return {int(name): member for name, member in sorted(members.items()) if name not in strange}
+    invalid = [name for name in members if not (re.fullmatch("0|[1-9][0-9]{0,2}", name) and int(name) <= 254)]
+    problems.extend(wrong(f"{key}.{name}", shown(name), "a number from 0 to 254") for name in invalid)
+    return {int(name): member for name, member in sorted(members.items()) if name not in invalid}
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.schema import Config
-from znoded.config.values import Problem, place_of, shown, wrong
+from znoded.config.values import Problem, bind_address, shown, wrong
 
 
 def default_cell(config: Config) -> str:
@@ -52,7 +52,7 @@ def cell_problems(config: Config) -> Iterator[Problem]:
         if route.cell is not None and route.cell not in proxy.cells:
             yield wrong(f"{at}.cell", shown(route.cell), names)
         yield from _problems_of_route(config, route, at)
-        earlier = next((number for number in range(index) if _hides(proxy.routes[number], route)), None)
+        earlier = next((number for number in range(index) if _shadows(proxy.routes[number], route)), None)
         if earlier is not None:
             yield Problem(at, f"is never used, because proxy.routes[{earlier}] matches first; swap or remove them")
 
@@ -78,17 +78,17 @@ def _problems_of_route(config: Config, route: RouteConfig, at: str) -> Iterator[
     client, api = config.client, config.api
     api_listen = [api.listen] if api.listen else []
     endpoints = [*client.listen, *client.tls_listen, *api_listen]
-    places = [place_of(endpoint) for endpoint in endpoints]
-    ports = sorted({place.port for place in places if place})
+    binds = [bind_address(endpoint) for endpoint in endpoints]
+    ports = sorted({bind.port for bind in binds if bind})
     is_known = not any(endpoint.startswith("systemd:") for endpoint in endpoints)
     if route.port is not None and is_known and route.port not in ports:
         expected = f"a port of client.listen, client.tls.listen or api.listen ({', '.join(map(str, ports))})"
         yield wrong(f"{at}.port", str(route.port), expected)
         return
     certified = [
-        *(client.tls_listen if client.tls and client.tls.asks_for != "none" else ()),
-        *(client.listen if client.tls and client.tls.asks_for != "none" and client.tls.port_unification else ()),
-        *(api_listen if api.tls and api.tls.asks_for != "none" else ()),
+        *(client.tls_listen if client.tls and client.tls.auth_mode != "none" else ()),
+        *(client.listen if client.tls and client.tls.auth_mode != "none" and client.tls.port_unification else ()),
+        *(api_listen if api.tls and api.tls.auth_mode != "none" else ()),
     ]
     secure = [
         *client.tls_listen,
@@ -104,14 +104,14 @@ def _problems_of_route(config: Config, route: RouteConfig, at: str) -> Iterator[
 
 
 def _has_port(endpoints: Collection[str], port: int | None) -> bool:
-    return any(port is None or place is None or place.port == port for place in map(place_of, endpoints))
+    return any(port is None or bind is None or bind.port == port for bind in map(bind_address, endpoints))
 
 
 def _conditions(route: RouteConfig) -> set[tuple[str, object]]:
-    given = {"port": route.port, "name": (route.server_name or "").lower(), "subject": route.certificate}
-    return {(kind, value) for kind, value in given.items() if value}
+    conditions = {"port": route.port, "name": (route.server_name or "").lower(), "subject": route.certificate}
+    return {(kind, value) for kind, value in conditions.items() if value}
 
 
-def _hides(earlier: RouteConfig, later: RouteConfig) -> bool:
+def _shadows(earlier: RouteConfig, later: RouteConfig) -> bool:
     """Return whether the `earlier` route matches every connection that the `later` route would match."""
     return bool(_conditions(earlier)) and _conditions(earlier) <= _conditions(later)

@@ -52,7 +52,7 @@ class TlsTable:
         raise NotImplementedError
 
     @property
-    def asks_for(self) -> str:
+    def auth_mode(self) -> str:
         """The effective `client_auth`, with its default applied: "need", "want" or "none"."""
         return self.client_auth or ("need" if self.trusted else "none")
 
@@ -71,7 +71,7 @@ class TlsTable:
             yield Problem(f"{at}.{name}", f"{self.certificate} holds no PRIVATE KEY, and no other file is named for it")
         elif pem is not None and b"ENCRYPTED" in pem and not (self.password or self.password_file):
             yield Problem(f"{at}.{name}", "the private key is encrypted, and the configuration has no password for it")
-        if self.asks_for != "none" and not self.trusted:
+        if self.auth_mode != "none" and not self.trusted:
             yield Problem(f"{at}.client_auth", "needs client_ca, the CAs that sign the certificates of clients")
         if (self.crl or self.crl_distribution_points) and not self.trusted:
             yield Problem(f"{at}.crl", "needs client_ca: without it no client is asked for a certificate")
@@ -120,7 +120,7 @@ class CellTlsConfig(TlsTable):
     @property
     def authenticates(self) -> bool:
         """Whether every incoming connection must present a certificate."""
-        return self.asks_for == "need" and not self.port_unification
+        return self.auth_mode == "need" and not self.port_unification
 
     def problems(self, at: str) -> Iterator[Problem]:
         yield from TlsTable.problems(self, at)

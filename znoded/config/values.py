@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IStreamServerEndpointStringParser
 from twisted.internet.protocol import Factory
 from twisted.plugin import getPlugins
 
-from znoded.common.addresses import HOST, PORT_MOST, endpoint_at, is_ip_address, is_port
+from znoded.common.addresses import HOST, MAX_PORT, endpoint_at, is_ip_address, is_port
 from znoded.common.input_files import read_bytes, read_pem_or_der
 from znoded.common.login_schemes import VERIFIED, forms_of
 from znoded.common.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
@@ -35,9 +35,9 @@ HOST_FORM = "the host a name of letters, digits and hyphens between dots, or an 
 PORT_KINDS = ("tcp", "tcp6", "ssl")
 ALL_INTERFACES = frozenset(("", "0.0.0.0", "::"))
 SHA1_BYTES = 20
-SECRET_BYTES_LEAST = 16
-SECRET_BYTES_MOST = 4096
-_SECRET = f"a secret of {SECRET_BYTES_LEAST} to {SECRET_BYTES_MOST} bytes"
+MIN_SECRET_BYTES = 16
+MAX_SECRET_BYTES = 4096
+_SECRET = f"a secret of {MIN_SECRET_BYTES} to {MAX_SECRET_BYTES} bytes"
 _UNITS = {"ms": (duration_ms, DURATION_FORM), "bytes": (size_bytes, SIZE_FORM)}
 #: The base of relative paths while a configuration is parsed; empty for the working directory.
 BASE_DIRECTORY = ContextVar("BASE_DIRECTORY", default="")
@@ -94,62 +94,62 @@ def shown(value: object) -> str:
     return text if len(text) <= 80 else text[:76] + " ..."
 
 
-class Place(NamedTuple):
+class BindAddress(NamedTuple):
     """The port and interface that a listener binds. An empty interface means all interfaces."""
 
     port: int
     interface: str
 
-    def collides(self, other: Place) -> bool:
+    def collides(self, other: BindAddress) -> bool:
         """Return whether the two addresses cannot both be bound. Port 0 picks a free port, so it never collides."""
         if self.port != other.port or self.port == 0 or (":" in self.interface) != (":" in other.interface):
             return False
         return self.interface == other.interface or not ALL_INTERFACES.isdisjoint((self.interface, other.interface))
 
 
-class _PlaceFinder:
+class _DryRunReactor:
     """A fake reactor that returns the address that an endpoint would bind, without listening."""
 
-    def listenTCP(self, port: int, factory: object, backlog: int = 50, interface: str = "") -> Place:
-        return Place(port, interface)
+    def listenTCP(self, port: int, factory: object, backlog: int = 50, interface: str = "") -> BindAddress:
+        return BindAddress(port, interface)
 
     def listenSSL(
         self, port: int, factory: object, contextFactory: object, backlog: int = 50, interface: str = ""
-    ) -> Place:
-        return Place(port, interface)
+    ) -> BindAddress:
+        return BindAddress(port, interface)
 
 
-def place_of(endpoint: str) -> Place | None:
+def bind_address(endpoint: str) -> BindAddress | None:
     """Return the port and interface of a valid endpoint string, or None if it is not a TCP or TLS endpoint."""
     if endpoint.partition(":")[0] not in PORT_KINDS:
         return None
-    places: list[Place] = []
-    serverFromString(_PlaceFinder(), endpoint).listen(Factory()).addCallback(places.append)
-    return places[0]
+    binds: list[BindAddress] = []
+    serverFromString(_DryRunReactor(), endpoint).listen(Factory()).addCallback(binds.append)
+    return binds[0]
 
 
-def places_of(listen: object) -> list[Place]:
+def bind_addresses(listen: object) -> list[BindAddress]:
     """Return the bind addresses in an unvalidated `listen` value. Skip entries that are invalid or have no port."""
     endpoints = [endpoint(each, "listen", []) for each in (listen if isinstance(listen, list) else [listen])]
-    return [place for each in endpoints if each and (place := place_of(each))]
+    return [bind for each in endpoints if each and (bind := bind_address(each))]
 
 
 # ---- readers with parameters
 
 
-def integer(least: int, most: int, unit: str, *, zero: str | None = None) -> Reader:
+def integer(low: int, high: int, unit: str, *, zero: str | None = None) -> Reader:
     """Return a reader for an integer in the given range. If `zero` is set, 0 is also valid, and `zero` describes it.
 
     If `unit` is `ms` or `bytes`, the value may also be a string with a unit, such as "2s".
     """
-    expected = f"a whole number from {least} to {most}{unit and f', in {unit}'}" + (f", or 0: {zero}" if zero else "")
+    expected = f"a whole number from {low} to {high}{unit and f', in {unit}'}" + (f", or 0: {zero}" if zero else "")
 
     def convert(value: object) -> int:
         if isinstance(value, str) and unit in _UNITS and re.search("[0-9]", value):
             parse, form = _UNITS[unit]
             if (value := parse(value)) is None:
                 raise ValueError(f"{expected}; or, in quotes, {form}")
-        if isinstance(value, int) and not isinstance(value, bool) and (least <= value <= most or (zero and value == 0)):
+        if isinstance(value, int) and not isinstance(value, bool) and (low <= value <= high or (zero and value == 0)):
             return value
         raise ValueError
 
@@ -238,14 +238,14 @@ def read_secret(path: str) -> bytes:
     """Read a secret file, stripping whitespace. Raises ValueError if it is unreadable, or has a bad mode or size."""
     try:
         mode = os.stat(path).st_mode
-        secret = read_bytes(path, SECRET_BYTES_MOST).strip()
+        secret = read_bytes(path, MAX_SECRET_BYTES).strip()
     except OSError as error:
         raise ValueError(f"a file with {_SECRET} ({path}: {error.strerror})") from error
     if mode & (stat.S_IWOTH if _is_container_secret(path) else stat.S_IRWXO):
         raise ValueError(
             f"a file that only its owner and group may use, but its mode is {stat.S_IMODE(mode):04o}: chmod 600 {path}"
         )
-    if len(secret) < SECRET_BYTES_LEAST:
+    if len(secret) < MIN_SECRET_BYTES:
         raise ValueError(f"a file with {_SECRET}")
     return secret
 
@@ -279,7 +279,7 @@ def _readable_file(value: object) -> str:
 
 
 def _secret(value: object) -> str:
-    if SECRET_BYTES_LEAST <= len(_text(value).encode()) <= SECRET_BYTES_MOST:
+    if MIN_SECRET_BYTES <= len(_text(value).encode()) <= MAX_SECRET_BYTES:
         return str(value)
     raise ValueError
 
@@ -328,7 +328,7 @@ def _endpoint(value: object) -> str:
     port = rest.partition(":")[0]
     try:
         if kind in PORT_KINDS and not is_port(port):
-            raise ValueError(f"a port from 0 to {PORT_MOST}")
+            raise ValueError(f"a port from 0 to {MAX_PORT}")
         serverFromString(None, text)  # parsing needs no reactor
     except Exception as error:
         why = re.sub(r"^_\w+\(\) (got an )?", "", str(error))  # drop the name of Twisted's internal parser
@@ -365,7 +365,7 @@ def _word(value: object) -> str:
 
 def _address(value: object) -> str:
     match = re.fullmatch(rf"{HOST}:([0-9]{{1,5}})", _text(value))
-    if match and 1 <= int(match[1]) <= PORT_MOST:
+    if match and 1 <= int(match[1]) <= MAX_PORT:
         return match[0]
     raise ValueError
 
@@ -418,7 +418,7 @@ text = _reader(_text, "a non-empty string")
 password = _reader(_text, "a non-empty string", secret=True)
 super_digest = _reader(_super_digest, 'user:base64(SHA-1("user:password")), as ZooKeeper\'s superDigest', secret=True)
 word = _reader(_word, f'"*" for all, or one of {", ".join(FOUR_LETTER_WORDS)}')
-secret = _reader(_secret, f"a text of {SECRET_BYTES_LEAST} to {SECRET_BYTES_MOST} bytes", secret=True)
+secret = _reader(_secret, f"a text of {MIN_SECRET_BYTES} to {MAX_SECRET_BYTES} bytes", secret=True)
 store_file = pem_file("CERTIFICATE", or_store=True)
 readable_file = _reader(_readable_file, "the path of a file")
 superuser = _reader(_matching(f"({'|'.join(VERIFIED)}):.+"), forms_of(VERIFIED.values()))

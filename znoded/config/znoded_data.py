@@ -8,7 +8,7 @@ from znoded.common.volume import contents_of
 
 #: The glob for the members' configuration files in the directory of `znoded serve --members`.
 MEMBER_FILES = "member-*/member.toml"
-_META_BYTES_MOST = 4096
+_MAX_META_BYTES = 4096
 
 
 def is_znoded_directory(path: str) -> bool:
@@ -20,7 +20,7 @@ def is_cluster_directory(path: str) -> bool:
     """Return whether the data directory belongs to a cluster member, and so cannot be used standalone."""
     try:
         with open(os.path.join(path, "meta"), "rb") as file:
-            return b"\nincarnation " in file.read(_META_BYTES_MOST)
+            return b"\nincarnation " in file.read(_MAX_META_BYTES)
     except (OSError, ValueError):
         return False
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 from znoded.container.environment import Environment, Line
 
-_OF_TLS = """clientAuth keyStore.location keyStore.password keyStore.type trustStore.location trustStore.password
+_TLS_KEYS = """clientAuth keyStore.location keyStore.password keyStore.type trustStore.location trustStore.password
     trustStore.type enabledProtocols ciphersuites context.supplier.class hostnameVerification clientHostnameVerification
     crl ocsp protocol handshakeDetectionTimeoutMillis"""
-_OTHERS = """tickTime initLimit syncLimit globalOutstandingLimit preAllocSize snapCount traceFile maxClientCnxns
+_OTHER_KEYS = """tickTime initLimit syncLimit globalOutstandingLimit preAllocSize snapCount traceFile maxClientCnxns
     clientPortAddress minSessionTimeout maxSessionTimeout autopurge.snapRetainCount autopurge.purgeInterval syncEnabled
     electionAlg leaderServes cnxTimeout forceSync jute.maxbuffer fsync.warningthresholdms skipACL quorumListenOnAllIPs
     clientCnxnSocket serverCnxnSocket serverCnxnFactory secureClientPort secureClientPortAddress client.portUnification
@@ -22,25 +22,25 @@ _OTHERS = """tickTime initLimit syncLimit globalOutstandingLimit preAllocSize sn
     kerberos.removeHostFromPrincipal kerberos.removeRealmFromPrincipal maxCnxns"""
 
 
-def _letters(name: str) -> str:
+def _normalize(name: str) -> str:
     """Normalize a variable name or a zoo.cfg key so that the two compare equal. Confluent spells OCSP as OCPS."""
     return re.sub("[_.]", "", name.lower()).replace("ocps", "ocsp")
 
 
 _KEYS = {
-    _letters(key): key
-    for key in (*_OTHERS.split(), *(f"{tls}.{key}" for tls in ("ssl", "ssl.quorum") for key in _OF_TLS.split()))
+    _normalize(key): key
+    for key in (*_OTHER_KEYS.split(), *(f"{tls}.{key}" for tls in ("ssl", "ssl.quorum") for key in _TLS_KEYS.split()))
 }
 
 
 def lines(environment: Environment) -> Iterator[Line]:
     """Yield the zoo.cfg lines for Confluent's variables, except the servers, the server id and the plain port."""
     for name in environment.names("ZOOKEEPER_"):
-        letters = _letters(name.removeprefix("ZOOKEEPER_"))
-        if key := _KEYS.get(letters):
+        normalized = _normalize(name.removeprefix("ZOOKEEPER_"))
+        if key := _KEYS.get(normalized):
             yield environment.line(name, key)
-        elif letters.startswith("authprovider"):
-            yield environment.line(name, f"authProvider.{letters.removeprefix('authprovider')}")
+        elif normalized.startswith("authprovider"):
+            yield environment.line(name, f"authProvider.{normalized.removeprefix('authprovider')}")
     for name, key in ("ZOOKEEPER_GROUPS", "group"), ("ZOOKEEPER_WEIGHTS", "weight"):
         for number, value in enumerate(environment.get(name).split(";"), 1):
             yield Line(name, f"{key}.{number}", value.strip())

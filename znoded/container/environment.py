@@ -46,11 +46,11 @@ class Environment:
             for name, value in sorted(variables.items())
             if not _SERVICE_LINK.fullmatch(name) and not value.startswith("tcp://")
         }
-        self._asked: set[str] = set()
+        self._accessed: set[str] = set()
 
     def secret(self, name: str) -> str:
         """Return a variable's value joined into one line, keeping quotes and inner spaces. Raises ContainerError."""
-        self._asked |= {name, f"{name}_FILE"}
+        self._accessed |= {name, f"{name}_FILE"}
         if path := self._values.pop(f"{name}_FILE", ""):
             try:
                 self._values[name] = read_text(_unquoted(path)).strip()
@@ -75,7 +75,7 @@ class Environment:
 
     def unused(self) -> Iterator[str]:
         """Yield the names of the `ZOO_*` and `ZOOKEEPER_*` variables that have not been read."""
-        return (name for name in (*self.names("ZOO_"), *self.names("ZOOKEEPER_")) if name not in self._asked)
+        return (name for name in (*self.names("ZOO_"), *self.names("ZOOKEEPER_")) if name not in self._accessed)
 
     def protects(self, name: str) -> bool:
         """Return whether a variable's name looks like a security setting, and its value does not turn it off."""

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from znoded.common.volume import CATCHING_UP_FILE
-from znoded.common.word_client import ask_word, mode_in
+from znoded.common.word_client import parse_mode, send_word
 from znoded.container import ContainerError
 
 TIMEOUT_S = 4
@@ -54,17 +54,17 @@ def record(listeners: Listeners) -> None:
         json.dump(listeners, file)
 
 
-def _recorded() -> Listeners:
+def _load_listeners() -> Listeners:
     for directory in _scratch_directories():
         with suppress(OSError, ValueError), open(os.path.join(directory, _RECORD)) as file:
             return Listeners(*json.load(file))
     return Listeners()
 
 
-def _ask(host: str, port: int, request: bytes) -> str:
+def _query(host: str, port: int, request: bytes) -> str:
     """Send `request`, and return the response up to end of stream. An empty request only tests the connection."""
     try:
-        return ask_word((host, port), request, TIMEOUT_S)
+        return send_word((host, port), request, TIMEOUT_S)
     except OSError as error:
         raise ContainerError(f"no answer from {host}:{port}: {error.strerror or error}") from error
 
@@ -75,22 +75,24 @@ def health() -> int:
     The server must respond. A standalone server must also be serving, and a cluster member must have caught up.
     A member needs no quorum: Swarm gives a container its DNS name only once it is healthy, and restarts it otherwise.
     """
-    at = _recorded()
-    answer = _ask(at.client_host, at.client_port, b"" if at.is_tls else b"srvr")
-    print(answer, end="")
-    if os.path.exists(os.path.join(at.data_dir or os.environ.get("ZOO_DATA_DIR", "/data"), CATCHING_UP_FILE)):
+    server = _load_listeners()
+    response = _query(server.client_host, server.client_port, b"" if server.is_tls else b"srvr")
+    print(response, end="")
+    if os.path.exists(os.path.join(server.data_dir or os.environ.get("ZOO_DATA_DIR", "/data"), CATCHING_UP_FILE)):
         raise ContainerError("the member has not caught up with its cluster yet, or does not vote yet")
-    return 0 if at.is_tls or "\nMode: " in answer or (answer and not at.is_standalone) else 1
+    return 0 if server.is_tls or "\nMode: " in response or (response and not server.is_standalone) else 1
 
 
 def status() -> int:
     """Emulate `zkServer.sh status`: print the mode and return 0. Raises ContainerError unless the server serves."""
-    at = _recorded()
-    if not at.is_tls:
-        mode = mode_in(_ask(at.client_host, at.client_port, b"srvr"))
-    elif at.admin_port:
-        answer = _ask(at.admin_host, at.admin_port, b"GET /commands/srvr HTTP/1.0\r\nHost: localhost\r\n\r\n")
-        mode = found[1] if (found := re.search(r'"server_state": ?"([\w-]+)"', answer)) else ""
+    server = _load_listeners()
+    if not server.is_tls:
+        mode = parse_mode(_query(server.client_host, server.client_port, b"srvr"))
+    elif server.admin_port:
+        response = _query(
+            server.admin_host, server.admin_port, b"GET /commands/srvr HTTP/1.0\r\nHost: localhost\r\n\r\n"
+        )
+        mode = found[1] if (found := re.search(r'"server_state": ?"([\w-]+)"', response)) else ""
     else:
         raise ContainerError("zkServer.sh status needs a client port or an admin port without TLS")
     if not mode:

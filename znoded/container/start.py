@@ -10,7 +10,7 @@ from znoded.common.atomic_file import atomic_file
 from znoded.common.input_files import read_text
 from znoded.common.volume import KEEP_LOG_FILE
 from znoded.config import Config, ConfigError, load_zoo_cfg, zoo_cfg
-from znoded.config.values import place_of
+from znoded.config.values import bind_address
 from znoded.config.znoded_data import is_znoded_directory
 from znoded.config.zoo_cfg.servers import WILDCARDS
 from znoded.config.zoo_cfg.sources import JAAS_FILE, SCRIPTS
@@ -31,13 +31,13 @@ def prepare_server(options: list[str]) -> list[str]:
     """
     variables = Variables(os.environ)
     if _has_former_volume(variables):
-        user.leave_root(user.FORMER)
+        user.drop_root(user.FORMER)
         warn(f"the volume at {os.path.dirname(volumes.FORMER_DATA_DIR)} is used, and the ZOO_ variables are not")
         return [f"--data-dir={volumes.FORMER_DATA_DIR}", "--client=tcp:2181", *options]
     for name in variables.unknown():
         warn(f"{name} has no effect")
     os.environ.update(variables.flags())
-    user.leave_root(variables.user, _volumes(variables))
+    user.drop_root(variables.user, _volumes(variables))
     _provide_jaas(variables.jaas())
     with ExitStack() as undo:  # a rejected value must not stay in a volume, or it would override the correction
         path = _provide_zoo_cfg(variables, undo)
@@ -55,9 +55,9 @@ def prepare_program(name: str, arguments: list[str]) -> None:
     """
     variables = Variables(os.environ)
     if name == "twistd" or (name == "znoded" and _has_former_volume(variables)):
-        user.leave_root(user.FORMER)
+        user.drop_root(user.FORMER)
     elif name == "znoded":
-        user.leave_root(variables.user, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
+        user.drop_root(variables.user, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
     elif not _has_former_volume(variables):
         with suppress(OSError):  # zoo.cfg exists, or the server's startup will write it elsewhere
             _create(_own_zoo_cfg(variables), _zoo_cfg_text(variables), ExitStack())
@@ -77,7 +77,9 @@ def _has_former_volume(variables: Variables) -> bool:
         return False
     if volumes.has_data(volumes.FORMER_DATA_DIR):
         return not any(map(volumes.has_data, variables.own_dirs))
-    is_mounted = os.path.isdir(os.path.dirname(volumes.FORMER_DATA_DIR)) and volumes.is_kept(volumes.FORMER_DATA_DIR)
+    is_mounted = os.path.isdir(os.path.dirname(volumes.FORMER_DATA_DIR)) and volumes.is_persistent(
+        volumes.FORMER_DATA_DIR
+    )
     return is_mounted and not any(map(volumes.has_data, (variables.data_dir, variables.data_log_dir)))
 
 
@@ -149,8 +151,8 @@ def _check_overruled_variables(path: str, variables: Variables) -> None:
             f"{path} exists and lacks {_origins(lost)}: remove the file, or put the settings into it and remove the "
             "variables"
         )
-    if given := [*filter(variables.get, FOR_ZOO_CFG), *(line.variable for line in variables.foreign_lines())]:
-        warn(f"{path} exists, so it counts in place of {', '.join(dict.fromkeys(given))}")
+    if ignored := [*filter(variables.get, FOR_ZOO_CFG), *(line.variable for line in variables.foreign_lines())]:
+        warn(f"{path} exists, so it counts in place of {', '.join(dict.fromkeys(ignored))}")
 
 
 def _origins(lines: Iterable[Line]) -> str:
@@ -203,7 +205,7 @@ def _check_volumes(config: Config, variables: Variables) -> None:
     Keeps a new log in the data directory if only that directory outlives the container.
     """
     used = [path for path in (config.data_dir, config.log.dir) if path]
-    unused = volumes.passed_over(used, variables.own_dirs)
+    unused = volumes.unused_data_dirs(used, variables.own_dirs)
     if others := " and ".join(unused):
         is_empty = not any(map(volumes.has_data, used)) or _hides_writes(config, unused)
         of_znoded = filter(is_znoded_directory, unused)
@@ -219,13 +221,13 @@ def _check_volumes(config: Config, variables: Variables) -> None:
             f"{config.data_dir} has ZooKeeper's snapshots, but its newest writes were in {detached}: mount the old "
             "container's volume there, or a new one to go on without them"
         )
-    if not volumes.is_kept(config.data_dir):
-        if kept := volumes.kept_beside(config.log.dir):
+    if not volumes.is_persistent(config.data_dir):
+        if kept := volumes.persistent_dirs(config.log.dir):
             warn(
                 f"the data is in {config.data_dir}, which is not on a named volume as {kept[0]} is, so it is lost "
                 "with this container's anonymous volumes: take a backup, and restore it into a named volume"
             )
-    elif config.log.dir and not volumes.is_kept(config.log.dir):
+    elif config.log.dir and not volumes.is_persistent(config.log.dir):
         if os.path.exists(os.path.join(config.data_dir, LOCATION_FILE)):
             warn(f"{config.log.dir} is not on a named volume, and the server cannot start without the log in it")
         else:
@@ -255,6 +257,6 @@ def _listeners(config: Config) -> probes.Listeners:
 
 
 def _address(endpoints: Iterable[str]) -> tuple[str, int]:
-    for place in filter(None, map(place_of, endpoints)):
-        return "127.0.0.1" if place.interface in WILDCARDS else place.interface, place.port
+    for bind in filter(None, map(bind_address, endpoints)):
+        return "127.0.0.1" if bind.interface in WILDCARDS else bind.interface, bind.port
     return "", 0

@@ -15,13 +15,13 @@ BITNAMI = (1001, 0)
 FORMER = (10001, 0)
 
 
-def leave_root(user: tuple[int, int], volumes: Iterable[str] = ()) -> None:
+def drop_root(user: tuple[int, int], volumes: Iterable[str] = ()) -> None:
     """If running as root, chown `volumes` and switch to `user`, a (uid, gid) pair. Raises ContainerError."""
     if os.geteuid() != 0:
         return
     uid, gid = user
     for volume in volumes:
-        _give(os.path.realpath(volume), uid)
+        _chown_volume(os.path.realpath(volume), uid)
     try:
         os.setgroups([group for group in os.getgroups() if group != 0])
         os.setgid(gid)
@@ -33,7 +33,7 @@ def leave_root(user: tuple[int, int], volumes: Iterable[str] = ()) -> None:
     os.environ["HOME"] = "/nonexistent"
 
 
-def _give(volume: str, uid: int) -> None:
+def _chown_volume(volume: str, uid: int) -> None:
     """Recursively chown a volume to `uid`. A failure only warns: the file may be read-only, or usable as it is."""
     if volume == "/":
         raise ContainerError("a directory of the server cannot be /")

@@ -89,7 +89,7 @@ class Variables:
 
     def zoo_cfg(self, member: int) -> str:
         """Generate the text of zoo.cfg for the server with the id `member`. Raises ContainerError."""
-        has_log_dir = volumes.is_for_the_log(self.data_log_dir, self.data_dir)
+        has_log_dir = volumes.should_use_log_dir(self.data_log_dir, self.data_dir)
         values = {"dataDir": self.data_dir, "dataLogDir": self.data_log_dir if has_log_dir else ""}
         values |= dict(KEYS.values())
         if self.get("ZOOKEEPER_CLIENT_PORT") or self.get("ZOOKEEPER_SECURE_CLIENT_PORT"):
@@ -106,12 +106,12 @@ class Variables:
 
     def _port(self) -> str:
         """Return the plain client port. As in Confluent's image, it is empty if only the TLS port is configured."""
-        given = [name for name in _PORT if self.get(name)]
-        if self.get("ZOOKEEPER_SECURE_CLIENT_PORT") and "ZOOKEEPER_CLIENT_PORT" not in given:
+        provided = [name for name in _PORT if self.get(name)]
+        if self.get("ZOOKEEPER_SECURE_CLIENT_PORT") and "ZOOKEEPER_CLIENT_PORT" not in provided:
             return ""
-        if wrong := next((name for name in given if name != "ZOO_PORT" and not is_port(self.get(name))), None):
+        if wrong := next((name for name in provided if name != "ZOO_PORT" and not is_port(self.get(name))), None):
             raise ContainerError(f"{wrong} is {shown(self.get(wrong))}: it must be a port")
-        return next(filter(is_port, map(self.get, given)), "2181")
+        return next(filter(is_port, map(self.get, provided)), "2181")
 
     def _extra(self) -> list[str]:
         lines = self.get("ZOO_CFG_EXTRA").split()

@@ -39,25 +39,25 @@ def _mount_of(path: str) -> tuple[str, str]:
     return path, sources.get(path, "")
 
 
-def is_kept(path: str) -> bool:
+def is_persistent(path: str) -> bool:
     """Return whether a directory is on a named volume or a bind mount, and so outlives the container."""
     point, source = _mount_of(path)
     return point != "/" and not _ANONYMOUS.search(source)
 
 
-def _mounted(patterns: Iterable[tuple[str, str]]) -> list[str]:
+def _mounted_dirs(patterns: Iterable[tuple[str, str]]) -> list[str]:
     """Expand (root glob, subpath) pairs, and return the paths that are on a volume mounted at or below their root."""
-    places = (
+    paths = (
         (root, os.path.normpath(f"{root}/{below}")) for each, below in patterns for root in sorted(glob.glob(each))
     )
-    return [path for root, path in places if f"{_mount_of(path)[0]}/".startswith(f"{os.path.realpath(root)}/")]
+    return [path for root, path in paths if f"{_mount_of(path)[0]}/".startswith(f"{os.path.realpath(root)}/")]
 
 
 def conf_dir(own: str) -> str:
     """Return the directory with zoo.cfg and its scripts: `own`, unless only another image's directory has them."""
-    places = (own, *(path for pattern in OTHER_CONF_DIRS for path in sorted(glob.glob(pattern))))
+    paths = (own, *(path for pattern in OTHER_CONF_DIRS for path in sorted(glob.glob(pattern))))
     names = ("zoo.cfg", *SCRIPTS)
-    return next((path for name in names for path in places if os.path.lexists(os.path.join(path, name))), own)
+    return next((path for name in names for path in paths if os.path.lexists(os.path.join(path, name))), own)
 
 
 def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
@@ -65,14 +65,14 @@ def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
 
     Existing data stays where it is. New data goes to a persistent volume if there is one.
     """
-    others, log_dirs = _mounted(OTHER_DATA_DIRS), [log_dir, *_mounted(OTHER_LOG_DIRS)]
+    others, log_dirs = _mounted_dirs(OTHER_DATA_DIRS), [log_dir, *_mounted_dirs(OTHER_LOG_DIRS)]
     with_log = [path for path in log_dirs if os.path.isdir(os.path.join(path, "znoded"))]
     if in_use := [*filter(has_data, (data_dir, *others)), *filter(is_znoded_directory, log_dirs)]:
         chosen = in_use[0] if len(in_use) == 1 else data_dir  # the operator must choose among several
     else:
-        chosen = next(filter(is_kept, (data_dir, *others, *(() if with_log else log_dirs))), data_dir)
+        chosen = next(filter(is_persistent, (data_dir, *others, *(() if with_log else log_dirs))), data_dir)
     if chosen in others:
-        return chosen, [*with_log, *filter(has_data, log_dirs), *filter(is_kept, log_dirs), chosen][0]
+        return chosen, [*with_log, *filter(has_data, log_dirs), *filter(is_persistent, log_dirs), chosen][0]
     return chosen, log_dir if chosen == data_dir else chosen
 
 
@@ -83,7 +83,7 @@ def detached_log(data_dir: str) -> str:
     """
     if find_zookeeper_data(data_dir) and not (is_znoded_directory(data_dir) or _has_logs(data_dir)):
         for root, below in OTHER_LOG_DIRS:
-            if os.path.dirname(data_dir) == root and not _mounted([(root, below)]):
+            if os.path.dirname(data_dir) == root and not _mounted_dirs([(root, below)]):
                 return os.path.join(root, below)
     return ""
 
@@ -94,15 +94,15 @@ def _has_logs(path: str) -> bool:
 
 def is_bitnamis(path: str, own: str) -> bool:
     """Return whether `path` is the mounted data directory of Bitnami's image, and differs from this image's `own`."""
-    return path != own and path in _mounted(OTHER_DATA_DIRS[:1])
+    return path != own and path in _mounted_dirs(OTHER_DATA_DIRS[:1])
 
 
-def kept_beside(log_dir: str | None) -> list[str]:
+def persistent_dirs(log_dir: str | None) -> list[str]:
     """Return the directories on persistent volumes, among `log_dir` and other images' data directories."""
-    return [path for path in (*_mounted(OTHER_DATA_DIRS), log_dir) if path and is_kept(path)]
+    return [path for path in (*_mounted_dirs(OTHER_DATA_DIRS), log_dir) if path and is_persistent(path)]
 
 
-def is_for_the_log(log_dir: str, data_dir: str) -> bool:
+def should_use_log_dir(log_dir: str, data_dir: str) -> bool:
     """Return whether to use `log_dir` as `dataLogDir`. If ZooKeeper has left a log, its location decides.
 
     Many users mount only the data directory. The log then goes there too, or it would be lost with the container.
@@ -113,7 +113,7 @@ def is_for_the_log(log_dir: str, data_dir: str) -> bool:
         return True
     if _has_logs(data_dir):
         return False
-    return is_kept(log_dir) or not is_kept(data_dir)
+    return is_persistent(log_dir) or not is_persistent(data_dir)
 
 
 def has_data(path: str) -> bool:
@@ -121,12 +121,12 @@ def has_data(path: str) -> bool:
     return is_znoded_directory(path) or find_zookeeper_data(path) is not None
 
 
-def passed_over(used: Iterable[str], candidates: Iterable[str]) -> list[str]:
+def unused_data_dirs(used: Iterable[str], candidates: Iterable[str]) -> list[str]:
     """Return the directories that hold data but are not `used`, among `candidates` and other images' directories."""
     in_use = {os.path.realpath(path) for path in used}
-    places = [
+    paths = [
         *candidates,
-        *_mounted(OTHER_DATA_DIRS),
+        *_mounted_dirs(OTHER_DATA_DIRS),
         *(path for pattern in OTHER_IMAGES for path in sorted(glob.glob(pattern))),
     ]
-    return [path for path in dict.fromkeys(places) if os.path.realpath(path) not in in_use and has_data(path)]
+    return [path for path in dict.fromkeys(paths) if os.path.realpath(path) not in in_use and has_data(path)]

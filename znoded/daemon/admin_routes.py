@@ -17,7 +17,7 @@ from znoded.admin.listeners import Metrics
 from znoded.admin.load import LoadReports
 from znoded.admin.sessions import Sessions, expire_error
 from znoded.admin.sizes import SubtreeSizes
-from znoded.admin.status import LookAtReadiness, Status
+from znoded.admin.status import ReadinessCheck, Status
 from znoded.admin.subtree import Subtree
 from znoded.admin.subtree_changes import SubtreeChanges
 from znoded.admin.ui.cluster import ClusterView
@@ -94,7 +94,7 @@ ROUTES = (
         Route("POST", f"/migration/{name}", Migration.step, OPERATOR, SERVER, reword=migration_error)
         for name in MIGRATION_STEPS
     ),
-    Route("POST", "/migration/in-place/look", InPlace.look, OPERATOR, SERVER, is_quiet=True),
+    Route("POST", "/migration/in-place/look", InPlace.read_state, OPERATOR, SERVER, is_quiet=True),
     Route("POST", "/migration/in-place/board", InPlace.set_board, OPERATOR, SERVER),
     Route("POST", "/migration/in-place/take-ports", InPlace.take_ports, OPERATOR, SERVER),
     Route("POST", "/migration/in-place/release-ports", InPlace.release_ports, OPERATOR, SERVER),
@@ -132,7 +132,7 @@ def member_router(config: Config, access: OperatorAccess, handlers: Sequence[obj
     return Router(ROUTES, handlers, process, Gate(lambda: config, access))
 
 
-def proxy_router(proxy: Server[Any], metrics: Collector, readiness: LookAtReadiness) -> Router:
+def proxy_router(proxy: Server[Any], metrics: Collector, readiness: ReadinessCheck) -> Router:
     """Build the admin router of a proxy, or of one cell of a multi-cell proxy."""
     return Router(ROUTES, front_end_handlers(proxy, metrics, readiness), PROXY, _gate(proxy.front_end))
 
@@ -147,7 +147,7 @@ def cells_router(cells: Cells, proxies: Mapping[str, Server[Any]], metrics: Coll
     return Router((*ROUTES, *CELLS_ROUTES), handlers, PROXY, _gate(proxy.front_end), mounts)
 
 
-def front_end_handlers(server: Server[Any], metrics: Collector, readiness: LookAtReadiness) -> list[object]:
+def front_end_handlers(server: Server[Any], metrics: Collector, readiness: ReadinessCheck) -> list[object]:
     """Create the handler objects for the admin routes that both members and proxies serve."""
     front_end, backend = server.front_end, api_backend(server)  # never started, so it cannot write
     reads, words, config = backend.reads, front_end.words, front_end.config

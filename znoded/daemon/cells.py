@@ -50,15 +50,15 @@ def assemble_cells(
         is_default = name == default_cell(config)
         hosting = replace(next_hosting(), has_own_ports=is_default, router=router, cell_name=name, occupancy=occupancy)
         proxy = proxies[name] = assemble(cell_config(config, name), hosting)
-        its = proxy.server.front_end
+        front_end = proxy.server.front_end
         return Cell(
             name,
-            its.state,
-            its.availability,
-            its.connections,
-            its.backend,
+            front_end.state,
+            front_end.availability,
+            front_end.connections,
+            front_end.backend,
             proxy.health,
-            its.words.server,
+            front_end.words.server,
             proxy.status,
         )
 
@@ -90,7 +90,7 @@ def cells_features(process: Process, own_keys: Collection[str] = ()) -> list[Fea
 
     first = [*process_features(process, memory_monitor(process, front_ends)), Feature(may_wait=lambda: True)]
     features = [
-        *workers.around(front_ends, router.start, lambda: list(site.open_channels) if site else []),
+        *workers.features(front_ends, router.start, lambda: list(site.open_channels) if site else []),
         Feature(stop=router.stop),
         *([Feature(stop=site.stop, metrics=[site.metrics])] if site else []),
         *(

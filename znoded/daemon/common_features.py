@@ -138,7 +138,7 @@ class Workers:
     def readiness(self, front_end: FrontEnd[Any]) -> Callable[[], Deferred[str]]:
         return lambda: front_end.role.readiness().addCallback(lambda fault: fault or self.fault())
 
-    def around(
+    def features(
         self,
         front_ends: Sequence[FrontEnd[Any]],
         start: Callable[[], Any],

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred, ensureDeferred, gatherResults, inli
 from twisted.logger import Logger
 
 from znoded.config import Config, Limits
-from znoded.net.open_files import grow_table, room_for_connections
+from znoded.net.open_files import connection_capacity, grow_table
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.net.reactor.interface import Reactor
@@ -215,7 +215,7 @@ class FrontEnd(Generic[BackendT]):
         self._housekeeping.start()
         if self.poller is None:
             return succeed(None)
-        self._leave_room_for_files()
+        self._fit_file_limit()
         self.poller.start()
         opening = self.listeners.open(
             self.config.client, self.connections, self.poller, self.words.is_word, self.handshake.answer_probe
@@ -264,24 +264,24 @@ class FrontEnd(Generic[BackendT]):
         if self.delivery.auditor is not None:
             self.delivery.auditor.server("serverStop", "invoked")
 
-    def _leave_room_for_files(self) -> None:
+    def _fit_file_limit(self) -> None:
         """Cap the client and API connections to fit the open file limit, and warn if that limit is too low."""
-        room = room_for_connections()
+        capacity = connection_capacity()
         if self.config.api.listen:
-            left = room - min(self.state.limits.connections or room, room)
-            self.state.api_connections = min(self.state.api_connections, max(left, room // 2))
-            room -= self.state.api_connections
-        self.admission.cap(room)
+            left = capacity - min(self.state.limits.connections or capacity, capacity)
+            self.state.api_connections = min(self.state.api_connections, max(left, capacity // 2))
+            capacity -= self.state.api_connections
+        self.admission.cap(capacity)
         grow_table()
         is_enough_for_a_proxy = (
-            self.config.is_proxy and not self.state.limits.connections and room >= Limits().connections
+            self.config.is_proxy and not self.state.limits.connections and capacity >= Limits().connections
         )
-        if not (0 < self.state.limits.connections <= room or is_enough_for_a_proxy):
+        if not (0 < self.state.limits.connections <= capacity or is_enough_for_a_proxy):
             log.warn(
                 "limits.connections is {limit}, but the open file limit leaves room for {room}: raise it "
                 "(LimitNOFILE= for systemd, ulimit -n for a shell)",
                 limit=self.state.limits.connections or "0 (no limit)",
-                room=room,
+                room=capacity,
             )
 
     def _dismiss_clients(self) -> None:
@@ -326,7 +326,7 @@ class FrontEnd(Generic[BackendT]):
         """The interval between session reports. It also fits the minimum session timeout, which a proxy inherits."""
         return report_interval_ms(min(self.config.tick_ms, self.config.session_timeout_min_ms // 2)) / 1000
 
-    def report_in_time(self) -> None:
+    def update_report_interval(self) -> None:
         """Shorten the report interval if new settings require it. It never grows, as sessions keep their timeouts."""
         if self._report_s < self._ticking.interval_s and self._ticking.running:
             self._ticking.start(self._report_s, now=False)
@@ -336,7 +336,7 @@ class FrontEnd(Generic[BackendT]):
         self.role.tick()
         now_ms = self.state.monotonic_ms()
         self.leases.renew(is_regular=True)
-        self.leader_monitor.look(now_ms)
+        self.leader_monitor.check(now_ms)
         self._tick_features()
         self.expiry_log.report_new(self.admission.connections)
         self.coalescer.expire_burst()
@@ -369,9 +369,9 @@ def _receiver(
 
 async def stop_all(front_ends: Sequence[FrontEnd[Any]]) -> None:
     """Stop a process's front ends. The owner of the ports stops last, since its poller reads all connections."""
-    if guests := [each for each in front_ends if each.poller is None]:
-        await guests[0].listeners.close()
-        await gatherResults([each.stop() for each in guests])
+    if portless := [each for each in front_ends if each.poller is None]:
+        await portless[0].listeners.close()
+        await gatherResults([each.stop() for each in portless])
     for each in front_ends:
         if each.poller is not None:
             await each.stop()

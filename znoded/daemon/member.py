@@ -41,7 +41,7 @@ from znoded.member.membership import ReconfigPlanner, members_report, membership
 from znoded.member.metrics import disk_metrics
 from znoded.member.monitors import StartMarker, VolumeWatch
 from znoded.member.operator_changes import OperatorChanges
-from znoded.member.peer_messages import HeardSessions, member_neighbour, other_members
+from znoded.member.peer_messages import SessionReportReceiver, member_neighbour, other_members
 from znoded.member.replication import make_replica
 from znoded.member.routes import Leader, Members, Rebalance
 from znoded.member.status import ReplicaStatus
@@ -61,7 +61,7 @@ from znoded.server.listeners import Listeners
 from znoded.server.sessions.new_sessions import propose_session
 from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
-from znoded.status.slow_log import measured_at
+from znoded.status.slow_log import measured_operations
 from znoded.tenants.routes import Moves
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.machine import Application
@@ -103,7 +103,7 @@ def assemble_member(
     hosting = hosting or Hosting(Listeners(reactor))
     replica = make_replica(config, reactor)
     state = ServerState(config, replica.read_stored, leads=lambda: replica.leads, pulse=replica.keep_alive)
-    availability = Availability(state.tree, replica, is_to_migrate=config.migrate is not None)
+    availability = Availability(state.tree, replica, wants_migration=config.migrate is not None)
     tick_ms = report_interval_ms(config.tick_ms)
     # Confirmations may wait for a heartbeat only if a new leader cannot mistake that delay for the old one's silence.
     can_wait = tick_ms + 2 * min(config.cell.heartbeat_ms, tick_ms) <= config.cell.election_ms / 2
@@ -119,9 +119,9 @@ def assemble_member(
         left_behind=lambda: replica.placement.left_behind,
     )
     feed = Feed(state, availability, replica, reactor, uplink, hosting.publish_index)
-    heard = HeardSessions(state, replica)
+    activity = SessionReportReceiver(state, replica)
     proxies = ClusterProxies(feed.proxies, partial(replica.bus.send, FrameKind.PROXIES), tick_ms)
-    replica.bus.on(FrameKind.TELL, heard.reported)
+    replica.bus.on(FrameKind.TELL, activity.reported)
     replica.bus.on(FrameKind.USAGE, feed.usage_from_above)
     replica.bus.on(FrameKind.PROXIES, lambda raft_id, report: proxies.reported(raft_id, report, state.monotonic_ms()))
     replica.bus.on(
@@ -130,9 +130,9 @@ def assemble_member(
 
     def tick() -> None:
         if doubt := replica.digests.doubt:
-            state.disown_answers()
+            state.invalidate_reads()
             feed.state_doubted(doubt, *replica.digests.expected)
-        heard.tick()
+        activity.tick()
         proxies.tick(state.monotonic_ms())
 
     def start_again(then: Callable[[str], None], why: str) -> None:
@@ -164,14 +164,14 @@ def assemble_member(
             replica,
             front_end.leases,
             status.began_leading,
-            front_end.leader_monitor.look,
+            front_end.leader_monitor.check,
             front_end.leader_reached,
         ),
         planner=ReconfigPlanner(
             state.tree, lambda: replica.configuration, partial(state.client_log.allows, "reconfig")
         ),
         digests=feed,
-        on_diverged=lambda number, index: front_end.alarms.found(f"member {number}", index),
+        on_diverged=lambda number, index: front_end.alarms.report_divergence(f"member {number}", index),
         on_fatal=front_end.fail,
         proxies=feed,
         restart=restart and partial(start_again, restart),
@@ -195,7 +195,7 @@ def _log_start(state: ServerState) -> None:
 def member_features(
     process: Process,
     zoo_cfg: str | None = None,
-    beside: Callable[[Replica], list[Feature]] = lambda _replica: [],
+    extra: Callable[[Replica], list[Feature]] = lambda _replica: [],
     is_installed: bool = False,
 ) -> list[Feature]:
     """Build a member and return its features in start order. The admin listener opens before recovery.
@@ -213,23 +213,23 @@ def member_features(
     moves = Moves(reads_of(member), server.moves, replica.propose, lambda: replica.cluster_id)
     member.words.server.register(partial(disk_metrics, replica), partial(unimported_metric, config, member.tree))
     memory = memory_monitor(process, [member])
-    voter_memory = VoterMemory(member.tree, replica, reactor, lambda: memory.room_bytes)
+    voter_memory = VoterMemory(member.tree, replica, reactor, lambda: memory.capacity_bytes)
     features = [
         Feature(start=partial(take_over_zookeeper_data, config, reactor)),
-        *workers.around([member], assembled.start, api_connections),
+        *workers.features([member], assembled.start, api_connections),
         Feature(voter_memory.start, voter_memory.stop),
         Feature(start=access.create_token, routes=[Leader(reads_of(member), replica), moves]),
         Feature(routes=[Rebalance(reads_of(member), server.survey)]),
         _migration(member, server.migration),
         _backups(member),
         _membership(member, zoo_cfg),
-        slow_log(reactor, lambda: measured_at(replica.timings, member.stats, config)),
+        slow_log(reactor, lambda: measured_operations(replica.timings, member.stats, config)),
         proxy_port(server),
         api,
     ]
     first = [
         *process_features(process, memory),
-        *([*_while_starting(process, assembled), *beside(replica)] if config.cell.members else []),
+        *([*_startup_features(process, assembled), *extra(replica)] if config.cell.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
     readiness = workers.readiness(member)
@@ -246,7 +246,7 @@ def member_features(
     ]
 
 
-def _while_starting(process: Process, member: Member) -> list[Feature]:
+def _startup_features(process: Process, member: Member) -> list[Feature]:
     """Return the features that already run while a cluster member waits for its peers."""
     replica, health, guard = member.server.front_end.backend, member.health, member.guard
     on_waiting = partial(process.supervisor.started, "waiting for the other members of the cluster")
@@ -260,7 +260,7 @@ def _while_starting(process: Process, member: Member) -> list[Feature]:
 
     return [
         Feature(check_peer_port),
-        Feature(marker.start, marker.stop, may_wait=lambda: not replica.has_entered or bool(guard.why_waiting)),
+        Feature(marker.start, marker.stop, may_wait=lambda: not replica.has_joined or bool(guard.why_waiting)),
         Feature(volume.start, volume.stop),
     ]
 

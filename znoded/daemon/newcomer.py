@@ -13,7 +13,7 @@ from znoded.daemon.front_end import FrontEnd
 from znoded.daemon.member import member_features
 from znoded.daemon.proxy import proxy_features
 from znoded.daemon.service import Process
-from znoded.proxy.newcomer import Guest, Unlisted, as_proxy
+from znoded.proxy.newcomer import RejoinMonitor, UnlistedMonitor, as_proxy
 from znoded.proxy.upstream import Upstream
 from znoded.zab_raft.peers.peers import INSTEAD_OF_DEAD
 from znoded.zab_raft.replica.replica import Replica
@@ -24,19 +24,19 @@ _UNLISTED = (
 )
 
 
-class MemberOrGuest:
+class MemberOrProxy:
     """Switches a server between member and proxy mode. `ServerService` calls `features` on each in-process restart."""
 
     def __init__(self, zoo_cfg: str | None, toml: str | None) -> None:
         self._zoo_cfg = zoo_cfg
         self._record = os.path.join(os.path.dirname(os.path.abspath(toml)), DEPLOYED_RECORD) if toml else None
-        self._is_guest = False
+        self._is_proxy = False
 
     def features(self, process: Process) -> list[Feature]:
         """Return the features of the current mode. In proxy mode the server inherits no settings, just as a member."""
-        if self._is_guest:
-            guest = replace(process, config=as_proxy(process.config))
-            return proxy_features(guest, INHERITED, partial(self._watch_guest, process))
+        if self._is_proxy:
+            proxy_process = replace(process, config=as_proxy(process.config))
+            return proxy_features(proxy_process, INHERITED, partial(self._watch_proxy, process))
         is_installed = self._record is not None and os.path.exists(self._record)
         return member_features(process, self._zoo_cfg, partial(self._watch_member, process), is_installed)
 
@@ -50,17 +50,19 @@ class MemberOrGuest:
             """
             nonlocal had_leader
             had_leader = had_leader or replica.has_leader
-            is_open = replica.waits_for_peers or replica.has_entered
+            is_open = replica.waits_for_peers or replica.has_joined
             return is_open and not had_leader and not replica.directory.meta.seed
 
-        watch = Unlisted(process.config, process.reactor, is_waiting, partial(self._switch, process, True, _UNLISTED))
+        watch = UnlistedMonitor(
+            process.config, process.reactor, is_waiting, partial(self._switch, process, True, _UNLISTED)
+        )
         return [Feature(watch.start, watch.stop)]
 
-    def _watch_guest(self, process: Process, proxy: FrontEnd[Upstream]) -> list[Feature]:
+    def _watch_proxy(self, process: Process, proxy: FrontEnd[Upstream]) -> list[Feature]:
         to_member = partial(self._switch, process, False)
-        watch = Guest(process.config.member, process.reactor, proxy.tree, proxy.backend, to_member)
+        watch = RejoinMonitor(process.config.member, process.reactor, proxy.tree, proxy.backend, to_member)
         return [Feature(watch.start, watch.stop)]
 
-    def _switch(self, process: Process, is_guest: bool, why: str) -> None:
-        self._is_guest = is_guest
+    def _switch(self, process: Process, is_proxy: bool, why: str) -> None:
+        self._is_proxy = is_proxy
         process.restart(why)

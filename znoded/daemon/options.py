@@ -55,8 +55,8 @@ class FrontEndOptions(usage.Options):
     @exit_message_as_error()
     def postOptions(self) -> None:
         """Load and validate the configuration. If it is invalid, exit with the error before anything starts."""
-        given = {key: self[name] for name, key in OVERRIDDEN.items()}
-        overrides: dict[str, object] = {key: value for key, value in given.items() if value not in (None, ())}
+        values = {key: self[name] for name, key in OVERRIDDEN.items()}
+        overrides: dict[str, object] = {key: value for key, value in values.items() if value not in (None, ())}
         if (workers := self["workers"]) is not None:
             overrides["client.workers"] = int(workers) if re.fullmatch("-?[0-9]{1,9}", workers) else workers
         try:

@@ -16,7 +16,7 @@ from znoded.member.offline_tree import may_have_writes
 from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.migrate.files.first_start import steps_to_import
 from znoded.migrate.files.importer import zookeeper_may_have_writes
-from znoded.process.threads import ask_disk
+from znoded.process.threads import query_disk
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.peers.bootstrap import EMPTY_THE_OTHERS
@@ -36,13 +36,13 @@ def other_data(config: Config, tree: Tree, replica: Replica) -> Iterator[OtherDa
     if replica.standalone or tree.jumps.gaps:
         return  # the server joined no cluster, or the operator chose this tree by a restore or a recovery
     data_dir = os.path.abspath(config.data_dir)
-    for path in _of_other_clusters(data_dir, replica):
+    for path in _foreign_directories(data_dir, replica):
         restore = shlex.join(["znoded", "restore", path, "--data-dir", data_dir, "--replace"])
         steps = f"stop all members, run `{restore}`, {EMPTY_THE_OTHERS}, and start all"
         yield OtherData(path, partial(may_have_writes, path), steps)
 
 
-def _of_other_clusters(data_dir: str, replica: Replica) -> Iterator[str]:
+def _foreign_directories(data_dir: str, replica: Replica) -> Iterator[str]:
     """Yield other clusters' data directories that are one level from `data_dir`, or were set aside on joining."""
     set_aside = (
         path for each in ("unused-seed-*", f"{rejoin.FOLDER}/*") for path in glob(f"{escape(data_dir)}/{each}")
@@ -59,8 +59,8 @@ def unimported_metric(config: Config, tree: Tree) -> Iterator[Metric]:
     An import raises the zxid base. If the base is 0, the cluster did not adopt any import that this member made.
     """
     try:
-        is_there = ask_disk(find_zookeeper_data, config.data_dir, config.log.dir or config.data_dir)
-        is_ignored = is_there and not (tree.base and ask_disk(os.path.exists, f"{config.data_dir}/{IMPORT_RECORD}"))
+        is_there = query_disk(find_zookeeper_data, config.data_dir, config.log.dir or config.data_dir)
+        is_ignored = is_there and not (tree.base and query_disk(os.path.exists, f"{config.data_dir}/{IMPORT_RECORD}"))
     except OSError:
         return
     text = "1 while its directories hold ZooKeeper files that were never imported"

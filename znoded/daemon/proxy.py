@@ -91,9 +91,9 @@ class Proxy:
 
     def diverged(self, index: int) -> None:
         state, identity = self.front_end.state, self.identity
-        state.disown_answers()
+        state.invalidate_reads()
         subject = f"a worker on {identity.host_name}" if state.is_worker else f"proxy {identity.name}"
-        self.front_end.alarms.found(subject, index)
+        self.front_end.alarms.report_divergence(subject, index)
 
     def failed(self, error: BaseException) -> None:
         (self.health.cell_failed if self.fails_alone else self.front_end.fail)(error)
@@ -171,7 +171,7 @@ def assemble_proxy(
 
     def settings_changed() -> None:
         feed.settings_changed()
-        front_end.report_in_time()
+        front_end.update_report_interval()
 
     settings = InheritedSettings(state, availability, own_keys, inherited, settings_changed)
     # On a fatal error a worker exits even if it has other cells, since its replacement loads fresh copies.
@@ -195,7 +195,7 @@ def _log_start(state: ServerState, name: str, cluster_id: str) -> None:
 def proxy_features(
     process: Process,
     own_keys: Collection[str] = (),
-    beside: Callable[[FrontEnd[Upstream]], list[Feature]] = lambda _proxy: [],
+    extra: Callable[[FrontEnd[Upstream]], list[Feature]] = lambda _proxy: [],
 ) -> list[Feature]:
     """Build a proxy and return its features in start order.
 
@@ -211,10 +211,10 @@ def proxy_features(
     first = [
         *process_features(process, memory_monitor(process, [front_end])),
         Feature(may_wait=lambda: True),
-        *beside(front_end),
+        *extra(front_end),
     ]
     features = [
-        *workers.around([front_end], proxy.start, api_connections),
+        *workers.features([front_end], proxy.start, api_connections),
         slow_log(reactor, lambda: measured_requests(front_end.stats, config)),
         proxy_port(server),
         api,

@@ -14,7 +14,7 @@ from znoded.admin.cluster_report import ClusterReport
 from znoded.admin.sessions import LOGINS_TOPIC, MAX_LOGIN_SESSIONS, logins_of
 from znoded.admin.ui.edits import Edits
 from znoded.api.backend import Backend as ApiBackend
-from znoded.api.waiting import PATIENCE_S, Waiting
+from znoded.api.waiting import WAIT_TIMEOUT_S, Waiting
 from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
 from znoded.http.reads import Reads
 from znoded.migrate.live.listener import MigrationListener
@@ -151,7 +151,7 @@ def api_backend(server: Server[Any]) -> ApiBackend:
         log=front_end.backend,
         reactor=reactor,
         reads=reads_of(front_end),
-        session=LocalSession(state, availability, front_end.connections, reactor, int(PATIENCE_S * 1000)),
+        session=LocalSession(state, availability, front_end.connections, reactor, int(WAIT_TIMEOUT_S * 1000)),
         sessions=front_end.unconnected,
         waiting=waiting,
         tenants=ApiRules(state.tree, server.tenancy, waiting),

@@ -16,8 +16,8 @@ from twisted.python.failure import Failure
 
 from znoded.config import Config
 from znoded.config.checks import listeners
-from znoded.config.memory import fitted, process_count
-from znoded.config.values import place_of
+from znoded.config.memory import fit_to_memory, process_count
+from znoded.config.values import bind_address
 from znoded.daemon.features import Feature, drain_features, start_features, stop_features
 from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
 from znoded.net.reactor.choice import set_up_reactor
@@ -55,7 +55,7 @@ def _advice_on_busy_port(error: object, config: Config) -> str:
     """Return advice on choosing another port if `error` is "address in use", and "" otherwise."""
     if isinstance(error, CannotListenError) and getattr(error.socketError, "errno", None) == errno.EADDRINUSE:
         for item, endpoint in listeners(config):
-            if (place := place_of(endpoint)) and place.port == error.port:
+            if (place := bind_address(endpoint)) and place.port == error.port:
                 key = item.partition("[")[0]
                 option = "".join(f"--{name} HOST:PORT or " for name in OVERRIDDEN if OVERRIDDEN[name] == key)
                 return f" Stop the program that uses port {error.port}, or choose another with {option}the key {key}."
@@ -115,7 +115,7 @@ class ServerService(Service):
 
     async def _start(self) -> None:
         limit = self._memory_limit()
-        config = fitted(self._config, limit.size_bytes) if limit else self._config
+        config = fit_to_memory(self._config, limit.size_bytes) if limit else self._config
         process = Process(
             config, self._reactor, self._supervisor, self._garbage, self._failed, self._restart, self._memory_limit
         )

@@ -65,7 +65,7 @@ from znoded.status.survey_messages import Ask, decode
 #: The prctl(2) option that signals a process when its parent dies.
 PR_SET_PDEATHSIG = 1
 #: The delay before exiting, in which the last replies are sent.
-LAST_ANSWERS_S = 0.05
+EXIT_DELAY_S = 0.05
 
 log = Logger()
 #: The name of a worker's upstream in log messages.
@@ -128,12 +128,12 @@ class _Process:
                     proxy.settings.inherit(json.loads(json.dumps(settings)))
             case Stop(with_drain):
                 self.stop(with_drain=with_drain)
-            case Survey(cell, encoded) if isinstance(ask := decode(encoded), Ask):
-                worker, word = self._front_ends[cell], json.loads(ask.question)
+            case Survey(cell, encoded) if isinstance(request := decode(encoded), Ask):
+                worker, word = self._front_ends[cell], json.loads(request.query)
                 if word in ("srst", "crst"):
                     worker.words.render(word.encode())
                 clients = worker.clients
-                self._channel.send(SurveyAnswer(cell, ask.number, clients.report(), clients.lists_for(word)))
+                self._channel.send(SurveyAnswer(cell, request.number, clients.report(), clients.lists_for(word)))
             case WordAnswer(number, text):
                 self._relayed.pop(number)(text)
 
@@ -158,7 +158,7 @@ class _Process:
             starting = worker.start().addCallback(self._started, worker.front_end)
             self._starting.append(starting.addErrback(self._failed))
         self._mailbox.start_reading(self._reactor, self._ports.take)
-        beating = Periodic(self._reactor, self._beat)
+        beating = Periodic(self._reactor, self._send_heartbeat)
         beating.start(HEARTBEAT_S)
 
     def _make_worker(self, config: Config, hosting: Hosting) -> Proxy:
@@ -172,7 +172,7 @@ class _Process:
     def _started(self, _none: None, worker: FrontEnd[Upstream]) -> None:
         SlowLog(self._reactor, lambda: measured_requests(worker.stats, worker.config)).start()
         self._garbage.freeze()
-        self._beat()
+        self._send_heartbeat()
 
     def _failed(self, failure: Failure) -> None:
         if not failure.check(CancelledError):
@@ -182,7 +182,7 @@ class _Process:
 
     # ---- running
 
-    def _beat(self) -> None:
+    def _send_heartbeat(self) -> None:
         serves = [worker.words.server.has_leader and not self._is_stopping for worker in self._front_ends]
         reports = [worker.clients.report() for worker in self._front_ends]
         before_s, self._cpu_s = self._cpu_s, time.process_time()
@@ -203,7 +203,7 @@ class _Process:
         if not self._is_stopping:
             self._is_stopping = True
             self._mailbox.stop_reading()  # the parent reclaims any queued sockets
-            self._beat()
+            self._send_heartbeat()
             self._draining = self._drain() if with_drain else succeed(None)
             self._draining.addBoth(lambda _drained: self._close())
         elif self._draining is not None and not with_drain:
@@ -219,7 +219,7 @@ class _Process:
         if self._router:
             self._router.stop()
         stopped = Deferred.fromCoroutine(stop_all(self._front_ends))
-        stopped.addBoth(lambda _stopped: self._reactor.callLater(LAST_ANSWERS_S, os._exit, 0))
+        stopped.addBoth(lambda _stopped: self._reactor.callLater(EXIT_DELAY_S, os._exit, 0))
 
 
 def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: Relay, hosting: Hosting) -> Proxy:

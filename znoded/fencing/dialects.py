@@ -240,8 +240,8 @@ class _MariaDB:
         if isolation == "ON" and await self._is_repeatable_read():
             self._lenient = "SET STATEMENT innodb_snapshot_isolation = OFF FOR "
         # Lock the row before any read: in MySQL, even a read of information_schema takes the snapshot.
-        if not await self._try(self._locking(name, 0)):
-            await self._run(self._locking(name, token))
+        if not await self._try(self._lock_sql(name, 0)):
+            await self._run(self._lock_sql(name, token))
         layout = layout or await self._look_up_layout()
         if layout is None:
             raise OutsideTransaction(
@@ -252,20 +252,20 @@ class _MariaDB:
         counts = None
         if highest is not None and highest <= token:
             counter = await self._lock_counter(name, layout)
-            counts = await self._notice_triggers(at_start)
+            counts = await self._detect_triggers(at_start)
             if counter:
                 await self._advance_with_counter(name, token, highest, counter)
             else:
-                await self._advance_without_counter(name, token, highest, can_ask=isolation is not None)
+                await self._advance_without_counter(name, token, highest, can_verify=isolation is not None)
             if highest < token:
                 # Count again, so that the next check does not mistake this read for the application's.
                 highest, counts = await self._read_latest(name), None
-        counts = counts or await self._notice_triggers(at_start)
+        counts = counts or await self._detect_triggers(at_start)
         note = Note(self._table, counts.boundaries, counts.reads, self._read_first, self._may_have_snapshot, *layout)
         await note.store(self._sql)
         return highest
 
-    async def _notice_triggers(self, at_start: Counts) -> Counts:
+    async def _detect_triggers(self, at_start: Counts) -> Counts:
         """Detect whether a trigger on the token table may have taken a snapshot. Return the statement counts."""
         counts = at_start if self._may_have_snapshot else await Counts.of(self._sql)
         self._may_have_snapshot |= counts.nested != at_start.nested
@@ -301,27 +301,27 @@ class _MariaDB:
                 await self._refuse_snapshot(name, counter.key)
             self._read_first = True
         if highest < token:
-            await self._run(self._setting(name, token))
+            await self._run(self._update_sql(name, token))
             start = counter.start(highest, counter.value, token)
-            if start and await self._try(self._setting(counter.key, start)):
+            if start and await self._try(self._update_sql(counter.key, start)):
                 return
         elif seen != token:  # another transaction of this holder came first
             start = counter.start(seen or 0, seen_count or 0, token)
             if not start or not 0 <= counter.value - start < _RECENT_CHECKS:
                 await self._refuse_snapshot(name)
             await self._rewrite(name, token)  # for further checks in this transaction
-        await self._run(self._setting(counter.key, counter.value + 1))
+        await self._run(self._update_sql(counter.key, counter.value + 1))
 
-    async def _advance_without_counter(self, name: str, token: int, highest: int, can_ask: bool) -> None:
+    async def _advance_without_counter(self, name: str, token: int, highest: int, can_verify: bool) -> None:
         """Store the token, and fail on a stale snapshot. `can_verify`: the server has innodb_snapshot_isolation."""
-        if not can_ask and await self._is_repeatable_read():
+        if not can_verify and await self._is_repeatable_read():
             raise ValueError(
                 f"{self._table} admits no counter row, so this server could lose an update under REPEATABLE READ:"
                 " set the session to READ COMMITTED, or make `object` a VARBINARY(255) without constraints"
             )
         if self._may_have_snapshot and await self.read(name) != highest:
             await self._refuse_snapshot(name)
-        if self._may_have_snapshot and can_ask and (highest < token or self._must_see_own_writes):
+        if self._may_have_snapshot and can_verify and (highest < token or self._must_see_own_writes):
             query = f"SET STATEMENT innodb_snapshot_isolation = ON FOR {_select(self._table, name)} FOR UPDATE"
             try:
                 await self._sql.value(query)
@@ -358,11 +358,15 @@ class _MariaDB:
     async def _lock_counter(self, name: str, layout: _Layout) -> _Counter | None:
         """Create or lock the object's counter row. Returns None if the table cannot hold one."""
         key = _counter_key(name, layout.key_width)
-        if key is None or not await self._try(self._locking(key, 0)) or (value := await self._read_latest(key)) is None:
+        if (
+            key is None
+            or not await self._try(self._lock_sql(key, 0))
+            or (value := await self._read_latest(key)) is None
+        ):
             return None
         return _Counter(key, value, layout.sign)
 
-    def _locking(self, key: str, initial: int) -> str:
+    def _lock_sql(self, key: str, initial: int) -> str:
         """Return SQL that creates a row, or locks an existing row without changing it.
 
         A transaction always sees the rows that it changed, so a change would hide a stale snapshot.
@@ -370,13 +374,13 @@ class _MariaDB:
         insert = f"INSERT INTO {self._table} (object, token) VALUES ({key}, {initial})"
         return f"{insert} ON DUPLICATE KEY UPDATE token = token"
 
-    def _setting(self, key: str, value: int) -> str:
+    def _update_sql(self, key: str, value: int) -> str:
         return f"UPDATE {self._table} SET token = {value} WHERE object = {key}"
 
     async def _rewrite(self, name: str, token: int) -> None:
         """Store the token as a new row version. That takes two updates, since the server skips a no-op update."""
-        await self._run(self._setting(name, token - 1 if token > 1 else token + 1))
-        await self._run(self._setting(name, token))
+        await self._run(self._update_sql(name, token - 1 if token > 1 else token + 1))
+        await self._run(self._update_sql(name, token))
 
     async def _run(self, statement: str) -> None:
         await self._sql.run(self._lenient + statement)

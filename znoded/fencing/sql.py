@@ -39,7 +39,7 @@ class FencingGuard:
 
     def create_table(self, connection: Any) -> None:
         """Create the token table unless it exists. The caller must commit, except in MariaDB and MySQL."""
-        _complete(self._table.create(connection))
+        _run_sync(self._table.create(connection))
 
     def check(self, connection: Any, object_name: str, token: Token) -> None:
         """Check `token`, and record it as the object's highest. Call this in the transaction, before reads and writes.
@@ -49,11 +49,11 @@ class FencingGuard:
         whole number nor its decimal text. Raises StaleSnapshot, or the database's serialization error, if the
         transaction's snapshot lacks a write that it must see: roll back and retry.
         """
-        _complete(self._table.check(connection, object_name, token))
+        _run_sync(self._table.check(connection, object_name, token))
 
     def highest(self, connection: Any, object_name: str) -> int | None:
         """Return the highest token accepted for the object, or None if there was none."""
-        return _complete(self._table.highest(connection, object_name))
+        return _run_sync(self._table.highest(connection, object_name))
 
 
 class AsyncFencingGuard:
@@ -114,7 +114,7 @@ class _Table:
             return await dialect.read(await dialect.literal(object_name))
 
 
-def _complete(coroutine: Coroutine[Any, Any, T]) -> T:
+def _run_sync(coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never suspends, without an event loop, and return its result."""
     try:
         coroutine.send(None)

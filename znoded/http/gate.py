@@ -21,7 +21,7 @@ from znoded.net.http.hosts import is_known, is_own_page, is_private, name_of
 from znoded.tree.acl import SUPER, digest_id
 
 #: How error messages describe each scheme of `admin.require`, with the matching option of the `znoded` command.
-HOW = {
+LOGIN_HINTS = {
     "digest": "a digest user (--auth digest:USER:PASSWORD)",
     "sasl": "a SASL user (--auth sasl:USER:PASSWORD)",
     "kerberos": "a Kerberos ticket (--auth kerberos)",
@@ -79,7 +79,7 @@ class Gate:
         except AuthFailed as error:
             raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
 
-    def takes_edit(self, target: bytes, size_bytes: int) -> bool:
+    def accepts_edit(self, target: bytes, size_bytes: int) -> bool:
         """Return whether a request is a permitted edit from the web UI, with a plausible size for a base64 value."""
         config = self._config()
         return config.admin.edit and target.endswith(EDIT_PATH.encode()) and size_bytes <= 2 * config.limits.frame_bytes
@@ -169,5 +169,5 @@ class Gate:
         if {"digest", "sasl", "token"}.intersection(schemes) and not is_page_dialog:
             challenges.append(b'Basic realm="znoded", charset="UTF-8"')
         request.responseHeaders.setRawHeaders(b"www-authenticate", challenges or [b'Bearer realm="znoded"'])
-        how = " or ".join(HOW[scheme] for scheme in schemes)
+        how = " or ".join(LOGIN_HINTS[scheme] for scheme in schemes)
         return RouteError(HTTPStatus.UNAUTHORIZED, "login_required", f"{why}: give {how}")

@@ -15,7 +15,7 @@ from typing import Any
 from twisted.python.failure import Failure
 from twisted.web.resource import Resource
 
-from znoded.access.tls import secured
+from znoded.access.tls import with_tls
 from znoded.config.tls_tables import TlsTable
 from znoded.http.gate import Gate
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
@@ -33,7 +33,7 @@ OPERATOR_BODY_BYTES = 12 * 1024 * 1024
 UNREAD_BYTES = 64 * 1024 * 1024
 #: Connections accepted per reactor iteration. Twisted's 100 or more would use up the descriptors in one iteration, and
 #: evict a probe before its request is read.
-ACCEPTS_PER_TURN = 4
+ACCEPTS_PER_ITERATION = 4
 #: At the connection limit, a client that has not read its response for this long may be evicted.
 STALLED_S = 2.0
 CLOSE_REASONS = ("displaced", "busy", "body_too_large", "bad_target", "slow_reader")
@@ -45,10 +45,10 @@ class OperatorChannel(LimitedChannel):
     site: OperatorSite
     #: When the client connected, got its last response, or stopped reading.
     waits_since_s = 0.0
-    _unread: Any = None
+    _stall_timer: Any = None
 
     @property
-    def only_waits(self) -> bool:
+    def is_evictable(self) -> bool:
         """Whether the client is idle, is still sending its request, or has stopped reading."""
         if self.is_blocked:
             return bool(self.site.reactor.seconds() - self.waits_since_s >= STALLED_S)
@@ -63,9 +63,9 @@ class OperatorChannel(LimitedChannel):
         super().requestDone(request)
 
     def pauseProducing(self) -> None:
-        if self._unread is None:
+        if self._stall_timer is None:
             self.waits_since_s = self.site.reactor.seconds()
-            self._unread = self.callLater(REQUEST_TIMEOUT_S, self._cut_off)
+            self._stall_timer = self.callLater(REQUEST_TIMEOUT_S, self._cut_off)
         super().pauseProducing()
 
     def resumeProducing(self) -> None:
@@ -89,14 +89,14 @@ class OperatorChannel(LimitedChannel):
         return super().cut()
 
     def _cut_off(self) -> None:
-        self._unread = None
+        self._stall_timer = None
         self.site.closed(self, "slow_reader", f"did not read its answer for {REQUEST_TIMEOUT_S:.0f} s")
         self.abort()
 
     def _stop_timer(self) -> None:
-        if self._unread is not None:
-            self._unread.cancel()
-            self._unread = None
+        if self._stall_timer is not None:
+            self._stall_timer.cancel()
+            self._stall_timer = None
 
 
 class OperatorSite(LimitedSite):
@@ -125,20 +125,20 @@ class OperatorSite(LimitedSite):
 
     async def open(self, endpoint: str, tls: TlsTable | None = None) -> Listener:
         """Listen at an endpoint."""
-        self._listener = await listen(self.reactor, endpoint, secured(tls, self, self.reactor))
+        self._listener = await listen(self.reactor, endpoint, with_tls(tls, self, self.reactor))
         self._pace_accepts()
         return self._listener
 
     def _pace_accepts(self) -> None:
         """Reset each port's accept limit, which Twisted changes after every iteration in which it accepts."""
         for port in self._listener.ports:
-            port.numberAccepts = ACCEPTS_PER_TURN  # type: ignore[attr-defined]
+            port.numberAccepts = ACCEPTS_PER_ITERATION  # type: ignore[attr-defined]
 
-    def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
+    def accepts_body(self, request: LimitedRequest, size_bytes: int) -> bool:
         """Return whether to accept a body of this size. Large ones are for operators' tenant moves and UI edits."""
         if size_bytes <= BODY_BYTES or self._gate is None:
             return size_bytes <= BODY_BYTES
-        is_edit = self._gate.takes_edit(request.channel.raw_target, size_bytes)
+        is_edit = self._gate.accepts_edit(request.channel.raw_target, size_bytes)
         return is_edit or (size_bytes <= OPERATOR_BODY_BYTES and self._gate.is_operator(request))
 
     def enter(self, channel: OperatorChannel) -> bool:
@@ -148,7 +148,7 @@ class OperatorSite(LimitedSite):
         """
         self.reactor.callLater(0, self._pace_accepts)
         if len(self._channels) >= self._max_connections:
-            waiting = [each for each in self._channels if each.only_waits]
+            waiting = [each for each in self._channels if each.is_evictable]
             if not waiting:
                 return False
             by_host = Tally(each.host for each in waiting)
@@ -175,7 +175,7 @@ class OperatorSite(LimitedSite):
     def closed(self, channel: OperatorChannel, reason: str, why: str) -> None:
         """Count and log a connection that is closed because it hit a limit."""
         self._closed[reason] += 1
-        channel.complain(why)
+        channel.log_close(why)
 
     def metrics(self) -> Iterator[Metric]:
         """Yield the number of open connections, and the number closed at each limit."""

@@ -42,7 +42,7 @@ PATHS_BYTES = 4 * 1024 * 1024
 #: The maximum number of large result pages built concurrently.
 LARGE_PAGES = 4
 #: The number of znodes whose sorted children are cached for the next page.
-PARENTS = 4
+MAX_CACHED_PARENTS = 4
 #: Separate scheduler queues, so that a new read does not wait for the slices of long reads.
 READ_LANE, SLICE_LANE = "HTTP reads", "HTTP slices"
 #: Sorts after every name: no UTF-8 text has this byte.
@@ -79,7 +79,7 @@ class Reads:
             raise unavailable("the member is starting or stopping")
         if is_serializable:
             return
-        if not self._availability.turns_clients_away:
+        if not self._availability.rejects_clients:
             while self.clock.seconds() < deadline_s:
                 if self._gate is None or await self._is_confirmed(self._gate, deadline_s, lane):
                     return
@@ -109,7 +109,7 @@ class Reads:
     @asynccontextmanager
     async def large_page(self) -> AsyncIterator[None]:
         """Hold one of the few slots for building a multi-megabyte page. Call `barrier` first, as it may be slow."""
-        async with self.turns.of("pages", LARGE_PAGES):
+        async with self.turns.take("pages", LARGE_PAGES):
             await self.pause()
             yield
 
@@ -183,7 +183,7 @@ class Reads:
     # ---- children
 
     async def children(
-        self, parent: bytes, revision: int, after: bytes, take: Callable[[list[PastNode]], Awaitable[bool]]
+        self, parent: bytes, revision: int, after: bytes, consume: Callable[[list[PastNode]], Awaitable[bool]]
     ) -> bool:
         """Pass the children of `parent` at `revision` to `consume` in batches, starting after the path `after`.
 
@@ -196,7 +196,7 @@ class Reads:
         while reached is not None:
             with history_errors():
                 nodes, reached, unsorted = self.tree.history.range_slice(parent, revision, reached, SLICE_ZNODES, wide)
-            if not await take([child for child in nodes if child.path.find(b"/", start) < 0]):
+            if not await consume([child for child in nodes if child.path.find(b"/", start) < 0]):
                 return True
             if unsorted is not None:
                 wide[unsorted] = await self.sorted_children(parent, revision) if unsorted == parent else ()
@@ -213,12 +213,12 @@ class Reads:
             return parent in self._sorted and self._sorted[parent][0] >= revision
 
         if not is_known():
-            async with self.turns.of(("sort", parent)):  # readers of the same znode share one sort
+            async with self.turns.take(("sort", parent)):  # readers of the same znode share one sort
                 if not is_known():
                     since, paths = self.tree.zxid, tuple(self.tree.children.get(parent, ()))
                     self._sorted[parent] = since, await self.sorted_in_slices(paths, list)
         self._sorted.move_to_end(parent)
-        if len(self._sorted) > PARENTS:
+        if len(self._sorted) > MAX_CACHED_PARENTS:
             self._sorted.popitem(last=False)
         return self._sorted[parent][1]
 

@@ -85,7 +85,7 @@ class Call:
         """Return the first value of a query parameter, or empty bytes if it is absent."""
         return next(iter(self.texts(name)), b"")
 
-    def number(self, name: str, least: int = 0, most: int = MAX_LONG) -> int | None:
+    def number(self, name: str, minimum: int = 0, maximum: int = MAX_LONG) -> int | None:
         """Return an integer query parameter, in decimal or `0x` hexadecimal, or None if it is absent."""
         if not self.texts(name):
             return None
@@ -93,9 +93,9 @@ class Call:
         try:
             number = int(text, 16 if text.lower().startswith(b"0x") else 10)
         except ValueError:
-            number = least - 1
-        if not least <= number <= most:
-            raise bad_request(f"{name} must be a whole number from {least} to {most}", field=name)
+            number = minimum - 1
+        if not minimum <= number <= maximum:
+            raise bad_request(f"{name} must be a whole number from {minimum} to {maximum}", field=name)
         return number
 
     def znode_path(self) -> bytes:

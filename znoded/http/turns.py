@@ -26,9 +26,9 @@ class _Semaphore:
 
     def admit(self) -> None:
         while self.waiting and (not self.used or self.used + next(iter(self.waiting.values())) <= self._limit):
-            turn, cost = self.waiting.popitem(last=False)
+            acquired, cost = self.waiting.popitem(last=False)
             self.used += cost
-            turn.callback(None)
+            acquired.callback(None)
 
 
 class Turns:
@@ -39,21 +39,21 @@ class Turns:
         self._by_kind: dict[Hashable, _Semaphore] = {}
 
     @asynccontextmanager
-    async def of(self, kind: Hashable, limit: int = 1, cost: int = 1) -> AsyncIterator[None]:
+    async def take(self, kind: Hashable, limit: int = 1, cost: int = 1) -> AsyncIterator[None]:
         """Hold `cost` units of the semaphore for `kind` during the block. Work that exceeds the limit runs alone."""
         semaphore = self._by_kind.setdefault(kind, _Semaphore(limit))
-        turn: Deferred[None] = Deferred()
-        semaphore.waiting[turn] = cost
+        acquired: Deferred[None] = Deferred()
+        semaphore.waiting[acquired] = cost
         semaphore.admit()
         try:
-            if not turn.called:
-                await turn
+            if not acquired.called:
+                await acquired
                 # Resume from the reactor. Otherwise thousands of quick waiters would recurse, each in the last's
                 # release.
                 await scheduled(self._reactor, deferLater(self._reactor, 0), WAKE_LANE)
             yield
         finally:
-            if semaphore.waiting.pop(turn, None) is None:
+            if semaphore.waiting.pop(acquired, None) is None:
                 semaphore.used -= cost
             semaphore.admit()
             if not semaphore.used:

@@ -50,12 +50,12 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     playbook.add_argument("--run", default="", metavar="ID", help="the roll-out that this is a step of")
     playbook.add_argument("--claim", metavar="ID", help="claim the machine for --run, if its last claim was this one")
     playbook.add_argument("--join", action="store_true", help="start empty, since other members have the data")
-    given = parser.parse_args(arguments)
-    if given.program and given.task not in (Mode.UPDATE, "report", "build"):
+    args = parser.parse_args(arguments)
+    if args.program and args.task not in (Mode.UPDATE, "report", "build"):
         raise InstallError("--program needs --update, since it restarts the server")
-    if given.task == "build" and not given.program:
+    if args.task == "build" and not args.program:
         raise InstallError("--build needs --program")
-    return given
+    return args
 
 
 def _path(text: str) -> Path:
@@ -69,42 +69,42 @@ def _backup(text: str) -> str:
 class _Command:
     """One run of install.sh. `scratch` is a private temporary directory."""
 
-    def __init__(self, name: str, paths: Paths, given: argparse.Namespace, scratch: Path) -> None:
-        self._name, self._paths, self._given, self._scratch = name, paths, given, scratch
-        self._claims = Claims(paths, given.run)
-        self._wheels = (paths.bundle.parent if given.run else scratch) / "wheels"  # a roll-out builds them beforehand
+    def __init__(self, name: str, paths: Paths, args: argparse.Namespace, scratch: Path) -> None:
+        self._name, self._paths, self._args, self._scratch = name, paths, args, scratch
+        self._claims = Claims(paths, args.run)
+        self._wheels = (paths.bundle.parent if args.run else scratch) / "wheels"  # a roll-out builds them beforehand
 
     def run(self) -> None:
-        given = self._given
-        if given.task == "report":
-            claim = Claim() if given.dry_run else self._claims.wait()
+        args = self._args
+        if args.task == "report":
+            claim = Claim() if args.dry_run else self._claims.wait()
             print(json.dumps(asdict(replace(self._facts(), claim=claim))))
-        elif given.dry_run:
+        elif args.dry_run:
             self._describe()
-        elif given.claim is not None:
-            self._claims.take(given.claim)
-        elif given.task == "release":
+        elif args.claim is not None:
+            self._claims.take(args.claim)
+        elif args.task == "release":
             self._claims.release()
         else:
             with self._claims.step():
                 self._change()
 
     def _facts(self) -> Machine:
-        given = self._given
-        program = Program() if given.task == "remove" else read_program(self._paths, given.program, self._wheels)
-        machine = inspect(self._name, self._paths, program, given.restore or "")
-        if given.run and machine.deployment:  # the planner checks the operator's copy, which a restore changes
+        args = self._args
+        program = Program() if args.task == "remove" else read_program(self._paths, args.program, self._wheels)
+        machine = inspect(self._name, self._paths, program, args.restore or "")
+        if args.run and machine.deployment:  # the planner checks the operator's copy, which a restore changes
             return replace(machine, deployment=Deployment())
         return machine
 
     @property
     def _options(self) -> Options:
-        given = self._given
-        return Options(Mode(given.task), given.force, bool(given.restore), given.bootstrap, given.join)
+        args = self._args
+        return Options(Mode(args.task), args.force, bool(args.restore), args.bootstrap, args.join)
 
     def _describe(self) -> None:
         """Print the server's state and pending changes, for --dry-run. The playbook of release 0.7 parses this."""
-        if self._given.task in list(Mode):
+        if self._args.task in list(Mode):
             machine = self._facts()
             changes = plan_changes(machine, self._options)
             sys.stderr.writelines(f"{each}\n" for each in changes.warnings)
@@ -112,43 +112,43 @@ class _Command:
             print(f"{self._name}: {state}; changes: {' '.join(changes.names) or 'none'}")
 
     def _change(self) -> None:
-        given, paths = self._given, self._paths
-        if given.task == "build":
-            build(paths, given.program, self._wheels)
-        elif given.task == "stop":
+        args, paths = self._args, self._paths
+        if args.task == "build":
+            build(paths, args.program, self._wheels)
+        elif args.task == "stop":
             actions.stop(paths)
-        elif given.task != "remove":
+        elif args.task != "remove":
             self._install()
         elif (paths.etc / f"{self._name}.crt").exists():
             self._remove()
 
     def _remove(self) -> None:
         try:
-            if not self._given.force:
+            if not self._args.force:
                 check_identity(self._facts())
         except (InstallError, OSError) as error:
             raise InstallError(f"{error}\nNothing was changed; --force removes the server all the same.") from error
         actions.remove(self._name, self._paths)
 
     def _install(self) -> None:
-        given, paths, machine = self._given, self._paths, self._facts()
+        args, paths, machine = self._args, self._paths, self._facts()
         try:
             changes = plan_changes(machine, self._options)
         except InstallError as error:
             raise InstallError(f"{error}\nNothing was changed.") from error
         sys.stderr.writelines(f"{each}\n" for each in changes.warnings)
-        identity = self._scratch / "identity" if given.identity else None
+        identity = self._scratch / "identity" if args.identity else None
         if identity:
-            identity.write_bytes(Path(given.identity).read_bytes())  # it may be a pipe, which is read once
+            identity.write_bytes(Path(args.identity).read_bytes())  # it may be a pipe, which is read once
         if changes.program:
             if not machine.program.is_built:
-                build(paths, given.program, self._wheels)
+                build(paths, args.program, self._wheels)
             actions.stop(paths)
             install_program(paths, self._wheels, machine.program.wanted)
         installation = actions.Installation(paths, machine, self._options.mode, changes)
         installation.prepare()
         if changes.restore:
-            installation.restore(given.restore, identity)
+            installation.restore(args.restore, identity)
         installation.put_files()
         installation.start()
 
@@ -157,16 +157,16 @@ def main(name: str, *arguments: str) -> int:
     count = len(Paths._fields)
     paths = Paths(*(Path(each).absolute() for each in arguments[:count]))
     try:
-        given = _parse(list(arguments[count:]))
+        args = _parse(list(arguments[count:]))
         if attempt("id", "-u").stdout.strip() != "0":
             raise InstallError(f"run this as root: sudo sh {paths.bundle}/install.sh")
         if not succeeds("systemctl", "show", "--property=Version"):
             raise InstallError("this machine does not run systemd; nothing was installed")
-        given.identity = given.identity and os.path.abspath(given.identity)
+        args.identity = args.identity and os.path.abspath(args.identity)
         os.chdir(paths.bundle)
         os.umask(0o022)
         with TemporaryDirectory() as scratch:
-            _Command(name, paths, given, Path(scratch)).run()
+            _Command(name, paths, args, Path(scratch)).run()
     except (InstallError, OSError) as error:
         print(error, file=sys.stderr)
         return 1

@@ -109,7 +109,7 @@ def is_older(bundle: Files, installed: Files) -> bool:
     return not bundle.history or bundle.history[0] in installed.history
 
 
-def takes_back_settings(machine: Machine) -> bool:
+def reverts_settings(machine: Machine) -> bool:
     """Return whether installing the bundle would undo just the last update, and that changed only settings."""
     bundle, installed = machine.bundle, machine.installed
     if installed is None or not is_older(bundle, installed) or set(installed.history[-2:]).isdisjoint(bundle.history):
@@ -134,7 +134,7 @@ def _plan_data(machine: Machine, options: Options) -> tuple[bool, str]:
     """Return whether to restore a backup, and the name of the bootstrap marker file to create, or "" for none."""
     data = machine.installed_data if options.mode is Mode.KEYS else machine.data
     if data.has_tree and options.restore and not machine.is_restored:
-        raise has_data(machine)
+        raise has_data_error(machine)
     if data.has_tree or not machine.is_member or options.join:
         return False, ""
     if options.restore:
@@ -151,7 +151,7 @@ def _plan_data(machine: Machine, options: Options) -> tuple[bool, str]:
     return False, ""
 
 
-def has_data(machine: Machine) -> InstallError:
+def has_data_error(machine: Machine) -> InstallError:
     """Return the error for an attempt to restore over a member's existing data."""
     return InstallError(
         f"{machine.name} has data in {machine.bundle.configuration.data_dir}, so nothing was restored. To replace it, "
@@ -163,14 +163,14 @@ def _objection(machine: Machine, installed: Files, mode: Mode) -> str:
     """Return the first reason to reject the installation that --force can override, or "" if there is none."""
     bundle = machine.bundle
     has_failed = machine.record.is_restart_due and not machine.is_running
-    if is_older(bundle, installed) and not (has_failed and takes_back_settings(machine)):
+    if is_older(bundle, installed) and not (has_failed and reverts_settings(machine)):
         return (
             f"This bundle of {machine.name} is older than the installed one, or from a stale copy of the cluster's "
             "directory. Use the current directory."
         )
     if mode is not Mode.REPLACE and (objection := _trust_objection(machine, installed, mode)):
         return objection
-    if mode is not Mode.KEYS and machine.installed_data.exists and not _knows_members(machine, installed):
+    if mode is not Mode.KEYS and machine.installed_data.exists and not _has_current_members(machine, installed):
         old, new = (members_text(each.configuration.members) for each in (installed, bundle))
         return (
             f"This bundle would change the members from {old} to {new}. Correct cluster.toml, or use `znoded members` "
@@ -194,7 +194,7 @@ def _trust_objection(machine: Machine, installed: Files, mode: Mode) -> str:
     return ""
 
 
-def _knows_members(machine: Machine, installed: Files) -> bool:
+def _has_current_members(machine: Machine, installed: Files) -> bool:
     """Return whether the bundle's member list equals the installed or the live list, or is a later version of it.
 
     A changed list changes the membership at the next restart, so a stale one must not be installed.

@@ -19,8 +19,8 @@ from znoded.installer.facts import Claim, InstallError
 from znoded.installer.system import Paths, read_lines
 
 #: A roll-out that has taken no step on any machine for this long is presumed dead.
-SILENCE_S = 60
-WAIT_S = SILENCE_S + 1
+CLAIM_TIMEOUT_S = 60
+WAIT_S = CLAIM_TIMEOUT_S + 1
 LEFTOVER_AGE_S = 24 * 3600
 _RELEASED = "released"
 
@@ -39,7 +39,7 @@ class Claims:
         while (self._holder() not in ("", self._run) or self._is_installing()) and time.monotonic() < deadline_s:
             time.sleep(0.5)
         self._renew()
-        is_recent = bool(self._holder()) and abs(time.time() - self._file.stat().st_mtime) < SILENCE_S
+        is_recent = bool(self._holder()) and abs(time.time() - self._file.stat().st_mtime) < CLAIM_TIMEOUT_S
         return Claim(self._last_run(), is_recent or self._is_installing())
 
     def take(self, seen: str) -> None:

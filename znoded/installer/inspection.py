@@ -67,7 +67,7 @@ def inspect(name: str, paths: Paths, program: Program, backup: str) -> Machine:
         program=program,
         is_running=runs,
         is_peer_port_closed=runs and isinstance(_dial(old.peer_listener), ConnectionRefusedError),
-        running_peers=() if old_data.cluster_id else _listening(sorted({*old.other_peers, *new.other_peers})),
+        running_peers=() if old_data.cluster_id else _reachable_peers(sorted({*old.other_peers, *new.other_peers})),
         live_members=_live_members(name, old, paths) if old_data.exists and old.members != new.members else "",
     )
 
@@ -159,7 +159,7 @@ def _dial(address: str) -> Exception | None:
     return None
 
 
-def _listening(peers: list[str]) -> tuple[str, ...]:
+def _reachable_peers(peers: list[str]) -> tuple[str, ...]:
     with ThreadPoolExecutor() as pool:
         return tuple(peer for peer, error in zip(peers, pool.map(_dial, peers), strict=True) if error is None)
 

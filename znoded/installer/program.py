@@ -43,7 +43,7 @@ def build(paths: Paths, source: Path, wheels: Path) -> None:
         scratch = Path(folder)
         pip_wheel = [str(paths.venv / "bin/pip"), *_QUIET, "wheel", f"--wheel-dir={scratch}/built"]
         (scratch / "built").mkdir()
-        source = _unpacked(source, scratch / "source")
+        source = _unpack(source, scratch / "source")
         if (source / "constraints.txt").exists():
             run(*pip_wheel, "--constraint", source / "constraints.txt", f"{source}[backup]")
         elif source.is_file():
@@ -71,7 +71,7 @@ def _try_wheels(paths: Paths, wheels: Path) -> None:
         raise InstallError(f"{check.stderr}The new program does not work with this bundle, and is not installed.")
 
 
-def _unpacked(source: Path, target: Path) -> Path:
+def _unpack(source: Path, target: Path) -> Path:
     """Unpack `source` into `target` if it is a tar file. Return the path of the checkout, wheel or wheel folder."""
     if source.is_dir() or source.suffix == ".whl":
         return source

@@ -29,20 +29,20 @@ class Codec(NamedTuple, Generic[T]):
 
     read: Callable[[Reader], T]
     encode: Callable[[T], bytes]
-    least_bytes: int
+    min_bytes: int
 
 
 def vector_of(item: Codec[T]) -> Codec[tuple[T, ...] | None]:
     """Return the codec for a vector of `item`, which decodes to a tuple."""
 
     def read(reader: Reader) -> tuple[T, ...] | None:
-        items = reader.vector(item.read, item.least_bytes)
+        items = reader.vector(item.read, item.min_bytes)
         return None if items is None else tuple(items)
 
     def encode(items: tuple[T, ...] | None) -> bytes:
         return encode_vector(items, item.encode)
 
-    return Codec(read, encode, least_bytes=4)
+    return Codec(read, encode, min_bytes=4)
 
 
 def _read_strings(reader: Reader) -> tuple[bytes, ...] | None:

@@ -71,7 +71,7 @@ class Reader:
 
     ustring = buffer  # Strings are not validated as UTF-8: their bytes are compared and returned unchanged.
 
-    def vector(self, read_item: Callable[[Reader], T], least_item_bytes: builtins.int) -> list[T] | None:
+    def vector(self, read_item: Callable[[Reader], T], min_item_bytes: builtins.int) -> list[T] | None:
         """Read a count and that many items. Rejects a count that cannot fit, at `min_item_bytes` for each item.
 
         Count -1 returns None. Any other negative count means empty, as in ZooKeeper (protocol facts 18).
@@ -79,14 +79,14 @@ class Reader:
         count = self.int()
         if count < 0:
             return None if count == -1 else []
-        least_bytes = count * least_item_bytes
-        if least_bytes > self.remaining:
-            raise JuteError(f"a vector of {count} items needs at least {least_bytes} bytes, {self.remaining} are left")
+        min_bytes = count * min_item_bytes
+        if min_bytes > self.remaining:
+            raise JuteError(f"a vector of {count} items needs at least {min_bytes} bytes, {self.remaining} are left")
         return [read_item(self) for _ in range(count)]
 
     def strings(self) -> list[bytes] | None:
         """Read a vector of strings, none of which may be null."""
-        return self.vector(_string, least_item_bytes=4)
+        return self.vector(_string, min_item_bytes=4)
 
     def _take(self, size_bytes: builtins.int) -> builtins.int:
         """Advance by `size_bytes` and return the previous position. Raises JuteError if too few bytes remain."""

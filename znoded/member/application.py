@@ -24,7 +24,7 @@ from znoded.tree.commands import (
 )
 from znoded.tree.cost import CommandCosts, assumed_cost
 from znoded.tree.migration.commands import begin
-from znoded.tree.migration.phases import is_unborn
+from znoded.tree.migration.phases import is_pristine
 from znoded.tree.migration.state import Phase
 from znoded.tree.proposals import commit_probe, new_term
 from znoded.tree.tree import Tree
@@ -94,13 +94,13 @@ class Leadership:
         if now_ms - self._leases.confirmed_ms > SHORTEST_PAUSE * (cell.election_ms - cell.heartbeat_ms):
             # The old leader went silent but may still run. It may have renewed its lease after its last heartbeat.
             sessions.expect_reports(sessions, self._leases.confirmed_ms + cell.heartbeat_ms)
-        birth = []
-        if self._state.config.migrate is not None and is_unborn(self._tree):  # follow before accepting any write
+        initial = []
+        if self._state.config.migrate is not None and is_pristine(self._tree):  # follow before accepting any write
             self._replica.require_level(Level.ONE_ENGINE)
-            birth.append(begin(wall_ms(), Phase.FOLLOWING, term))
+            initial.append(begin(wall_ms(), Phase.FOLLOWING, term))
         if self._replica.standalone:
-            return [*birth, self.new_term()]  # /zookeeper/config stays empty
-        return [*birth, self.new_term(), show_membership_command(self._tree, wall_ms())]
+            return [*initial, self.new_term()]  # /zookeeper/config stays empty
+        return [*initial, self.new_term(), show_membership_command(self._tree, wall_ms())]
 
     def probe(self) -> bytes:
         return commit_probe(wall_ms())

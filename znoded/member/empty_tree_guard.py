@@ -79,9 +79,9 @@ class EmptyTreeGuard:
 
     def _confirm_read(self) -> Deferred[bool]:
         confirmed: Deferred[bool] = Deferred()
-        self._replica.confirm_reads(lambda result: self._answer_later(confirmed, result))
+        self._replica.confirm_reads(lambda result: self._fire_later(confirmed, result))
         return confirmed
 
-    def _answer_later(self, confirmed: Deferred[bool], result: bool) -> None:
+    def _fire_later(self, confirmed: Deferred[bool], result: bool) -> None:
         """Fire `confirmed` in the next reactor iteration, so that startup resumes outside the replica's loop."""
         self._reactor.callLater(0, confirmed.callback, result)

@@ -78,9 +78,9 @@ class FileMembership:
     def start(self) -> None:
         """Start periodically comparing the file with the membership and reporting it to the leader."""
         self._started_s = self._reactor.seconds()
-        founders = self._replica.founding_membership.by_number
+        initial = self._replica.initial_membership.by_number
         # Only release 0.1 kept no record of its file. In later releases, files may have differed since bootstrap.
-        is_edited = self._replica.directory.meta.level == Level.BASE and founders and differences(self._file, founders)
+        is_edited = self._replica.directory.meta.level == Level.BASE and initial and differences(self._file, initial)
         if not self._record.exists() and not is_edited:
             self._store(FileReport(self._file, frozenset(), 0))  # now, in case of a restart before there is a leader
         self._timer.start(TICK_S)
@@ -96,7 +96,7 @@ class FileMembership:
             return
         if self._version != self._state.tree.config_version and not self._is_confirming:
             self._is_confirming = True
-            self._replica.confirm_reads(self._confirmed)  # catch up first: log replay shows old memberships
+            self._replica.confirm_reads(self._read_confirmed)  # catch up first: log replay shows old memberships
         if self._report is None:
             return
         if self._replica.leads:
@@ -106,7 +106,7 @@ class FileMembership:
 
     # ---- this member's file
 
-    def _confirmed(self, is_confirmed: bool) -> None:
+    def _read_confirmed(self, is_confirmed: bool) -> None:
         self._is_confirming = False
         if is_confirmed:
             self._reactor.callLater(0, self._compare)
@@ -138,7 +138,7 @@ class FileMembership:
         except (DirectoryError, OSError) as error:
             log.warn("{error}; the configuration file counts as not edited", error=error)
             return None
-        if last is not None or self._replica.membership != self._replica.founding_membership:
+        if last is not None or self._replica.membership != self._replica.initial_membership:
             return last
         members = self._replica.membership.by_number
         fitting = {number: line for number, line in self._file.items() if describes(line, members.get(number))}
@@ -165,7 +165,9 @@ class FileMembership:
             return False
         try:
             written = self._dynamic.server_lines()
-            lines = {number: _line(written.get(number, ""), member) for number, member in sorted(members.items())}
+            lines = {
+                number: _updated_line(written.get(number, ""), member) for number, member in sorted(members.items())
+            }
             own_changed = not describes(self._file[own], members[own])
             if own_changed and is_wildcard(self._file[own].peer):
                 peer = with_port(self._file[own].peer, Address.parse(members[own].peer).port)
@@ -205,10 +207,10 @@ class FileMembership:
         voters = {
             each.number for raft_id, each in membership.members.items() if raft_id in self._replica.configuration.voters
         }
-        wish = decide(membership.by_number, voters, tree.config_version, reports, tree.options.reconfig)
-        if wish is not None:
+        wanted = decide(membership.by_number, voters, tree.config_version, reports, tree.options.reconfig)
+        if wanted is not None:
             self._is_changing = True
-            Deferred.fromCoroutine(self._change(wish, tree.config_version))
+            Deferred.fromCoroutine(self._change(wanted, tree.config_version))
 
     async def _change(self, members: Members, version: int) -> None:
         lines = ", ".join(member.line for _, member in sorted(members.items()))
@@ -223,7 +225,7 @@ class FileMembership:
             self._is_changing = False
 
 
-def _line(written: str, member: server_lines.Member) -> server_lines.Member:
+def _updated_line(written: str, member: server_lines.Member) -> server_lines.Member:
     """Return the server line to write for `member`, reusing the existing line `written` if it still matches.
 
     That preserves wildcards, which say where the member listens. A client address that `member` lacks is also kept.

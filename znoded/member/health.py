@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
-from znoded.admin.status import LookAtReadiness, readiness_reply
+from znoded.admin.status import ReadinessCheck, readiness_reply
 from znoded.config import Config
 from znoded.http.errors import bad_request
 from znoded.http.route import Call, Reply
@@ -41,7 +41,7 @@ _PASSES = b"not serving, and no other member is: the rolling update may go on\n"
 Survey = Callable[[int, bool], Deferred[Mapping[int, RemoteReadiness]]]
 NOT_SERVING = "the member is starting or stopping"
 WAITING = "the member is waiting for the other members, to bootstrap or join the cluster"
-FOUNDED_APART = (
+BOOTSTRAPPED_WITHOUT_MIGRATE = (
     "this member has [migrate], and its empty cluster was founded without: to follow ZooKeeper, stop all members, give "
     "each [migrate] and empty their data directories; otherwise remove [migrate]"
 )
@@ -50,21 +50,21 @@ FOUNDED_APART = (
 def survey(config: Config, reactor: Reactor, port: int, is_tls: bool) -> Deferred[Mapping[int, RemoteReadiness]]:
     """Probe the readiness of all configured members, including this one. Fires with results by member number."""
 
-    def ask() -> Mapping[int, RemoteReadiness]:
+    def probe_all() -> Mapping[int, RemoteReadiness]:
         return {number: readiness_at(each.peer, port, is_tls) for number, each in config.cell.members.items()}
 
-    return deferToThreadPool(reactor, reactor.getThreadPool(), ask)
+    return deferToThreadPool(reactor, reactor.getThreadPool(), probe_all)
 
 
-def blocks_repair(number: int, revision: str, answers: Mapping[int, RemoteReadiness]) -> bool:
+def blocks_repair(number: int, revision: str, replies: Mapping[int, RemoteReadiness]) -> bool:
     """Return whether an unready member `number` would block a rolling update that may repair a total outage.
 
     That is so if no member serves and a lower-numbered one still awaits the update. This member's own reply must be
     present: with a wrong domain or port, all others would seem to be down.
     """
-    is_found = answers.get(number) == RemoteReadiness(State.NOT_READY, revision)
-    is_outage = all(each.revision or each.state is State.DOWN for each in answers.values())
-    return is_found and is_outage and any(answers[other].revision != revision for other in answers if other < number)
+    is_found = replies.get(number) == RemoteReadiness(State.NOT_READY, revision)
+    is_outage = all(each.revision or each.state is State.DOWN for each in replies.values())
+    return is_found and is_outage and any(replies[other].revision != revision for other in replies if other < number)
 
 
 class RolloutReadiness:
@@ -76,7 +76,7 @@ class RolloutReadiness:
     def __init__(
         self,
         number: int,
-        readiness: LookAtReadiness,
+        readiness: ReadinessCheck,
         has_leader: Callable[[], bool],
         survey: Survey,
         clock: IReactorTime,
@@ -110,17 +110,17 @@ class RolloutReadiness:
         """Return whether past surveys show a lasting total outage, and start another. A probe cannot wait for it."""
         if not self._is_surveying:
             self._is_surveying = True
-            self._survey(port, is_tls).addCallback(self._surveyed)
+            self._survey(port, is_tls).addCallback(self._record_survey)
         if self._outage_s is None:
             return False
         first_s, last_s = self._outage_s
         return last_s - first_s >= OUTAGE_S and self._clock.seconds() - last_s <= OUTAGE_S
 
-    def _surveyed(self, answers: Mapping[int, RemoteReadiness]) -> None:
+    def _record_survey(self, replies: Mapping[int, RemoteReadiness]) -> None:
         self._is_surveying = False
         now_s = self._clock.seconds()
         first_s = self._outage_s[0] if self._outage_s else now_s
-        self._outage_s = (first_s, now_s) if blocks_repair(self._number, self._revision, answers) else None
+        self._outage_s = (first_s, now_s) if blocks_repair(self._number, self._revision, replies) else None
 
 
 class MemberHealth:
@@ -145,7 +145,7 @@ class MemberHealth:
             return succeed(fault)
         if fault or self._replica.lacks_role or self._availability.is_cut_off:
             return succeed(self.why_not_serving())
-        return self._readiness.look()
+        return self._readiness.check()
 
     def why_not_serving(self) -> str:
         """Return a message with all known reasons why this member is not serving clients."""
@@ -171,8 +171,8 @@ class MemberHealth:
             return replica.stall or replica.disk_fault or self._guard.why_waiting
         if not availability.serving:
             return WAITING if not replica.standalone and replica.waits_for_peers else NOT_SERVING
-        if availability.was_founded_apart and replica.has_leader:
-            return FOUNDED_APART
+        if availability.missed_migration and replica.has_leader:
+            return BOOTSTRAPPED_WITHOUT_MIGRATE
         if availability.lacks_link:
             return "the cluster does not follow ZooKeeper just now; znoded migrate status says why"
         return replica.disk_fault if replica.standalone else replica.stall or replica.disk_fault

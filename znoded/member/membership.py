@@ -17,8 +17,8 @@ from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import wall_ms
-from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
-from znoded.tree.reconfig import BY_FILES, Asked, check_request, check_rights, original
+from znoded.tree.proposals import accepted_reconfig, new_membership, refused_reconfig
+from znoded.tree.reconfig import BY_FILES, CheckedReconfig, check_request, check_rights, original
 from znoded.tree.tree import Tree
 from znoded.zab_raft.core import errors as core_errors
 from znoded.zab_raft.core.configuration import Configuration
@@ -49,7 +49,7 @@ def configured_membership(config: Config) -> Membership:
     """Return the initial membership of a cluster bootstrapped from `config`. Raises BadServers."""
     roles = {"voter": Role.VOTER, "learner": Role.LEARNER}
     members = config.cell.members.items()
-    return Membership.founding(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
+    return Membership.initial(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
 
 
 class ReconfigPlanner:
@@ -94,7 +94,7 @@ class ReconfigPlanner:
             return refused_reconfig(command, ErrorCode.MARSHALLING_ERROR)
         except BadServers:
             return refused_reconfig(command, ErrorCode.BAD_ARGUMENTS)
-        context = made_reconfig(command, membership.encode(), membership.text.encode())
+        context = accepted_reconfig(command, membership.encode(), membership.text.encode())
         return Plan(change(membership, configuration, context), membership, has_moved=wanted.operator == BY_FILES)
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
@@ -115,7 +115,7 @@ def check_members(membership: Membership, level: int) -> None:
 
 def show_membership_command(tree: Tree, time_ms: int) -> bytes:
     """Return the command with which a new leader publishes the current membership in /zookeeper/config."""
-    return new_roster(time_ms, tree.membership, Membership.decode(tree.membership).text.encode())
+    return new_membership(time_ms, tree.membership, Membership.decode(tree.membership).text.encode())
 
 
 def membership_command(tree: Tree, membership: Membership, term: int) -> bytes | None:
@@ -123,7 +123,7 @@ def membership_command(tree: Tree, membership: Membership, term: int) -> bytes |
 
     An earlier command would be undone by the term's `show_membership_command`.
     """
-    return new_roster(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
+    return new_membership(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
 
 def members_report(config: Config, cluster: Replica) -> dict[str, object]:
@@ -141,7 +141,7 @@ def _zone_of(status: MemberStatus, config: Config) -> str:
     return listed.zone if listed and status.priority is None else status.zone
 
 
-def _wanted_membership(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:
+def _wanted_membership(tree: Tree, wanted: CheckedReconfig, highest_id: int, may_log: Callable[[], bool]) -> Membership:
     """Return the membership that a reconfig requests. Raises BadServers, logged if the client is authorized."""
     membership = Membership.decode(tree.membership)
     request = wanted.request

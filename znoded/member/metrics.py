@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from znoded.common.feature_level import CURRENT
 from znoded.config.schema import BackupConfig
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info
-from znoded.process.threads import ask_disk
+from znoded.process.threads import query_disk
 from znoded.server.metrics import batch_delay, digest_metrics
 from znoded.zab_raft.replica.fitness.ranking import CAUSES
 from znoded.zab_raft.replica.replica import Replica
@@ -51,7 +51,7 @@ def disk_metrics(replica: Replica) -> Iterator[Metric]:
         return
     directory = replica.directory
     try:
-        disks = [ask_disk(shutil.disk_usage, path) for path in (directory.state_path, directory.log_path)]
+        disks = [query_disk(shutil.disk_usage, path) for path in (directory.state_path, directory.log_path)]
     except OSError:
         return
     _, used, free = min(disks, key=lambda disk: disk.free / (disk.used + disk.free or 1))

@@ -42,13 +42,13 @@ class VolumeWatch:
         self._timer.stop()
 
     def _check(self) -> Any:
-        if not (self._replica.has_entered or self._replica.waits_for_peers):
+        if not (self._replica.has_joined or self._replica.waits_for_peers):
             return None
         directory = self._replica.directory
-        looking = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), directory.has_other_files)
-        return looking.addCallback(self._looked, directory, directory.has_old_files)
+        checking = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), directory.has_other_files)
+        return checking.addCallback(self._restart_if_changed, directory, directory.has_old_files)
 
-    def _looked(self, has_other_files: bool, directory: DataDirectory, had_old_files: bool) -> None:
+    def _restart_if_changed(self, has_other_files: bool, directory: DataDirectory, had_old_files: bool) -> None:
         if has_other_files and self._timer.running and had_old_files == directory.has_old_files:
             self._replica.fail(FilesChanged(f"other files have appeared in {directory.path}; starting again on them"))
 
@@ -86,18 +86,18 @@ class StartMarker:
 
     def _check(self) -> None:
         replica, now_s = self._replica, self._reactor.seconds()
-        if not (replica.has_entered or replica.waits_for_peers):
+        if not (replica.has_joined or replica.waits_for_peers):
             return
         if not self._search_end_s and (replica.waits_for_peers or self._guard.why_waiting):
             self._on_waiting()
-        if not self._search_end_s or replica.has_leader or (replica.lacks_role and not replica.has_entered):
+        if not self._search_end_s or replica.has_leader or (replica.lacks_role and not replica.has_joined):
             self._search_end_s = now_s + SEARCH_S
         self._mark(now_s < self._search_end_s)
         if replica.has_leader and not replica.lacks_role and not self._is_confirming:
             self._is_confirming = True
-            replica.confirm_reads(self._answered)
+            replica.confirm_reads(self._read_confirmed)
 
-    def _answered(self, is_confirmed: bool) -> None:
+    def _read_confirmed(self, is_confirmed: bool) -> None:
         self._is_confirming = False
         if is_confirmed and not self._replica.lacks_role:
             self.stop()

@@ -17,9 +17,9 @@ from twisted.logger import Logger
 from znoded.common.feature_level import Level, UpgradeNeeded
 from znoded.tree import memory
 from znoded.tree.history.segment import LOOSE_TABLES
-from znoded.tree.migration.apply import apply_unheard
+from znoded.tree.migration.apply import apply_offline
 from znoded.tree.options import TreeOptions
-from znoded.tree.proposals import new_roster
+from znoded.tree.proposals import new_membership
 from znoded.tree.reconfig import clear_membership
 from znoded.tree.tables import COMPARED, META, take_everything
 from znoded.tree.tree import Tree
@@ -88,7 +88,7 @@ class OfflineTree:
         self.tree.load(read_table)
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
-        apply_unheard(self.tree, first_index, commands)
+        apply_offline(self.tree, first_index, commands)
 
     def take_changes(self) -> Changes:
         return self.tree.take_changes()
@@ -127,7 +127,7 @@ class OfflineTree:
         tree.level = max(tree.level, Level.SAFETY)
         tree.config_version = 0  # so that the same members get a new version too
         if membership.members:
-            tree.apply(index, new_roster(now_us // US_PER_MS, membership.encode(), membership.text.encode()))
+            tree.apply(index, new_membership(now_us // US_PER_MS, membership.encode(), membership.text.encode()))
         else:
             tree.zxid, tree.time_ms = zxid, now_us // US_PER_MS
             clear_membership(tree)
@@ -138,16 +138,16 @@ class OfflineTree:
 def read_stopped(path: str) -> Tree:
     """Load the tree of a stopped or newly restored directory, with its log. Raises StorageError or OSError."""
     machine = OfflineTree()
-    way_out = f"`znoded restore {shlex.quote(path)} --data-dir NEW --accept-loss` copies what is left"
+    advice = f"`znoded restore {shlex.quote(path)} --data-dir NEW --accept-loss` copies what is left"
     try:
         with closing(DataDirectory.existing(path)) as directory:
             probe(directory.state_path)
             with closing(Checkpoint(directory.state_path, loose_tables=LOOSE_TABLES)) as store:
                 state = StoredState(store, read_log(directory, store), machine)
     except (FileDamaged, LogDamaged, CheckpointDamaged) as error:
-        raise type(error)(f"{error}; {way_out}") from error
+        raise type(error)(f"{error}; {advice}") from error
     if not state.last_index and has_been_member(path):
-        raise DirectoryError(f"{path} lacks its cluster's data; {way_out}")
+        raise DirectoryError(f"{path} lacks its cluster's data; {advice}")
     return machine.tree
 
 

@@ -86,7 +86,7 @@ class OperatorChanges:
             raise ChangeFailed(Cause.INVALID, f"there is no member {unknown[0]}")
         running = {status.number for status in replica.members() if status.number in replace and status.connected}
         try:
-            lines = _parsed(add)
+            lines = _parse_lines(add)
             for number in sorted(running):
                 if number not in lines or not was_replaced_by(lines[number], membership):
                     raise ChangeFailed(Cause.CONFLICT, f"member {number} is running with its data; stop it first")
@@ -98,7 +98,7 @@ class OperatorChanges:
             raise ChangeFailed(Cause.INVALID, str(error)) from None
         numbers = ",".join(map(str, leaving)).encode()
         version = self._state.tree.config_version
-        await self._reconfig(ReconfigRequest(_lines(joining.values()), numbers, None, version), BY_TOKEN)
+        await self._reconfig(ReconfigRequest(_join_lines(joining.values()), numbers, None, version), BY_TOKEN)
         return after.text.splitlines()
 
     async def by_files(self, members: Members, version: int) -> None:
@@ -109,7 +109,7 @@ class OperatorChanges:
             check_members(after, self._state.tree.level)
         except BadServers as error:
             raise ChangeFailed(Cause.INVALID, str(error)) from None
-        await self._reconfig(ReconfigRequest(None, None, _lines(members.values()), version), BY_FILES)
+        await self._reconfig(ReconfigRequest(None, None, _join_lines(members.values()), version), BY_FILES)
 
     async def _reconfig(self, request: ReconfigRequest, identity: Identity) -> None:
         session = LocalSession(self._state, self._availability, self._server, self._reactor, TIMEOUT_MS)
@@ -127,7 +127,7 @@ class OperatorChanges:
             raise ChangeFailed(Cause.CONFLICT, _REFUSALS.get(written.error, f"refused with error {written.error}"))
 
 
-def _parsed(lines: Sequence[str]) -> dict[int, server_lines.Member]:
+def _parse_lines(lines: Sequence[str]) -> dict[int, server_lines.Member]:
     """Parse server lines into members by number. Raises BadServers for an invalid or duplicate line."""
     members: dict[int, server_lines.Member] = {}
     for member in map(parse_operator_line, lines):
@@ -136,5 +136,5 @@ def _parsed(lines: Sequence[str]) -> dict[int, server_lines.Member]:
     return members
 
 
-def _lines(members: Iterable[server_lines.Member]) -> bytes:
+def _join_lines(members: Iterable[server_lines.Member]) -> bytes:
     return ",".join(member.line for member in members).encode()

@@ -17,7 +17,7 @@ MAX_WAITING_REPORTS = 10_000
 
 def other_members(replica: Replica) -> list[Neighbour]:
     """Return the other members, including learners, as survey targets. Empty until this member has joined."""
-    if replica.standalone or not replica.has_entered:
+    if replica.standalone or not replica.has_joined:
         return []
     return [member_neighbour(replica, raft_id) for raft_id in replica.bus.recipients(FrameKind.SURVEY)]
 
@@ -31,7 +31,7 @@ def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
     return Neighbour(raft_id, Place.ABOVE, f"member {number}", send, fault, number)
 
 
-class HeardSessions:
+class SessionReportReceiver:
     """Receives, at the leader, other members' reports of active sessions and client addresses."""
 
     def __init__(self, state: ServerState, replica: Replica) -> None:
@@ -44,17 +44,17 @@ class HeardSessions:
     def reported(self, _raft_id: int, payload: bytes) -> None:
         """Handle a member's report, which lists either recently active sessions or its clients' addresses."""
         if payload.startswith(ADDRESSES):
-            if unknown := self._note(addresses_in(payload)):
+            if unknown := self._store_addresses(addresses_in(payload)):
                 self._waiting.append((self._replica.last_index, unknown))
         elif self._sessions.leads():  # a follower must not extend a session without the leader's knowledge
-            self._sessions.reported(payload, self._state.monotonic_ms())
+            self._sessions.receive_report(payload, self._state.monotonic_ms())
 
     def tick(self) -> None:
         """Store the client addresses that waited for the log to be applied. A session still unknown has ended."""
         while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
-            self._note(self._waiting.popleft()[1])
+            self._store_addresses(self._waiting.popleft()[1])
 
-    def _note(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
+    def _store_addresses(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
         """Record each (session id, attach, client address), and return the entries whose session is unknown."""
         unknown = []
         for session_id, attach, address in entries:

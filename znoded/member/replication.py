@@ -7,7 +7,7 @@ from functools import partial
 
 from twisted.logger import Logger
 
-from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_tls, proxy_door
+from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_tls, proxy_access
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes, unstored_limit_bytes
 from znoded.member.membership import configured_membership
@@ -21,7 +21,7 @@ from znoded.zab_raft.replica.options import (
     WAITING_BYTES,
     Environment,
     ReplicaOptions,
-    founding_table,
+    bootstrap_table,
 )
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.options import StorageOptions
@@ -47,7 +47,7 @@ def replica_options(config: Config, is_installed: bool = False) -> ReplicaOption
     return ReplicaOptions(
         storage=storage_options(config),
         membership=membership,
-        table=founding_table(membership)._replace(migrates=config.migrate is not None),
+        table=bootstrap_table(membership)._replace(migrates=config.migrate is not None),
         heartbeat_ms=cluster.heartbeat_ms,
         election_ms=cluster.election_ms,
         log_tail_bytes=cluster.log_tail_bytes,
@@ -93,7 +93,7 @@ def make_peers(
         configured={
             each.number: Listing(each.peer, each.line) for each in configured_membership(config).members.values()
         },
-        proxy_door=proxy_door(config, proxies) if cluster.members and proxies is not None else None,
+        proxy_access=proxy_access(config, proxies) if cluster.members and proxies is not None else None,
     )
 
 

@@ -26,7 +26,7 @@ MAX_MEMBER = 255
 MAX_CONNECTIONS = 500
 MAX_WITHIN_MS = 2_000
 #: How long a disconnected client gets to reconnect. It may need most of this if it tries a dead address first.
-RETURN_S = 15.0
+RECONNECT_S = 15.0
 _MOVE_FORM = (
     'expected a JSON object such as {"sessions": ["0x100..."], "api_connections": {"2": 5}}, '
     f"with at most {MAX_CONNECTIONS} connections of each kind"
@@ -42,17 +42,17 @@ class Rebalance:
 
     async def count(self, call: Call) -> Answer:
         """Return each member's connection count, including its workers', and a sample of its movable sessions."""
-        question = {"min_timeout_ms": call.number("min_timeout_ms") or 0}
+        query = {"min_timeout_ms": call.number("min_timeout_ms") or 0}
         await self._require_quorum()
         by_member: dict[int, list[SurveyReply]] = {}
-        for reply in await self._survey.ask(COUNT, question):
+        for reply in await self._survey.ask(COUNT, query):
             if reply.member is not None:
                 by_member.setdefault(reply.member, []).append(reply)
-        return {"members": [_member(number, replies) for number, replies in by_member.items()]}
+        return {"members": [_member_summary(number, replies) for number, replies in by_member.items()]}
 
     async def move(self, call: Call) -> Answer:
         """Close the requested connections evenly over `within_ms`, then report where their sessions reconnected."""
-        ids, api = _request_in(call.body)
+        ids, api = _parse_move(call.body)
         within_ms = call.number("within_ms", 1, MAX_WITHIN_MS) or 1
         await self._require_quorum()
         sessions = self._reads.tree.sessions
@@ -65,11 +65,11 @@ class Rebalance:
         closed = {session for each in answers for session in each["sessions"]}
         away = {each: was for each, was in before.items() if each in closed or attach_member(was[0]) in silent}
         return {
-            **await self._follow(away, began_s, began_s + within_ms / 1000 + RETURN_S),
+            **await self._await_reconnects(away, began_s, began_s + within_ms / 1000 + RECONNECT_S),
             "api_connections": sum(each["api_connections"] for each in answers),
         }
 
-    async def _follow(self, away: dict[int, tuple[int, int]], began_s: float, deadline_s: float) -> Answer:
+    async def _await_reconnects(self, away: dict[int, tuple[int, int]], began_s: float, deadline_s: float) -> Answer:
         """Wait until `deadline_s` for sessions to reconnect, and return which are back and which are missing.
 
         `away` maps session ids to (attach, timeout in ms). A session that ends within half its timeout was closed by
@@ -98,7 +98,7 @@ class Rebalance:
             raise conflict("ZooKeeper owns the sessions in this phase of the migration")
 
 
-def _member(number: int, replies: list[SurveyReply]) -> Answer:
+def _member_summary(number: int, replies: list[SurveyReply]) -> Answer:
     """Combine the connection counts of a member and its workers. The member's own reply must come first."""
     for each in replies:
         if each.error or each.answer["fault"]:
@@ -113,17 +113,17 @@ def _member(number: int, replies: list[SurveyReply]) -> Answer:
     }
 
 
-def _request_in(body: bytes) -> tuple[list[int], dict[str, int]]:
+def _parse_move(body: bytes) -> tuple[list[int], dict[str, int]]:
     """Parse a rebalance request into session ids and API connection counts by member. Raises bad_request."""
     try:
-        asked: Any = json.loads(body)
-        sessions, api = asked.pop("sessions", []), asked.pop("api_connections", {})
+        request: Any = json.loads(body)
+        sessions, api = request.pop("sessions", []), request.pop("api_connections", {})
         ids = [int(each, 16) for each in sessions]
         counts = {str(int(number)): count for number, count in api.items()}
     except (ValueError, TypeError, AttributeError, RecursionError):
         raise bad_request(_MOVE_FORM) from None
     are_counts = all(type(count) is int and count >= 0 and 0 <= int(key) <= 255 for key, count in counts.items())
-    if asked or type(sessions) is not list or not are_counts or not all(0 <= each < 1 << 64 for each in ids):
+    if request or type(sessions) is not list or not are_counts or not all(0 <= each < 1 << 64 for each in ids):
         raise bad_request(_MOVE_FORM)
     if max(len(ids), sum(counts.values())) > MAX_CONNECTIONS:
         raise bad_request(_MOVE_FORM)
@@ -139,7 +139,7 @@ class Leader:
 
     async def transfer(self, call: Call) -> Answer:
         """Transfer leadership to the member in the parameter `to`, or by default to any other voter."""
-        replica, target = self._replica, call.number("to", most=MAX_MEMBER)
+        replica, target = self._replica, call.number("to", maximum=MAX_MEMBER)
         if replica.standalone:
             raise conflict("a standalone server has no other member to transfer leadership to")
         await self._reads.barrier()
@@ -165,7 +165,7 @@ class Leader:
 
 #: Returns this member's number, the leader's (0 if unknown), the term and a mapping per member, or only an `error` that
 #: says why these are not available yet.
-AskMembers = Callable[[], Mapping[str, object]]
+GetMembers = Callable[[], Mapping[str, object]]
 
 #: Key of a request -> the type of its list's items.
 _KEYS = {"add": str, "remove": int, "replace": int}
@@ -181,7 +181,7 @@ _ERRORS: dict[Cause, Callable[[str], RouteError]] = {
 class Members:
     """The `/members` routes, which show and change the cluster's membership."""
 
-    def __init__(self, members: AskMembers, changes: OperatorChanges) -> None:
+    def __init__(self, members: GetMembers, changes: OperatorChanges) -> None:
         self._members = members
         self._changes = changes
 
@@ -194,7 +194,7 @@ class Members:
 
     async def change(self, call: Call) -> Reply:
         """Add, remove or replace members."""
-        lists = _lists_in(call.body)
+        lists = _parse_change(call.body)
         if lists is None:
             raise bad_request(_FORM)
         try:
@@ -205,14 +205,14 @@ class Members:
         return json_reply({"servers": lines}, indent=2)
 
 
-def _lists_in(body: bytes) -> dict[str, list[Any]] | None:
+def _parse_change(body: bytes) -> dict[str, list[Any]] | None:
     """Parse a request's `add`, `remove` and `replace` lists. Return None if it is malformed or all are empty."""
     try:
-        asked = json.loads(body)
+        request = json.loads(body)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(asked, dict) or not asked.keys() <= _KEYS.keys() or not any(asked.values()):
+    if not isinstance(request, dict) or not request.keys() <= _KEYS.keys() or not any(request.values()):
         return None
-    lists = {key: asked.get(key, []) for key in _KEYS}
+    lists = {key: request.get(key, []) for key in _KEYS}
     is_right = all(type(items) is list and {*map(type, items)} <= {_KEYS[key]} for key, items in lists.items())
     return lists if is_right else None

@@ -14,7 +14,7 @@ from znoded.member.membership import members_report
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
-from znoded.process.threads import ask_disk
+from znoded.process.threads import query_disk
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed, sync_metrics
 from znoded.server.hooks import TreeObserver
@@ -97,10 +97,10 @@ class ReplicaStatus(TreeObserver):
 
     def after_replies(self, commands: list[bytes]) -> None:
         if self.proposal_sizes is not None:
-            _, least, most = self._proposal_sizes
+            _, smallest, largest = self._proposal_sizes
             sizes = set(map(len, commands))
-            least = min(sizes) if least < 0 else min(least, *sizes)
-            self._proposal_sizes = (len(commands[-1]), least, max(most, *sizes))
+            smallest = min(sizes) if smallest < 0 else min(smallest, *sizes)
+            self._proposal_sizes = (len(commands[-1]), smallest, max(largest, *sizes))
 
     def ensemble(self) -> Ensemble | None:
         """Return the cluster's members and leader, or None for a standalone server."""
@@ -167,7 +167,7 @@ class ReplicaStatus(TreeObserver):
     def directory_bytes(self) -> tuple[int, int]:
         """Return the disk usage of the checkpoint and of the log, or the last known values if the disk hangs."""
         with suppress(TimeoutError):
-            self._directory_bytes = ask_disk(_bytes_in_both, *self.directories)
+            self._directory_bytes = query_disk(_bytes_in_both, *self.directories)
         return self._directory_bytes
 
 

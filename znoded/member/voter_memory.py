@@ -18,17 +18,17 @@ _REPORT_BYTES = 7
 ENTRY_SHARE = 0.9
 
 
-def limiting(rooms: Mapping[int, int | None], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
+def binding_limits(capacities: Mapping[int, int | None], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
     """Return the voters' memory capacities that limit the tree, ignoring a minority that it has outgrown.
 
     `logged` has the voters whose limit applies now. A voter with no report (None) neither causes nor lifts a limit.
     """
 
     def limits(size: int, is_logged: bool) -> bool:
-        larger = sum(not is_logged if each is None else each == 0 or each > size for each in rooms.values())
-        return 2 * larger <= len(rooms) or tree_bytes <= size * (1 if is_logged else ENTRY_SHARE)
+        larger = sum(not is_logged if each is None else each == 0 or each > size for each in capacities.values())
+        return 2 * larger <= len(capacities) or tree_bytes <= size * (1 if is_logged else ENTRY_SHARE)
 
-    return {number: size for number, size in rooms.items() if size and limits(size, number in logged)}
+    return {number: size for number, size in capacities.items() if size and limits(size, number in logged)}
 
 
 class VoterMemory:
@@ -38,16 +38,16 @@ class VoterMemory:
     voter. `capacity_bytes()` returns this member's capacity, or 0 for no limit.
     """
 
-    def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, room_bytes: Callable[[], int]) -> None:
+    def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, capacity_bytes: Callable[[], int]) -> None:
         self._tree = tree
         self._replica = replica
-        self._room_bytes = room_bytes
+        self._capacity_bytes = capacity_bytes
         #: Member number -> the capacity that it reported in `_term`.
         self._reports: dict[int, int] = {}
         self._term = 0
         self._proposed: dict[int, int] | None = None
         self._timer = Periodic(reactor, self._report)
-        replica.bus.on(FrameKind.MEMORY, self._reported)
+        replica.bus.on(FrameKind.MEMORY, self._report_received)
 
     def start(self) -> None:
         self._timer.start(REPORT_INTERVAL_S)
@@ -57,11 +57,11 @@ class VoterMemory:
 
     def _report(self) -> None:
         if self._replica.has_leader:
-            room_bytes = self._room_bytes()
-            self._replica.note_memory(is_lacking=0 < room_bytes < memory.estimate(self._tree))
-            self._replica.bus.send(FrameKind.MEMORY, room_bytes.to_bytes(_REPORT_BYTES))
+            capacity_bytes = self._capacity_bytes()
+            self._replica.note_memory(is_lacking=0 < capacity_bytes < memory.estimate(self._tree))
+            self._replica.bus.send(FrameKind.MEMORY, capacity_bytes.to_bytes(_REPORT_BYTES))
 
-    def _reported(self, raft_id: int, report: bytes) -> None:
+    def _report_received(self, raft_id: int, report: bytes) -> None:
         replica, tree = self._replica, self._tree
         if not replica.leads or tree.level < Level.HEALING or len(report) != _REPORT_BYTES:
             return
@@ -75,8 +75,8 @@ class VoterMemory:
         if raft_id in numbers:
             self._reports[numbers[raft_id]] = int.from_bytes(report)
         known = tree.voter_memory | self._reports
-        rooms = {numbers[each]: known.get(numbers[each]) for each in voters}
-        wanted = limiting(rooms, tree.voter_memory, memory.estimate(tree))
+        capacities = {numbers[each]: known.get(numbers[each]) for each in voters}
+        wanted = binding_limits(capacities, tree.voter_memory, memory.estimate(tree))
         if self._proposed == tree.voter_memory:
             self._proposed = None
         is_due = self._proposed is None and wanted != tree.voter_memory

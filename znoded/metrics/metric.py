@@ -33,8 +33,8 @@ class Summary:
         self.sum += value * count
 
     def __add__(self, other: Summary) -> Summary:
-        least = min((each.min for each in (self, other) if each.count), default=0)
-        return Summary(self.count + other.count, self.sum + other.sum, least, max(self.max, other.max))
+        smallest = min((each.min for each in (self, other) if each.count), default=0)
+        return Summary(self.count + other.count, self.sum + other.sum, smallest, max(self.max, other.max))
 
 
 #: The percentiles that ZooKeeper's `mntr` reports for a latency.

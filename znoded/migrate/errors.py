@@ -22,6 +22,6 @@ class Corrupt(MigrationError):
         super().__init__(f"at offset {offset}: {problem}")
 
 
-def shown(path: bytes) -> str:
+def quote_path(path: bytes) -> str:
     """Format a znode path for a message: quoted, escaped and truncated to 200 bytes."""
     return repr(path[:200].decode(errors="replace")) + ("..." if len(path) > 200 else "")

@@ -24,7 +24,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.wrong_protocol import Spoken, wrong_protocol
 
 #: The number of connections that may wait for their header even when the listener is full.
-WAITING_LEAST = 32
+MIN_WAITING = 32
 WORD_BYTES = 4
 
 
@@ -37,7 +37,7 @@ class Balancers:
         key: str,
         networks: Sequence[str],
         timeout_ms: int,
-        room: Callable[[], int],
+        free_slots: Callable[[], int],
         is_health_check: Callable[[bytes], bool] = lambda _word: False,
     ) -> None:
         """Trust the balancers in `networks`, which come from the configuration setting named `key`.
@@ -48,11 +48,11 @@ class Balancers:
         self.key = key
         self.is_health_check = is_health_check
         self.is_listed = lru_cache(maxsize=1024)(self._is_listed)
-        self.complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
+        self.client_log = ClientLog(lambda: int(reactor.seconds() * 1000))
         self._reactor = reactor
         self._networks = [ip_network(network, strict=False) for network in networks]
         self._timeout_ms = timeout_ms
-        self._room = room
+        self._free_slots = free_slots
         self._waiting: OrderedDict[HeaderReader, Any] = OrderedDict()  # with their timers, oldest first
 
     def in_front_of(self, factory: Any) -> Any:
@@ -66,7 +66,7 @@ class Balancers:
 
     def wait_for(self, reader: HeaderReader) -> None:
         """Start a connection's header timeout. If too many connections are waiting, close the oldest."""
-        if len(self._waiting) >= max(self._room(), WAITING_LEAST):
+        if len(self._waiting) >= max(self._free_slots(), MIN_WAITING):
             next(iter(self._waiting)).refuse("sent no PROXY header yet, and the connection limit is reached")
         why = f"sent no complete PROXY header within {self._timeout_ms} ms (limits.handshake_timeout_ms)"
         self._waiting[reader] = self._reactor.callLater(self._timeout_ms / 1000, reader.refuse, why)
@@ -149,10 +149,10 @@ class HeaderReader(Protocol):
         """Abort the connection and log the reason."""
         self._is_refused = True
         self._balancers.forget(self)
-        self._balancers.complaints.add(self._peer.host, self._peer.port, why)
+        self._balancers.client_log.add(self._peer.host, self._peer.port, why)
         self.transport.abortConnection()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._balancers.forget(self)
         if self._received and not self._is_refused:  # a connection that sent nothing is a TCP health check
-            self._balancers.complaints.add(self._peer.host, self._peer.port, "it ended within its PROXY header")
+            self._balancers.client_log.add(self._peer.host, self._peer.port, "it ended within its PROXY header")

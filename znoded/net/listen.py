@@ -36,11 +36,11 @@ from znoded.net.tls.transport import TlsFactory
 #: a second or more for a retransmission.
 BACKLOG = 65_535
 #: The maximum number of connections accepted per iteration. Twisted's own limit keeps growing while clients wait.
-ACCEPTS_MOST = 100
+MAX_ACCEPTS = 100
 #: How long to retry an interface's host name: twice the negative caching time of Kubernetes' DNS.
 NAME_TIMEOUT_S = 60
 NAME_RETRY_S = 1
-NOT_OF_THIS_MACHINE = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
+NOT_LOCAL_ERRNOS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 IPV4_MAPPED = "::ffff:"
 #: `ssl:` endpoints also take the older ciphers that Twisted offers for them.
 ENDPOINT_CIPHERS = f"{CIPHERS}:DHE+AESGCM:DHE+CHACHA20:ECDHE+AES:DHE+AES:RSA+AESGCM:RSA+AES:!MD5:!DSS"
@@ -132,23 +132,23 @@ def is_plain_socket(endpoint: str) -> bool:
 
 async def listen_all(
     reactor: Reactor,
-    described: Sequence[str],
+    descriptions: Sequence[str],
     factory: Any,
     *,
     framed: bool = False,
     balancers: Balancers | None = None,
 ) -> list[Listener]:
     """Listen at several endpoints, which may divide a port between the IP families: `tcp:2181` and `tcp6:2181`."""
-    places = {endpoint: _parse(endpoint) for endpoint in described}
+    parsed = {endpoint: _parse(endpoint) for endpoint in descriptions}
     opened: dict[str, Listener] = {}
     everywhere: list[_Tcp] = []
     # Open endpoints with an interface first. An endpoint without one then gets the remaining IP families.
-    for endpoint, tcp in sorted(places.items(), key=lambda item: not (item[1] and item[1].interface)):
+    for endpoint, tcp in sorted(parsed.items(), key=lambda item: not (item[1] and item[1].interface)):
         if tcp is None or tcp not in everywhere:
             opened[endpoint] = await listen(reactor, endpoint, factory, framed=framed, balancers=balancers)
         if tcp and tcp.port and not tcp.interface:
             everywhere.append(tcp)
-    return [opened[endpoint] for endpoint in places if endpoint in opened]
+    return [opened[endpoint] for endpoint in parsed if endpoint in opened]
 
 
 def _listen_everywhere(reactor: Reactor, tcp: _Tcp, factory: Any) -> list[IListeningPort]:
@@ -200,7 +200,7 @@ def _listen_at_addresses(reactor: Reactor, tcp: _Tcp, factory: Any, addresses: l
         try:
             ports.append(_listen_tcp(reactor, tcp._replace(port=number, interface=address), factory))
         except CannotListenError as error:
-            if getattr(error.socketError, "errno", None) not in NOT_OF_THIS_MACHINE:
+            if getattr(error.socketError, "errno", None) not in NOT_LOCAL_ERRNOS:
                 raise
     return ports
 
@@ -217,7 +217,7 @@ def _listen_tcp(reactor: Reactor, tcp: _Tcp, factory: Any) -> IListeningPort:
 
 
 def _accept_some(port: Port, accept: Callable[[], None]) -> None:
-    port.numberAccepts = ACCEPTS_MOST
+    port.numberAccepts = MAX_ACCEPTS
     accept()
 
 

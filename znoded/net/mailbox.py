@@ -14,12 +14,12 @@ from zope.interface import implementer
 from znoded.net.reactor.interface import Reactor
 
 #: The limits for one datagram.
-SOCKETS_MOST = 32
-TEXT_BYTES_MOST = 2048
+MAX_SOCKETS = 32
+MAX_TEXT_BYTES = 2048
 #: The maximum number of datagrams read per reactor iteration.
-READS_MOST = 16
+MAX_READS = 16
 
-Take = Callable[[str, list[socket.socket]], None]
+Receiver = Callable[[str, list[socket.socket]], None]
 
 
 @implementer(IReadDescriptor)
@@ -34,7 +34,7 @@ class Mailbox:
         end.setblocking(False)
         self._end = end
         self._reactor: Reactor | None = None
-        self._take: Take
+        self._on_receive: Receiver
 
     @classmethod
     def pair(cls) -> tuple[Mailbox, Mailbox]:
@@ -56,7 +56,7 @@ class Mailbox:
     def receive(self) -> tuple[str, list[socket.socket]] | None:
         """Return the next (label, sockets), or None. The kernel closes sockets for which no descriptor is free."""
         try:
-            text, descriptors, _flags, _address = socket.recv_fds(self._end, TEXT_BYTES_MOST, SOCKETS_MOST)
+            text, descriptors, _flags, _address = socket.recv_fds(self._end, MAX_TEXT_BYTES, MAX_SOCKETS)
         except OSError:
             return None
         return json.loads(text)[1], [socket.socket(fileno=descriptor) for descriptor in descriptors]
@@ -64,14 +64,14 @@ class Mailbox:
     def oldest_age_s(self) -> float | None:
         """How long the oldest datagram has waited; None if there is none."""
         try:
-            text = self._end.recv(TEXT_BYTES_MOST, socket.MSG_PEEK)
+            text = self._end.recv(MAX_TEXT_BYTES, socket.MSG_PEEK)
         except OSError:
             return None
         return float(time.monotonic() - json.loads(text)[0])
 
-    def start_reading(self, reactor: Reactor, take: Take) -> None:
+    def start_reading(self, reactor: Reactor, on_receive: Receiver) -> None:
         """Register with the reactor, and call `on_receive(label, sockets)` for each datagram."""
-        self._reactor, self._take = reactor, take
+        self._reactor, self._on_receive = reactor, on_receive
         reactor.addReader(self)
 
     def stop_reading(self) -> None:
@@ -87,10 +87,10 @@ class Mailbox:
         return self._end.fileno()
 
     def doRead(self) -> None:
-        for _ in range(READS_MOST):
+        for _ in range(MAX_READS):
             if (datagram := self.receive()) is None:
                 return
-            self._take(*datagram)
+            self._on_receive(*datagram)
 
     def connectionLost(self, reason: Failure) -> None:
         """Do nothing. The reactor calls this when it shuts down."""

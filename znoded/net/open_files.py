@@ -14,10 +14,10 @@ UNLIMITED = 1 << 20
 #: Fallback limits. macOS starts at 256, and rejects more than `kern.maxfilesperproc` whatever the hard limit says.
 LOWER_LIMITS = (122_880, 61_440, 24_576, 10_240, 4096, 1024)
 #: The number of entries to preallocate in the kernel's descriptor table (128 KB).
-FIRST_TABLE = 1 << 14
+INITIAL_TABLE_SIZE = 1 << 14
 
 
-def room_for_connections() -> int:
+def connection_capacity() -> int:
     """Raise the open file limit as far as allowed, and return the number of descriptors available for connections."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard == resource.RLIM_INFINITY:
@@ -42,7 +42,7 @@ def grow_table() -> None:
     The table starts at 64 entries and doubles when full. Each doubling stalls the process's threads for about 10 ms.
     """
     soft, _hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    last = FIRST_TABLE if soft == resource.RLIM_INFINITY else min(FIRST_TABLE, soft)
+    last = INITIAL_TABLE_SIZE if soft == resource.RLIM_INFINITY else min(INITIAL_TABLE_SIZE, soft)
     descriptor = os.open(os.devnull, os.O_RDONLY)
     with suppress(OSError):
         os.close(fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, last - 1))

@@ -16,8 +16,8 @@ from znoded.net.socket_options import tcp_socket_of
 #: The number of samples over which the loss is measured.
 WINDOW_SAMPLES = 25
 #: Loss below either threshold is normal on a busy link, and is reported as 0 %.
-LEAST_PACKETS = 4
-LEAST_PERCENT = 5
+MIN_PACKETS = 4
+MIN_PERCENT = 5
 #: At this loss or more, Nagle's algorithm keeps only one small packet in flight.
 HEAVY_PERCENT = 15
 #: Loss clearly above this fraction, in the window or its last `RECENT_SAMPLES`, is severe: TCP lags by seconds.
@@ -45,17 +45,17 @@ class LossMeter:
         """Read the kernel's counters and update the loss estimate. Pass the same transports on every call."""
         counts = [_counts(transport) for transport in transports]
         self._samples.append((sum(lost for lost, _ in counts), sum(sent for _, sent in counts)))
-        lost, sent = self._in_last(WINDOW_SAMPLES)
+        lost, sent = self._recent_counts(WINDOW_SAMPLES)
         self.packets = lost
-        self.is_severe = _is_severe(lost, sent) or _is_severe(*self._in_last(RECENT_SAMPLES))
-        percent = 100 * lost // sent if LEAST_PACKETS <= lost <= sent else 0
+        self.is_severe = _is_severe(lost, sent) or _is_severe(*self._recent_counts(RECENT_SAMPLES))
+        percent = 100 * lost // sent if MIN_PACKETS <= lost <= sent else 0
         if (percent >= HEAVY_PERCENT) != (self.percent >= HEAVY_PERCENT):
             for connection in filter(None, map(tcp_socket_of, transports)):
                 with suppress(OSError):
                     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, percent < HEAVY_PERCENT)
-        self.percent = percent if percent >= LEAST_PERCENT else 0
+        self.percent = percent if percent >= MIN_PERCENT else 0
 
-    def _in_last(self, count: int) -> tuple[int, int]:
+    def _recent_counts(self, count: int) -> tuple[int, int]:
         (lost_before, sent_before), (lost, sent) = self._samples[-min(count, len(self._samples))], self._samples[-1]
         return max(0, lost - lost_before), (sent - sent_before) % _WRAP
 

@@ -21,7 +21,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from znoded.net.open_files import room_for_connections
+from znoded.net.open_files import connection_capacity
 from znoded.net.polled_transport import DONE, PolledServer
 from znoded.net.reactor.choice import has_epoll
 from znoded.net.reactor.interface import Reactor
@@ -52,7 +52,7 @@ class SocketPoller:
             self._epoll = select.epoll()
         self._transports: dict[int, PolledServer] = {}
         self._scheduler = scheduler_of(reactor)
-        self._descriptors_most = room_for_connections()
+        self._max_descriptors = connection_capacity()
 
     def start(self) -> None:
         """Register the poller with the reactor."""
@@ -109,7 +109,7 @@ class SocketPoller:
                 log.failure("internal error while accepting a connection; closing it")
                 client.close()
         self._receive(accepted)
-        return len(clients) == ACCEPT_LIMIT and descriptor < self._descriptors_most
+        return len(clients) == ACCEPT_LIMIT and descriptor < self._max_descriptors
 
     def adopt(self, clients: Sequence[socket.socket], factory: Any) -> None:
         """Serve connections that were accepted elsewhere, as if they had come to a port of `factory`."""

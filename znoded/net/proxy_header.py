@@ -13,9 +13,9 @@ from typing import NamedTuple
 V1_SIGNATURE = b"PROXY "
 V2_SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
 #: The specification's limit, including CR LF.
-V1_BYTES_MOST = 107
+MAX_V1_BYTES = 107
 #: The format allows 64 KiB. Balancers that add TLS details or endpoint ids send a few hundred bytes.
-V2_BYTES_MOST = 4096
+MAX_V2_BYTES = 4096
 
 _V1_FAMILIES = {b"TCP4": socket.AF_INET, b"TCP6": socket.AF_INET6}
 #: Version and command, family and transport, and the length of the rest.
@@ -50,10 +50,10 @@ def parse_header(data: bytes) -> Header | None:
 
 
 def _version_1(data: bytes) -> Header | None:
-    size_bytes = data.find(b"\n", 0, V1_BYTES_MOST) + 1
+    size_bytes = data.find(b"\n", 0, MAX_V1_BYTES) + 1
     if not size_bytes:
-        if len(data) >= V1_BYTES_MOST:
-            raise InvalidHeader(f"its line is longer than {V1_BYTES_MOST} bytes")
+        if len(data) >= MAX_V1_BYTES:
+            raise InvalidHeader(f"its line is longer than {MAX_V1_BYTES} bytes")
         return None
     if not data.endswith(b"\r\n", 0, size_bytes):
         raise InvalidHeader("its line does not end with CR LF")
@@ -85,8 +85,8 @@ def _version_2(data: bytes) -> Header | None:
     size_bytes = _V2_HEAD.size + length
     if command not in (_V2_LOCAL, _V2_PROXY):
         raise InvalidHeader(f"unknown version or command {command:#04x}")
-    if size_bytes > V2_BYTES_MOST:
-        raise InvalidHeader(f"it has {size_bytes} bytes, and the limit is {V2_BYTES_MOST}")
+    if size_bytes > MAX_V2_BYTES:
+        raise InvalidHeader(f"it has {size_bytes} bytes, and the limit is {MAX_V2_BYTES}")
     if len(data) < size_bytes:
         return None
     if command == _V2_LOCAL or kind in _V2_OTHERS:

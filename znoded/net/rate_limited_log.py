@@ -15,7 +15,7 @@ from znoded.net.reactor.interface import Reactor
 PERIOD_S = 60.0
 #: The limits on log lines per period.
 LINES_PER_ADDRESS = 5
-LINES_IN_ALL = 50
+MAX_TOTAL_LINES = 50
 LINES_PER_SUBJECT = 5
 
 #: The length at which `printable` truncates text.
@@ -117,7 +117,7 @@ class ClientLog:
         def seconds() -> float:
             return monotonic_ms() / 1000
 
-        self._closed = RateLimitedLog(log, seconds, _summarize_closed, LINES_IN_ALL, LINES_PER_ADDRESS)
+        self._closed = RateLimitedLog(log, seconds, _summarize_closed, MAX_TOTAL_LINES, LINES_PER_ADDRESS)
         self._subjects = RateLimitedLog(log, seconds, lambda _count: None, max_per_key=LINES_PER_SUBJECT)
 
     def add(self, host: str, port: int, what: str, outcome: str = "closed") -> None:

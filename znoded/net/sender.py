@@ -55,14 +55,14 @@ class Sender:
         tcp = getattr(self._transport, "transport", self._transport)
         return (tcp.offset, len(tcp.dataBuffer)) if isinstance(tcp, TcpConnection) else (0, 0)
 
-    def follow(self) -> None:
+    def wait_for_drain(self) -> None:
         """Delay further output until data written directly to the transport has been sent, to keep the order."""
 
     def finish(self) -> None:
         """Close the connection once all output has been sent."""
         raise NotImplementedError
 
-    def let_go(self) -> None:
+    def release(self) -> None:
         """Drop the `resumed` callback after a disconnect, so that its owner is freed without a garbage collection."""
         self._resumed = _nothing
 
@@ -132,7 +132,7 @@ class DirectSender(Sender):
             self._transport.startWriting()
         return sent
 
-    def follow(self) -> None:
+    def wait_for_drain(self) -> None:
         if not self.blocked:
             self._queue(b"")
 

@@ -13,9 +13,9 @@ from twisted.internet.tcp import Connection
 TCP_THIN_LINEAR_TIMEOUTS, TCP_RTO_MAX_MS, TCP_RTO_MIN_US = 16, 44, 45
 #: The minimum time that TCP adds to the round trip before it retransmits; the default is 200 ms. Both values are set in
 #: order: a kernel with a coarse timer rejects the second and keeps the first.
-RETRANSMIT_LEAST_MS = (20, 8)
+MIN_RETRANSMIT_MS = (20, 8)
 #: The longest pause between two retransmissions; the default is two minutes.
-RETRANSMIT_MOST_MS = 1_000
+MAX_RETRANSMIT_MS = 1_000
 #: The read and write size for replication. Twisted reads 64 KiB and writes 128 KiB per connection and iteration, so
 #: replication would lag by seconds when thousands of clients make the iterations long.
 BULK_BYTES = 1 << 20
@@ -38,8 +38,8 @@ def retransmit_quickly(connection: socket.socket) -> None:
     """
     if sys.platform != "linux":
         return
-    least = [(TCP_RTO_MIN_US, least_ms * 1000) for least_ms in RETRANSMIT_LEAST_MS]
-    for option, value in [(TCP_THIN_LINEAR_TIMEOUTS, 1), (TCP_RTO_MAX_MS, RETRANSMIT_MOST_MS), *least]:
+    minimums = [(TCP_RTO_MIN_US, min_ms * 1000) for min_ms in MIN_RETRANSMIT_MS]
+    for option, value in [(TCP_THIN_LINEAR_TIMEOUTS, 1), (TCP_RTO_MAX_MS, MAX_RETRANSMIT_MS), *minimums]:
         with suppress(OSError):
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
     for algorithm in (b"cubic", b"reno"):

@@ -19,13 +19,13 @@ from znoded.net.reactor.periodic import Periodic
 CHECK_INTERVAL_S = 1.0
 GENERATION_INTERVALS_S = (1.0, 10.0, 60.0)
 #: With fewer new objects than this, collecting the youngest generation is skipped.
-YOUNG_OBJECTS_LEAST = 700
+MIN_YOUNG_OBJECTS = 700
 #: A generation's next collection waits this multiple of its last pause, so collecting takes at most 1 % of the time.
 IDLE_TO_PAUSE_RATIO = 100
 #: A full collection scans every session of the cluster, and a request passes through several processes. Full
 #: collections are therefore limited to 0.1 % of the time, unless that delays them beyond `MAX_FULL_IDLE_S`.
 FULL_IDLE_TO_PAUSE_RATIO = 1_000
-FULL_REST_S_MOST = 300.0
+MAX_FULL_IDLE_S = 300.0
 FULL = 2
 
 
@@ -69,15 +69,15 @@ class GarbageCollection:
         """Collect the oldest generation that is due, which includes the younger generations."""
         now_s = self._clock.seconds()
         due = [generation for generation, due_s in enumerate(self._due_s) if due_s <= now_s]
-        if not due or (due[-1] == 0 and gc.get_count()[0] < YOUNG_OBJECTS_LEAST):
+        if not due or (due[-1] == 0 and gc.get_count()[0] < MIN_YOUNG_OBJECTS):
             return
         pause_s = self._collect(due[-1])
-        rest_s = pause_s * IDLE_TO_PAUSE_RATIO
+        idle_s = pause_s * IDLE_TO_PAUSE_RATIO
         for generation in range(due[-1] + 1):
-            self._due_s[generation] = now_s + max(GENERATION_INTERVALS_S[generation], rest_s)
+            self._due_s[generation] = now_s + max(GENERATION_INTERVALS_S[generation], idle_s)
         if due[-1] == FULL:
-            full_rest_s = min(pause_s * FULL_IDLE_TO_PAUSE_RATIO, FULL_REST_S_MOST)
-            self._due_s[FULL] = max(self._due_s[FULL], now_s + full_rest_s)
+            full_idle_s = min(pause_s * FULL_IDLE_TO_PAUSE_RATIO, MAX_FULL_IDLE_S)
+            self._due_s[FULL] = max(self._due_s[FULL], now_s + full_idle_s)
 
     def _collect(self, generation: int) -> float:
         began_s = self._now_s()

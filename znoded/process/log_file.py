@@ -66,7 +66,7 @@ class LogFile:
 
         A device or a symbolic link, such as /dev/stdout, is never rotated.
         """
-        with self._lock, suppress(BlockingIOError), self._alone():
+        with self._lock, suppress(BlockingIOError), self._rotation_lock():
             if self.reopen():
                 return True
             if not stat.S_ISREG(os.lstat(self._path).st_mode):
@@ -78,7 +78,7 @@ class LogFile:
         return False
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _rotation_lock(self) -> Iterator[None]:
         """Lock the file for rotation, or raise BlockingIOError if another process has it. Closing also unlocks it."""
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 DISK_TIMEOUT_S = 0.2
-_last_answers: dict[Hashable, Future[Any]] = {}
+_last_results: dict[Hashable, Future[Any]] = {}
 
 
 def in_background(work: Callable[[], T]) -> Future[T]:
@@ -27,18 +27,18 @@ def in_background(work: Callable[[], T]) -> Future[T]:
     return future
 
 
-def ask_disk(query: Callable[..., T], *paths: str) -> T:
+def query_disk(query: Callable[..., T], *paths: str) -> T:
     """Run `query(*paths)` in a thread and return its result, or the previous result after `DISK_TIMEOUT_S`.
 
     Raises TimeoutError if there is no previous result, and immediately if the previous call is still hanging.
     """
-    last: Future[T] | None = _last_answers.get((query, paths))
+    last: Future[T] | None = _last_results.get((query, paths))
     if last and not last.done():
         raise TimeoutError
     try:
-        answer = in_background(lambda: query(*paths))
+        future = in_background(lambda: query(*paths))
     except RuntimeError:  # there are no more threads
         return query(*paths)
-    _last_answers[query, paths] = answer
-    wait([answer], DISK_TIMEOUT_S)
-    return (last if last and not answer.done() else answer).result(0)
+    _last_results[query, paths] = future
+    wait([future], DISK_TIMEOUT_S)
+    return (last if last and not future.done() else future).result(0)

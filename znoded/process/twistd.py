@@ -83,7 +83,7 @@ class ProcessService(MultiService):
         if observer := self._observer(self._options):
             parent.setComponent(ILogObserver, observer)
         for number in (signal.SIGHUP, signal.SIGUSR1):
-            signal.signal(number, lambda number, _frame: self._reactor.callFromThread(self._signalled, number))
+            signal.signal(number, lambda number, _frame: self._reactor.callFromThread(self._on_signal, number))
 
     def _observer(self, options: MutableMapping[str, Any]) -> LogOutput | None:
         """Return the log observer, or None to use twistd's default. twistd's --logger option overrides either."""
@@ -100,7 +100,7 @@ class ProcessService(MultiService):
         self._reaping.stop()
         return super().stopService()  # type: ignore[no-untyped-call]
 
-    def _signalled(self, number: int) -> None:
+    def _on_signal(self, number: int) -> None:
         if self._log_file:
             _renew(self._log_file, signal.Signals(number))
         elif number == signal.SIGUSR1:

@@ -58,20 +58,20 @@ class CopyDigest:
                 rows.pop(key, None)
         rows.update(added)
 
-    def follow(self, tree: Tree) -> None:
+    def update(self, tree: Tree) -> None:
         """Add the tree's changes since the last call to the digest."""
         for table, changes in tables.take_compared(tree).items():
             self.change(table, changes)
 
     def value(self, tree: Tree) -> int:
-        self.follow(tree)
+        self.update(tree)
         return state_digest(self._sum, tables.compared_meta(tree))
 
 
 #: The maximum size of the commands that are buffered while a snapshot is being received.
 MAX_HELD_BYTES = 1 << 30
 #: Update the digest when more than this many znodes have changed, to bound the work in one reactor iteration.
-FOLLOWED_ZNODES = 2_000
+MAX_DIRTY_ZNODES = 2_000
 #: The maximum number of differences to log after a divergence. Without a disk, the log is the only evidence.
 DIFFERENCES_LOGGED = 20
 
@@ -103,7 +103,7 @@ class StoredHistory:
         return None if value is None else value[part]
 
 
-class _Arriving:
+class _IncomingSnapshot:
     """A partly received snapshot, and the batches that were committed after it (`later`)."""
 
     def __init__(self, cluster: str, checksum: int) -> None:
@@ -132,7 +132,7 @@ class Copy:
         self._digest = CopyDigest()
         self._checksum = UNKNOWN
         self._last_command: bytes | None = None
-        self._arriving: _Arriving | None = None
+        self._arriving: _IncomingSnapshot | None = None
 
     def start(self, listener: CopyListener) -> None:
         self._listener = listener
@@ -153,8 +153,8 @@ class Copy:
         if (arriving := self._arriving) is None:
             self._last_command = commands[-1]
             self._listener.apply_batch(first_index, commands)
-            if len(self._tree.dirty.nodes) > FOLLOWED_ZNODES:
-                self._digest.follow(self._tree)
+            if len(self._tree.dirty.nodes) > MAX_DIRTY_ZNODES:
+                self._digest.update(self._tree)
             return
         arriving.later.append((first_index, commands))
         arriving.later_bytes += sum(map(len, commands))
@@ -171,9 +171,11 @@ class Copy:
         self._listener.feed.digest_settled(index, value)
         own_index, own = self.latest_digest
         if own_index == index and own != value:
-            self.condemn(index, f"its digest at log index {index} is {own:016x}, and the cluster has {value:016x}")
+            self.mark_diverged(
+                index, f"its digest at log index {index} is {own:016x}, and the cluster has {value:016x}"
+            )
 
-    def condemn(self, index: int, finding: str) -> None:
+    def mark_diverged(self, index: int, finding: str) -> None:
         """Mark the copy as diverged, so that it is no longer served. Always raises JuteError, to close the link."""
         self.has_diverged = True
         log.error("the copy of the tree has diverged: {finding}; a snapshot replaces it", finding=finding)
@@ -181,7 +183,7 @@ class Copy:
         raise JuteError("its tree differs from the copy of this proxy, which will load a snapshot")
 
     def begin_snapshot(self, cluster: str, checksum: int) -> None:
-        self._arriving = _Arriving(cluster, checksum)
+        self._arriving = _IncomingSnapshot(cluster, checksum)
 
     def add_rows(self, items: list[bytes]) -> None:
         """Add rows to the incoming snapshot. Unchanged znodes share memory with the old copy. Raises JuteError."""
@@ -208,7 +210,7 @@ class Copy:
         self._history.tables = {table: tables[table] for table in LOOSE_TABLES}
         self.cluster, self._checksum, self._last_command = arriving.cluster, arriving.checksum, None
         tree = self._tree
-        self._digest.follow(tree)
+        self._digest.update(tree)
         diverged = State(tree.zxid, {**self._digest.tables, NODES: tree.nodes}) if self.has_diverged else None
         self.has_diverged, self.latest_digest, self._digest = False, (0, 0), arriving.digest
         try:
@@ -223,7 +225,7 @@ class Copy:
 
     def store_history(self) -> None:
         """Move the tree's new history records to `StoredHistory`. Call this regularly, or they pile up."""
-        self._digest.follow(self._tree)
+        self._digest.update(self._tree)
         taken = self._tree.take_history()
         for table, stored in self._history.tables.items():
             for key, value in taken[table].items():

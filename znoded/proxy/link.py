@@ -74,7 +74,7 @@ class Link(PeerConnection):
         self._events = events
         self._has_proof = False
         self._why = ""
-        self._framed_bytes = self._looked_bytes = 0
+        self._framed_bytes = self._checked_bytes = 0
 
     @property
     def level(self) -> int:
@@ -83,29 +83,29 @@ class Link(PeerConnection):
 
     def is_receiving_frame(self) -> bool:
         """Return whether more bytes of an incomplete frame have arrived since the last call."""
-        before, self._looked_bytes = self._looked_bytes, self.received_bytes
+        before, self._checked_bytes = self._checked_bytes, self.received_bytes
         return self.received_bytes > max(before, self._framed_bytes)
 
     def connectionMade(self) -> None:
         super().connectionMade()
         hello = Hello(Purpose.PROXY, NOBODY, 0, "", Levels().in_nonce(os.urandom(NONCE_BYTES)))
         self._handshake = Dialling(hello, bytes(self._route.secret))
-        self.say(self._handshake.hello)
+        self.send_handshake(self._handshake.hello)
 
-    def shake(self, payload: bytes) -> None:
+    def handshake_received(self, payload: bytes) -> None:
         if self._has_proof:
-            self._handshake.judged(payload)
+            self._handshake.receive_verdict(payload)
             self.opened_s = self._reactor.seconds()
             self.open(QUEUE_BYTES, wire.FRAME_BYTES_LIMIT, self._received)
             return
         try:
-            self._handshake.replied(payload)
+            self._handshake.receive_reply(payload)
         except WrongProof as error:
             raise Mistrusted(WRONG_SECRET) from error
         if why := self._route.pinning.why_not_upstream(host_of(self.address), self.transport):
             raise Mistrusted(why)
         self._has_proof = True
-        self.say(self._handshake.proof)
+        self.send_handshake(self._handshake.proof)
 
     def refused(self, reason: str) -> None:
         self._why = reason

@@ -40,7 +40,7 @@ def _others(config: Config) -> tuple[str, ...]:
     return tuple(each.peer for number, each in config.cell.members.items() if number != config.member)
 
 
-class Unlisted:
+class UnlistedMonitor:
     """Detects that this server is missing from the cluster's membership, and then calls `then()`.
 
     While `is_waiting()` is true, it connects to the other members as a proxy and reads their member lists.
@@ -87,7 +87,7 @@ class Unlisted:
             self._search.dial_next()
 
 
-class Guest:
+class RejoinMonitor:
     """Calls `then(why)` when a temporary proxy should become a member again: it was added, or has no upstream."""
 
     def __init__(

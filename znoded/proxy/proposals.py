@@ -50,27 +50,29 @@ class Proposals:
         self._waiting: deque[tuple[Kind, bytes]] = deque()
         #: Proposals that arrived while the window was full. They are sent after `_waiting`.
         self._overflow: FairQueue[tuple[Kind, bytes]] = FairQueue(self._cost_of)
-        self._given: dict[bytes, tuple[Kind, bytes]] = {}
-        self._given_bytes = 0
+        self._in_flight: dict[bytes, tuple[Kind, bytes]] = {}
+        self._in_flight_bytes = 0
         self._window_bytes = min(2 * MIN_WINDOW_BYTES, WINDOW_BYTES)
         self.size_bytes = self.applied_count = 0
         self._openings: dict[int, _Opening] = {}
-        self._unasked: list[int] = []
+        self._unsent_opens: list[int] = []
         #: The key of each createSession that an upstream has proposed -> the number of the request.
         self._assigned: dict[bytes, int] = {}
         self._request_count = 0
 
     def __len__(self) -> int:
-        return len(self._attaches) + len(self._waiting) + len(self._overflow) + len(self._given) + len(self._openings)
+        return (
+            len(self._attaches) + len(self._waiting) + len(self._overflow) + len(self._in_flight) + len(self._openings)
+        )
 
     @property
     def has_more(self) -> bool:
         """Whether `take` would yield a frame."""
-        return bool(self._attaches or self._unasked) or self._may_give_write
+        return bool(self._attaches or self._unsent_opens) or self._may_send_write
 
     @property
-    def _may_give_write(self) -> bool:
-        return self._given_bytes < self._window_bytes and bool(self._waiting or self._overflow)
+    def _may_send_write(self) -> bool:
+        return self._in_flight_bytes < self._window_bytes and bool(self._waiting or self._overflow)
 
     def widen_window(self) -> None:
         """Grow the flow control window by half if proposals are queued. Called while reads are confirmed promptly."""
@@ -94,25 +96,25 @@ class Proposals:
         """Queue a request for a new session. `assigned` is called with the session id; see `OpenSession`."""
         self._request_count += 1
         self._openings[self._request_count] = _Opening(attach, timeout_ms, assigned)
-        self._unasked.append(self._request_count)
+        self._unsent_opens.append(self._request_count)
 
     def take(self) -> Iterator[bytes]:
         """Yield frames for the unsent proposals and session requests, as far as the window allows."""
         taken = []
-        while self._attaches or self._may_give_write:
+        while self._attaches or self._may_send_write:
             in_order = self._attaches or self._waiting
             proposal = in_order.popleft() if in_order else self._overflow.pop()
             key = _key(proposal[1])
-            if key in self._given:  # resent by a downstream proxy: it stays ahead of its session's later writes
-                self._uncount(self._given[key][1])
-            self._given[key] = proposal
-            self._given_bytes += len(proposal[1])
+            if key in self._in_flight:  # resent by a downstream proxy: it stays ahead of its session's later writes
+                self._uncount(self._in_flight[key][1])
+            self._in_flight[key] = proposal
+            self._in_flight_bytes += len(proposal[1])
             taken.append(proposal)
         for kind, run in groupby(taken, itemgetter(0)):
             for chunk in wire.chunks([command for _, command in run]):
                 yield wire.encode_list(kind, chunk)
-        unasked, self._unasked = self._unasked, []
-        for request in unasked:
+        unsent, self._unsent_opens = self._unsent_opens, []
+        for request in unsent:
             attach, timeout_ms, _ = self._openings[request]
             yield wire.encode(Kind.OPEN, wire.OPEN.pack(request, attach, timeout_ms))
 
@@ -129,35 +131,35 @@ class Proposals:
 
     def applied(self, commands: list[bytes]) -> None:
         """Stop tracking the proposals that are among these applied commands. Other commands are ignored."""
-        given, assigned = self._given, self._assigned
-        if given or assigned:
+        in_flight, assigned = self._in_flight, self._assigned
+        if in_flight or assigned:
             for key in map(_key, commands):
-                if key in given:
-                    self._uncount(given.pop(key)[1])
+                if key in in_flight:
+                    self._uncount(in_flight.pop(key)[1])
                     self.applied_count += 1
                 elif key in assigned:
                     self._openings.pop(assigned.pop(key), None)
 
-    def give_again(self) -> None:
+    def resend(self) -> None:
         """Requeue everything in flight for a new upstream. Call this once the copy has caught up with it."""
-        for proposal in reversed(self._given.values()):
+        for proposal in reversed(self._in_flight.values()):
             (self._attaches if proposal[0] is Kind.ATTACH else self._waiting).appendleft(proposal)
-        self._given.clear()
-        self._given_bytes = 0
+        self._in_flight.clear()
+        self._in_flight_bytes = 0
         self._assigned.clear()
-        self._unasked = list(self._openings)
+        self._unsent_opens = list(self._openings)
 
-    def drop_those_of_sessions(self) -> None:
+    def drop_session_proposals(self) -> None:
         """Drop all proposals that belong to a session, because loading a snapshot closes the clients' connections."""
-        proposals = *self._given.values(), *self._waiting, *self._overflow
+        proposals = *self._in_flight.values(), *self._waiting, *self._overflow
         kept = [each for each in proposals if each[1][_SESSION_KEY] == _NO_SESSION]
         self._overflow = FairQueue(self._cost_of)
-        for each in self._attaches, self._waiting, self._given, self._openings, self._unasked, self._assigned:
+        for each in self._attaches, self._waiting, self._in_flight, self._openings, self._unsent_opens, self._assigned:
             each.clear()
         self._waiting += kept
-        self._given_bytes, self.size_bytes = 0, sum(len(command) for _, command in kept)
+        self._in_flight_bytes, self.size_bytes = 0, sum(len(command) for _, command in kept)
 
     def _uncount(self, command: bytes) -> None:
         size_bytes = len(command)
-        self._given_bytes -= size_bytes
+        self._in_flight_bytes -= size_bytes
         self.size_bytes -= size_bytes

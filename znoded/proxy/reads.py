@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-Then = Callable[[bool], None]
+ReadCallback = Callable[[bool], None]
 
 #: The maximum number of unconfirmed rounds that `fail_all` keeps.
 ROUNDS_KEPT = 256
@@ -19,7 +19,7 @@ ROUNDS_KEPT = 256
 class _Round(NamedTuple):
     number: int
     sent_s: float
-    waiting: list[Then]
+    waiting: list[ReadCallback]
 
 
 class Reads:
@@ -27,33 +27,33 @@ class Reads:
 
     def __init__(self, now_s: float) -> None:
         #: The callbacks that wait for the next round.
-        self.collected: list[Then] = []
+        self.collected: list[ReadCallback] = []
         self._rounds: deque[_Round] = deque()
         self._count = 0
         #: The send times of the latest round and of the latest confirmed round, and the latter's round-trip time.
-        self.asked_s = self.fresh_s = now_s
+        self.last_sent_s = self.fresh_s = now_s
         self.took_s = 0.0
         #: When the current wait for a confirmation began; None while no confirmation is expected.
         self.unanswered_since_s: float | None = now_s
 
-    def ask(self, now_s: float, *, with_collected: bool) -> int:
+    def start_round(self, now_s: float, *, with_collected: bool) -> int:
         """Start a round and return its number. It includes the `collected` callbacks if `with_collected` is true."""
-        waiting: list[Then] = []
+        waiting: list[ReadCallback] = []
         if with_collected:
             waiting, self.collected = self.collected, waiting
         self._count += 1
         self._rounds.append(_Round(self._count, now_s, waiting))
-        self.asked_s = now_s
+        self.last_sent_s = now_s
         if self.unanswered_since_s is None:
             self.unanswered_since_s = now_s
         return self._count
 
-    def confirmed(self, number: int, now_s: float) -> list[Then] | None:
+    def confirmed(self, number: int, now_s: float) -> list[ReadCallback] | None:
         """Complete all rounds up to `number` and return their callbacks; None if that round is not in flight."""
         rounds = self._rounds
         if not rounds or number < rounds[0].number:
             return None
-        waiting: list[Then] = []
+        waiting: list[ReadCallback] = []
         while rounds and rounds[0].number <= number:
             _, self.fresh_s, more = rounds.popleft()
             waiting += more

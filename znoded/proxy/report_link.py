@@ -17,7 +17,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
 from znoded.proxy.link import Link, LinkFactory, Route
-from znoded.proxy.reads import Reads, Then
+from znoded.proxy.reads import ReadCallback, Reads
 
 #: How long the connection stays open after the main stream was last delayed.
 LINGER_S = 5.0
@@ -79,16 +79,16 @@ class ReportLink:
             self._dialling.cancel()
         self._reads.fail_all()
 
-    def tell(self, frame: bytes) -> None:
+    def send(self, frame: bytes) -> None:
         """Send a frame if the connection is open."""
         if self.is_open and self._link is not None and not self._link.send(frame):
             self.close()
 
-    def confirm(self, then: Then) -> None:
+    def confirm(self, then: ReadCallback) -> None:
         """Call `then(True)` once a quorum-backed leader has all reports sent so far. The connection must be open."""
         self._reads.collected.append(then)
-        number = self._reads.ask(self._reactor.seconds(), with_collected=True)
-        self.tell(wire.encode(Kind.READ, LONG.pack(number)))
+        number = self._reads.start_round(self._reactor.seconds(), with_collected=True)
+        self.send(wire.encode(Kind.READ, LONG.pack(number)))
 
     def welcomed(self, link: Link) -> None:
         """Handle the WELCOME frame: start using the connection, or close it if it reached an unsuitable server.
@@ -122,7 +122,7 @@ class ReportLink:
             raise JuteError(f"an unexpected frame of kind {kind} on the connection for reports")
 
 
-def either(then: Then) -> Then:
+def first_success(then: ReadCallback) -> ReadCallback:
     """Return one callback for two parallel attempts. It calls `then` once: on the first success, or when both fail."""
     answers: list[bool] = []
 

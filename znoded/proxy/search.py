@@ -110,7 +110,7 @@ class Search:
         self._is_quiet = is_quiet
         self._reactor = reactor
         self._route = route
-        self._turns = list(addresses)
+        self._dial_order = list(addresses)
         self._on_welcome = on_welcome
         self._on_lost = on_lost
         self._links: dict[str, Link] = {}
@@ -136,22 +136,22 @@ class Search:
             if link.welcome is None and link.opened_s is not None and now_s - link.opened_s > WELCOME_S:
                 self.reject(link, f"it confirmed no read within {WELCOME_S:g} s; it may have no leader")
                 del self._retry[link.address]  # no backoff, so that the end of an election is noticed at once
-        for address in self._turns:
+        for address in self._dial_order:
             if address not in self._links and self._retry.get(address, (0.0,))[0] <= now_s:
-                self._turns.remove(address)
-                self._turns.append(address)
+                self._dial_order.remove(address)
+                self._dial_order.append(address)
                 link = self._links[address] = Link(self._reactor, self._route, address, self)
                 self._dialling[link] = dialling = maybeDeferred(self._route.connect, address, LinkFactory(link))
                 dialling.addBoth(self._dialled, link)
                 return
 
-    def look_at(self, addresses: Sequence[str]) -> None:
+    def set_addresses(self, addresses: Sequence[str]) -> None:
         """Replace the addresses to search. New addresses are tried last, in the given order."""
-        for gone in set(self._turns).difference(addresses):
-            self._turns.remove(gone)
+        for gone in set(self._dial_order).difference(addresses):
+            self._dial_order.remove(gone)
             for known in self._retry, self._logged, self.failures, self.clusters:
                 known.pop(gone, None)
-        self._turns += [address for address in addresses if address not in self._turns]
+        self._dial_order += [address for address in addresses if address not in self._dial_order]
 
     def take(self, link: Link) -> None:
         """Hand `link` over to the caller as the chosen upstream, and close the other links."""
@@ -177,8 +177,8 @@ class Search:
         if not why:
             return
         self.failures[address] = why = printable(why)
-        said, said_s = self._logged.get(address, ("", 0.0))
-        if not self._is_quiet and (why != said or now_s - said_s > LOG_AGAIN_S):
+        logged, logged_s = self._logged.get(address, ("", 0.0))
+        if not self._is_quiet and (why != logged or now_s - logged_s > LOG_AGAIN_S):
             self._logged[address] = why, now_s
             log.warn("cannot follow upstream {address}: {why}", address=address, why=why)
 

@@ -34,7 +34,7 @@ class ProxyHealth:
         self._state = state
         self._availability = availability
         self._upstream = upstream
-        self._readiness = Readiness(reactor, upstream.confirm_reads, self._missing)
+        self._readiness = Readiness(reactor, upstream.confirm_reads, self._why_not_ready)
         self._failure = ""
 
     def cell_failed(self, error: BaseException) -> None:
@@ -49,15 +49,15 @@ class ProxyHealth:
         """The reason why the proxy accepts no new clients; empty if it does accept them."""
         if self._availability.is_draining:
             return DRAINING
-        return self._missing() if self._availability.turns_clients_away else self._upstream.fault
+        return self._why_not_ready() if self._availability.rejects_clients else self._upstream.fault
 
     def readiness(self) -> Deferred[str]:
         """Run a readiness probe. Fires with the reason why a linearizable read cannot be served, or with ""."""
-        if self._availability.is_draining or self._availability.turns_clients_away:
+        if self._availability.is_draining or self._availability.rejects_clients:
             return succeed(self.fault)
-        return self._readiness.look()
+        return self._readiness.check()
 
-    def _missing(self) -> str:
+    def _why_not_ready(self) -> str:
         if self._failure or self._upstream.fault:
             return self._failure or self._upstream.fault
         if not self._availability.serving:

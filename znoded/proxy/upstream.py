@@ -26,8 +26,8 @@ from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, ProxyStatus, Welcome
 from znoded.proxy.link import Link, Route
 from znoded.proxy.proposals import Proposals
-from znoded.proxy.reads import Reads, Then
-from znoded.proxy.report_link import ReportLink, either
+from znoded.proxy.reads import ReadCallback, Reads
+from znoded.proxy.report_link import ReportLink, first_success
 from znoded.proxy.search import SPARE_S, Addresses, Search
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
@@ -115,10 +115,10 @@ class Upstream:
         self._timer: IDelayedCall | None = None
         self._ticked_s = self._status_s = self._late_since_s = reactor.seconds()
         self._committed_s = 0.0  # when commands last arrived
-        self._settled_s = 0.0  # the end of the upstream's grace period
-        self._vain_changes = 0  # upstreams abandoned since one last worked well
-        self._looks = Backoff(LASTING_S, 4 * LASTING_S)  # between searches for a better upstream
-        self._looks_until_s = 0.0
+        self._grace_until_s = 0.0  # the end of the upstream's grace period
+        self._failed_switches = 0  # upstreams abandoned since one last worked well
+        self._search_backoff = Backoff(LASTING_S, 4 * LASTING_S)  # between searches for a better upstream
+        self._search_until_s = 0.0
 
     # ---- state
 
@@ -257,35 +257,35 @@ class Upstream:
         """Request a new session from the upstream. Return False if it accepts no writes. See `OpenSession`."""
         if self.writable:
             self._proposals.open_session(attach, timeout_ms, assigned)
-            self._wake()
+            self._schedule_flush()
         return self.writable
 
     def _propose(self, kind: Kind, commands: list[bytes]) -> bool:
         if not self._is_closed:
             self._proposals.add(kind, commands)
-            self._wake()
+            self._schedule_flush()
         return not self._is_closed
 
-    def confirm_reads(self, then: Then) -> None:
+    def confirm_reads(self, then: ReadCallback) -> None:
         self._reads.collected.append(then)
-        self._wake()
+        self._schedule_flush()
 
-    def confirm_reports(self, then: Then) -> None:
+    def confirm_reports(self, then: ReadCallback) -> None:
         """Call `then(True)` once the leader has all session reports sent so far, or `then(False)` on failure.
 
         The report link is skipped if the copy is older than `proxy.max_lag_ms`: a stale proxy must lose its clients.
         """
         if self._reports.is_open and not self._is_too_old:
-            then = either(then)
+            then = first_success(then)
             self._reports.confirm(then)
         self.confirm_reads(then)
 
-    def tell_leader(self, payload: bytes) -> None:
+    def send_to_leader(self, payload: bytes) -> None:
         frame = wire.encode(Kind.TELL, payload)
         self._send(frame)
-        self._reports.tell(frame)
+        self._reports.send(frame)
 
-    def tell_members(self, payload: bytes) -> None:
+    def send_to_members(self, payload: bytes) -> None:
         self._send(wire.encode(Kind.USAGE, payload))
 
     def neighbour(self) -> Neighbour:
@@ -304,9 +304,9 @@ class Upstream:
     def _send(self, frame: bytes) -> None:
         if self._is_started:
             self._out.append(frame)
-            self._wake()
+            self._schedule_flush()
 
-    def _wake(self) -> None:
+    def _schedule_flush(self) -> None:
         if not self._flush_is_due:
             self._flush_is_due = True
             self._call_soon(self._flush)
@@ -330,7 +330,7 @@ class Upstream:
             link.refuse("it does not read what this proxy sends")
 
     def _read_frame(self, *, with_collected: bool) -> bytes:
-        number = self._reads.ask(self._reactor.seconds(), with_collected=with_collected)
+        number = self._reads.start_round(self._reactor.seconds(), with_collected=with_collected)
         return wire.encode(Kind.READ, LONG.pack(number))
 
     def _probe(self) -> None:
@@ -348,7 +348,7 @@ class Upstream:
             self._listener.has_storm and now_s - self._committed_s < self._election_s
         )  # in a reconnect storm, replies may be queued after commands
         self._ticked_s = now_s
-        if now_s - reads.asked_s >= self._probe_s * 0.9:
+        if now_s - reads.last_sent_s >= self._probe_s * 0.9:
             self._probe()
         since_s = reads.unanswered_since_s
         if not was_busy and not self._is_late and since_s is not None and now_s - since_s > self._election_s:
@@ -360,15 +360,15 @@ class Upstream:
         self._follow_membership()
         if self._link is not None and self._link.is_receiving_frame():
             self._frame_advanced(self._link)
-        if any(self._drawbacks) and len(self.addresses.all) > 1 and self._looks.is_due(now_s):
-            self._looks_until_s = now_s + WINDOW_S
-        if self._wants_another or now_s < self._looks_until_s:
+        if any(self._drawbacks) and len(self.addresses.all) > 1 and self._search_backoff.is_due(now_s):
+            self._search_until_s = now_s + WINDOW_S
+        if self._should_switch or now_s < self._search_until_s:
             self._search.dial_next()
             self._choose()
         else:
             self._search.stop()
-            if reads.fresh_s > self._settled_s:
-                self._vain_changes = 0
+            if reads.fresh_s > self._grace_until_s:
+                self._failed_switches = 0
         if now_s - self._status_s >= STATUS_S:
             self._status_s = now_s
             self._send(wire.encode_statuses(self._listener.statuses()))
@@ -377,7 +377,7 @@ class Upstream:
     def _follow_membership(self) -> None:
         """Update the addresses to search from the cluster's membership. A worker follows only its parent."""
         if not self._state.is_worker and self.addresses.learn(self._state.tree.membership):
-            self._search.look_at(self._shuffled_addresses())
+            self._search.set_addresses(self._shuffled_addresses())
             if warning := self.addresses.warning:
                 log.warn("this proxy may lose its cluster: {warning}", warning=warning)
 
@@ -403,13 +403,13 @@ class Upstream:
             self.outage_count += 1
 
     @property
-    def _wants_another(self) -> bool:
+    def _should_switch(self) -> bool:
         if self._link is None:
             return True
         # In a reconnect storm every upstream is slow, and a change would interrupt the reports of resumed sessions.
         is_slow = self._reads.took_s > self._election_s and not self._listener.has_storm
         is_poor = self._is_late or is_slow or not (self.writable or self._is_closed)
-        return is_poor and self._reactor.seconds() > self._settled_s
+        return is_poor and self._reactor.seconds() > self._grace_until_s
 
     @property
     def _drawbacks(self) -> tuple[bool, ...]:
@@ -421,22 +421,22 @@ class Upstream:
         """Return an upstream's sort key, (is unfit, is in another zone, is graded far). Lower is better."""
         return grade >= UNFIT, self.config.zone not in ("", zone), grade == FAR
 
-    def _give_time(self) -> None:
+    def _extend_grace(self) -> None:
         """Restart the grace period in which the current upstream is not replaced.
 
         A switch discards a frame in transit, so without this a large frame would never get through a slow link.
         """
         is_old = self._link is not None and self._link.level < wire.NO_READ_LEVEL
         backoff = min(
-            1 << max(0, self._vain_changes - 1), OLD_MAX_BACKOFF_ELECTIONS if is_old else MAX_BACKOFF_ELECTIONS
+            1 << max(0, self._failed_switches - 1), OLD_MAX_BACKOFF_ELECTIONS if is_old else MAX_BACKOFF_ELECTIONS
         )
         elections = max(backoff, SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1)
-        self._settled_s = self._reactor.seconds() + elections * self._election_s
+        self._grace_until_s = self._reactor.seconds() + elections * self._election_s
 
     def _frame_advanced(self, link: Link) -> None:
         """Extend the grace period because a large frame made progress, but allow one try for a faster upstream."""
-        if self._vain_changes or self._copy.awaits_snapshot or len(self.addresses.all) == 1:
-            self._give_time()
+        if self._failed_switches or self._copy.awaits_snapshot or len(self.addresses.all) == 1:
+            self._extend_grace()
         if self._copy.awaits_snapshot:  # an empty report as a keepalive: the upstream drops a silent proxy
             link.send(wire.encode(Kind.TELL))
 
@@ -450,7 +450,7 @@ class Upstream:
             is_last_resort = not self._copy.cluster or is_alone or now_s - link.welcomed_s > SPARE_S / 2
             if why := self._why_not_cluster(link.welcome):
                 self._search.reject(link, why)
-            elif not self._wants_another:
+            elif not self._should_switch:
                 is_better = self._drawbacks_of(link.welcome.grade, link.welcome.zone) < self._drawbacks
                 may_be_below = link.welcome.proxy_id and self.config.proxy.listen
                 if is_better and is_seamless and link.welcome.writable and not may_be_below:
@@ -495,9 +495,9 @@ class Upstream:
         self.addresses.avoid(welcome.left_behind)
         if old := self._leave():
             old.close()
-            self._vain_changes += 1
-        self._link, self.grade, self._looks_until_s = link, FIT, 0.0
-        self._give_time()
+            self._failed_switches += 1
+        self._link, self.grade, self._search_until_s = link, FIT, 0.0
+        self._extend_grace()
         self.writable = welcome.writable and not self._is_closed
         link.on_frame = partial(self._received, link)
         cluster = b"" if self._copy.has_diverged else bytes.fromhex(self._copy.cluster)
@@ -528,7 +528,7 @@ class Upstream:
             return
         was_started = self._is_started
         try:
-            self._take(link, kind, reader)
+            self._handle_frame(link, kind, reader)
         except JuteError:
             raise
         except Exception as error:  # as at a member: after an unexpected error the tree must not be served
@@ -536,14 +536,14 @@ class Upstream:
             self._close()
             self._listener.failed(error)
         if not was_started:
-            self._give_time()
+            self._extend_grace()
 
-    def _take(self, link: Link, kind: int, reader: Reader) -> None:
+    def _handle_frame(self, link: Link, kind: int, reader: Reader) -> None:
         if kind == Kind.COMMANDS:
-            self._committed(reader.long(), wire.decode_list(reader))
+            self._handle_commands(reader.long(), wire.decode_list(reader))
         elif kind == Kind.CONFIRMED:
-            self._confirmed(link, *reader.unpack(wire.CONFIRMED))
-            self._graded(wire.rest(reader)[0] if reader.remaining else FIT)
+            self._handle_confirmed(link, *reader.unpack(wire.CONFIRMED))
+            self._set_grade(wire.rest(reader)[0] if reader.remaining else FIT)
         elif kind == Kind.ASSIGNED:
             self._proposals.assigned(*reader.unpack(wire.ASSIGNED))
         elif kind == Kind.USAGE:
@@ -555,62 +555,64 @@ class Upstream:
         elif kind == Kind.DIGEST:
             self._copy.compare_digest(*reader.unpack(wire.DIGEST))
         elif kind == Kind.RETELL:
-            self._ask_again()
+            self._resend_reads()
         elif kind == Kind.SNAPSHOT and link.welcome is not None and not self._is_started:
             self._copy.begin_snapshot(link.welcome.cluster, reader.long())
         elif kind == Kind.ROWS:
             link.send(wire.encode(Kind.TAKEN))
             self._copy.add_rows(wire.decode_list(reader))
         elif kind == Kind.STARTED:
-            self._started(link)
+            self._handle_started(link)
         else:
             raise JuteError(f"an unexpected frame of kind {kind}")
 
-    def _committed(self, first_index: int, commands: list[bytes]) -> None:
+    def _handle_commands(self, first_index: int, commands: list[bytes]) -> None:
         self._committed_s = self._reactor.seconds()
         self._proposals.applied(commands)  # first, to free the window: clients that get a reply will write again
         self._copy.committed(first_index, commands)
         if self._proposals.has_more:
-            self._wake()
+            self._schedule_flush()
         if self._state.tree.dirty_bytes > STORE_BYTES:
             self._copy.store_history()
         if self._is_closed:
             self._waiters.poke()
 
-    def _started(self, link: Link) -> None:
+    def _handle_started(self, link: Link) -> None:
         if self._copy.awaits_snapshot:
-            self._proposals.drop_those_of_sessions()
+            self._proposals.drop_session_proposals()
             self._copy.load_snapshot()
             self.snapshots += 1
         self._follow_membership()
         self.changes += self._was_current
         self._is_started = True
         self._reports.stream_started(link)
-        self._proposals.give_again()
+        self._proposals.resend()
         self._probe()
         self._send(wire.encode_statuses(self._listener.statuses()))
 
     def _leader_reached(self) -> None:
         self._listener.leader_reached()
 
-    def _ask_again(self) -> None:
+    def _resend_reads(self) -> None:
         self._reads.withdraw()
         if not self._is_late:
             self._leader_reached()
         self._probe()
 
-    def _graded(self, grade: int) -> None:
+    def _set_grade(self, grade: int) -> None:
         """Record the upstream's health grade, capped at UNFIT so that the proxy moves and its clients stay.
 
         A worker cannot leave its parent, so it keeps the full grade and its clients have to move.
         """
         if self.grade < UNFIT <= grade:
-            self._looks.reset()
+            self._search_backoff.reset()
         self.grade = grade if self._state.is_worker else min(grade, UNFIT)
 
-    def _confirmed(self, link: Link, number: int, writable: bool, *summary: int) -> None:
+    def _handle_confirmed(self, link: Link, number: int, writable: bool, *summary: int) -> None:
         if summary != wire.summary(self._state.tree):
-            self._copy.condemn(self._copy.position.log_index, "its zxid or counts differ from those of its upstream")
+            self._copy.mark_diverged(
+                self._copy.position.log_index, "its zxid or counts differ from those of its upstream"
+            )
         if number == wire.NO_READ:
             self._frame_advanced(link)
         waiting = self._reads.confirmed(number, self._reactor.seconds())
@@ -623,7 +625,7 @@ class Upstream:
             self.outages.observe(self._reactor.seconds() - self._late_since_s)
             log.info("following upstream {address} from zxid {zxid:#x}", address=link.address, zxid=summary[0])
             self._leader_reached()
-            self._wake()
+            self._schedule_flush()
             self._waiters.poke()
         for then in waiting:
             then(True)

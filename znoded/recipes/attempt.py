@@ -32,11 +32,11 @@ from znoded.recipes.wakeups import Wakeups
 from znoded.recipes.watching import Watching
 
 #: How long a failed attempt waits for its znodes to be deleted. After that, the deletion continues in the background.
-TIDY_PATIENCE_S = 1.0
+CLEANUP_TIMEOUT_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class LockSpec:
     """The path and options of a lock, as given to `FencedLock`. `is_shared` is true for a read lock."""
 
     path: str
@@ -50,21 +50,21 @@ class Wanted:
     survive_outage: bool
 
 
-class _PlaceLost(Exception):
+class _ContenderLost(Exception):
     """This contender's znodes are no longer in the lock's queue, for example because their session expired."""
 
 
 class Attempt:
     """One attempt to acquire a lock. Call `run` once; any thread may call `cancel`."""
 
-    def __init__(self, connection: Connection, wanted: Wanted, timeout_s: float | None, waits: bool) -> None:
-        self._wanted = wanted
+    def __init__(self, connection: Connection, spec: LockSpec, timeout_s: float | None, waits: bool) -> None:
+        self._spec = spec
         self._recipe_connection = connection
         self._client = connection.client
         self._dispatcher = per_client(self._client, Dispatcher)
         per_client(self._client, cap_backoff)
         self._timeout_s = timeout_s
-        self._ends_s = None if timeout_s is None else wanted.clock.now_s() + timeout_s
+        self._ends_s = None if timeout_s is None else spec.clock.now_s() + timeout_s
         self._waits = waits
         self._wake: Event = self._client.handler.event_object()
         self._wakeups = per_client(self._client, Wakeups)
@@ -72,8 +72,8 @@ class Attempt:
         self._own_id = ""
         #: The request that creates this contender's znodes, and the znodes once their names are known.
         self._create: Reply | None = None
-        self._place: list[Contender] = []
-        self._owes_handover = False
+        self._znodes: list[Contender] = []
+        self._needs_handover = False
 
     def cancel(self) -> None:
         """Make `run` raise AcquireCancelled, unless the lock is already acquired."""
@@ -88,156 +88,156 @@ class Attempt:
             self._recipe_connection.wait(lambda: self._wait(0.0))
             # Start the dispatcher's thread now and keep it alive. If `submit` failed to start the thread, its request
             # would stay queued and be sent later.
-            with self._dispatcher.after_each_loss(lambda: None), self._wakeups.taking_part(self._wake):
+            with self._dispatcher.after_each_loss(lambda: None), self._wakeups.registered(self._wake):
                 lease = self._contend()
             return lease
         finally:
             if lease is None and (is_gone := self._leave()):
-                self._wanted.clock.wait(is_gone, TIDY_PATIENCE_S if self._client.connected else 0.0)
+                self._spec.clock.wait(is_gone, CLEANUP_TIMEOUT_S if self._client.connected else 0.0)
 
     def _contend(self) -> Lease | None:
         while True:
             try:
-                return self._in_this_session()
+                return self._acquire_in_session()
             except UNANSWERED:
                 pass  # the retry finds our znodes by the id in their names
             except ConnectionClosedError:  # a subclass of SessionExpiredError, but no new session will follow
                 raise
-            except (SessionExpiredError, NoNodeError, _PlaceLost):
+            except (SessionExpiredError, NoNodeError, _ContenderLost):
                 self._leave()
 
-    def _in_this_session(self) -> Lease | None:
-        wanted = self._wanted
-        session = self._take_place()
+    def _acquire_in_session(self) -> Lease | None:
+        spec = self._spec
+        session = self._join_queue()
         if not self._client.connected:  # the timeout query would fail at once, but a listing waits for a connection
-            self._await(per_client(self._client, Listings).ask(wanted.path))
-        self._await(per_client(self._client, SessionTimeout).ask())  # to fail before a long wait, not after it
+            self._await(per_client(self._client, Listings).fetch(spec.path))
+        self._await(per_client(self._client, SessionTimeout).fetch())  # to fail before a long wait, not after it
         while True:
-            queue = self._await(per_client(self._client, Listings).ask(wanted.path))
-            if not all(each.name in queue.names for each in self._place):
-                raise _PlaceLost
-            ahead = queue.predecessor(self._place[0])
+            queue = self._await(per_client(self._client, Listings).fetch(spec.path))
+            if not all(each.name in queue.names for each in self._znodes):
+                raise _ContenderLost
+            ahead = queue.predecessor(self._znodes[0])
             del queue  # thousands of waiters must not keep a listing each
-            if ahead is None and not self._owes_handover:
+            if ahead is None and not self._needs_handover:
                 return self._lease(session)
             if ahead is None:
                 self._await_handover()
             elif self._waits:
-                self._owes_handover = wanted.handover_s > 0
+                self._needs_handover = spec.handover_s > 0
                 self._await_end_of(ahead, session)
             else:
                 return None
 
     def _lease(self, session: int | None) -> Lease:
         """Confirm that the lock's znode still exists, and return a lease timed from when that check was sent."""
-        wanted, nodes = self._wanted, self._nodes()
-        granted = per_client(self._client, SessionTimeout).ask()
+        spec, nodes = self._spec, self._nodes()
+        granted = per_client(self._client, SessionTimeout).fetch()
         timeout_s = self._await(granted)
         sent_s = 0.0
 
         def send() -> list[Any]:
             nonlocal sent_s
-            sent_s = wanted.clock.now_s()
+            sent_s = spec.clock.now_s()
             return [self._client.sync_async(nodes[0]), self._client.exists_async(nodes[0])]
 
         reply = self._dispatcher.submit(send)
         stat = self._await(reply)
         if stat is None or stat.ephemeralOwner != session or reply.session != session:
-            raise _PlaceLost
+            raise _ContenderLost
         if granted.epoch != self._dispatcher.epoch:
             raise ConnectionLoss
         return Lease(
             self._recipe_connection,
-            wanted.path,
+            spec.path,
             nodes,
             self._own_id,
             stat.czxid,
             stat.ephemeralOwner,
-            Tenure(sent_s, timeout_s, wanted.grace_s, wanted.survive_outage),
+            Tenure(sent_s, timeout_s, spec.grace_s, spec.survive_outage),
             timeout_s / CONFIRMATIONS,
-            wanted.on_standing,
-            wanted.clock,
+            spec.on_standing,
+            spec.clock,
         )
 
-    def _take_place(self) -> int | None:
+    def _join_queue(self) -> int | None:
         """Create this contender's znodes, or find them if the create's reply was lost. Return their session id."""
-        client, path = self._client, self._wanted.path
-        if self._create is not None and not self._place:
-            self._place = own(
-                self._ask(lambda: [client.sync_async(path), client.get_children_async(path)]), self._own_id
+        client, path = self._client, self._spec.path
+        if self._create is not None and not self._znodes:
+            self._znodes = own(
+                self._request(lambda: [client.sync_async(path), client.get_children_async(path)]), self._own_id
             )
-            if len(self._place) != len(self._prefixes()):
-                self._place = []
-                raise _PlaceLost
+            if len(self._znodes) != len(self._prefixes()):
+                self._znodes = []
+                raise _ContenderLost
         while self._create is None:
             self._own_id = uuid.uuid4().hex
             self._create = self._dispatcher.submit(self._send_create)
             results = self._await(self._create)
             failures = [each for each in results if isinstance(each, Exception)]
             if not failures:
-                self._place = own((node.rpartition("/")[2] for node in results), self._own_id)
+                self._znodes = own((node.rpartition("/")[2] for node in results), self._own_id)
                 break
             self._create = None
             if not any(isinstance(each, NoNodeError) for each in failures):
                 raise next(each for each in failures if not isinstance(each, RolledBackError))
             with suppress(NodeExistsError):
-                self._ask(lambda: [client.create_async(path, makepath=True)])
+                self._request(lambda: [client.create_async(path, makepath=True)])
         return self._create.session
 
     def _leave(self) -> Event | None:
         """Start deleting this contender's znodes. Return a completion event, or None if this process created none."""
         create, nodes = self._create, self._nodes()
-        self._create, self._place = None, []
+        self._create, self._znodes = None, []
         if create is None or self._recipe_connection.origin.is_inherited:
             return None
-        return remove_in_background(self._client, self._wanted.path, self._own_id, nodes)
+        return remove_in_background(self._client, self._spec.path, self._own_id, nodes)
 
     def _nodes(self) -> list[str]:
-        return [f"{self._wanted.path}/{each.name}" for each in self._place]
+        return [f"{self._spec.path}/{each.name}" for each in self._znodes]
 
     def _prefixes(self) -> tuple[str, ...]:
-        return prefixes(self._own_id, self._wanted.is_shared, self._wanted.curator_read_write)
+        return prefixes(self._own_id, self._spec.is_shared, self._spec.curator_read_write)
 
     def _send_create(self) -> list[Any]:
         transaction = self._client.transaction()
         for prefix in self._prefixes():
-            transaction.create(f"{self._wanted.path}/{prefix}", self._wanted.identifier, ephemeral=True, sequence=True)
+            transaction.create(f"{self._spec.path}/{prefix}", self._spec.identifier, ephemeral=True, sequence=True)
         return [transaction.commit_async()]
 
     # ---- waiting
 
     def _await_end_of(self, name: str, session: int | None) -> None:
         """Wait until the znode `name` or the session changes. Reconnects renew the watch without waking this thread."""
-        watcher, node = per_client(self._client, Watching), f"{self._wanted.path}/{name}"
-        is_over, latest = Reply(), Reply()
+        watcher, node = per_client(self._client, Watching), f"{self._spec.path}/{name}"
+        changed, latest = Reply(), Reply()
 
         def watch() -> None:
             nonlocal latest
             self._dispatcher.withdraw(latest)
-            latest = self._dispatcher.submit(lambda: [self._client.get_async(node, watch=watcher.happened)])
-            latest.then(watched)
+            latest = self._dispatcher.submit(lambda: [self._client.get_async(node, watch=watcher.on_event)])
+            latest.then(on_reply)
 
-        def watched(reply: Reply) -> None:
+        def on_reply(reply: Reply) -> None:
             if reply.error or reply.session != session:
-                is_over.finish([None], reply.error or _PlaceLost())
+                changed.finish([None], reply.error or _ContenderLost())
 
-        with watcher.listening(lambda _event: is_over.finish([None]), name), self._dispatcher.after_each_loss(watch):
+        with watcher.listening(lambda _event: changed.finish([None]), name), self._dispatcher.after_each_loss(watch):
             try:
                 watch()
                 with suppress(NoNodeError):
-                    self._await(is_over)
+                    self._await(changed)
             finally:
                 self._dispatcher.withdraw(latest)
 
     def _await_handover(self) -> None:
         """Wait `handover_s`, so that a previous holder whose znodes were deleted by force has time to stop."""
-        clock = self._wanted.clock
-        ends_s = clock.now_s() + self._wanted.handover_s
+        clock = self._spec.clock
+        ends_s = clock.now_s() + self._spec.handover_s
         while (left_s := ends_s - clock.now_s()) > 0:
             self._wait(left_s)
-        self._owes_handover = False
+        self._needs_handover = False
 
-    def _ask(self, send: Send) -> Any:
+    def _request(self, send: Send) -> Any:
         return self._await(self._dispatcher.submit(send))
 
     def _await(self, reply: Reply) -> Any:
@@ -253,13 +253,13 @@ class Attempt:
         self._recipe_connection.origin.check("this acquire")  # greenlets survive a fork
         return reply.result()
 
-    def _wait(self, most_s: float | None = None) -> None:
+    def _wait(self, max_s: float | None = None) -> None:
         """Sleep until the next wake-up, for at most `max_s`. Raises AcquireTimeout or AcquireCancelled."""
-        clock = self._wanted.clock
+        clock = self._spec.clock
         remaining_s = None if self._ends_s is None else self._ends_s - clock.now_s()
         if self._is_cancelled:
-            raise AcquireCancelled(f"waiting for {self._wanted.path} was cancelled")
+            raise AcquireCancelled(f"waiting for {self._spec.path} was cancelled")
         if remaining_s is not None and remaining_s <= 0:
-            raise AcquireTimeout(f"timed out after {self._timeout_s} s waiting for {self._wanted.path}")
-        clock.wait(self._wake, min((each for each in (remaining_s, most_s) if each is not None), default=None))
+            raise AcquireTimeout(f"timed out after {self._timeout_s} s waiting for {self._spec.path}")
+        clock.wait(self._wake, min((each for each in (remaining_s, max_s) if each is not None), default=None))
         self._wakeups.woke(self._wake)

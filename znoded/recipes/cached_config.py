@@ -153,7 +153,7 @@ class CachedConfig(Generic[T]):
         if self._is_first_use_in_child():
             threading.Thread(target=self._follow_in_child, daemon=True).start()
 
-    def _follow_unasked(self) -> None:
+    def _follow_after_delay(self) -> None:
         """Resume following the subtree in a forked child after AFTER_FORK_S, unless a use of the value already did.
 
         This stays on one thread: if gevent patches the process meanwhile, Kazoo's greenlets need this thread alive.
@@ -184,7 +184,7 @@ def _follow_all_in_child() -> None:
         return  # forked to run a preexec_fn, which may require a single thread, as unshare(2) does
     for config in list(_started):
         config._mutexes.clear()  # this process may have the id of an ancestor that has exited
-        _thread.start_new_thread(config._follow_unasked, ())  # Thread.start would wait, and let other greenlets run
+        _thread.start_new_thread(config._follow_after_delay, ())  # Thread.start would wait, and let other greenlets run
 
 
 after_fork(_follow_all_in_child)
@@ -212,7 +212,7 @@ class _Follower(Generic[T]):
         self._file = file
         self._on_change = on_change
         self._watching = per_client(client, Watching)
-        self._subtree = Subtree(client, path, self._watching.happened, self._result)
+        self._subtree = Subtree(client, path, self._watching.on_event, self._result)
         self._saved = accepted[0] if accepted else None
         self._is_read = False
         self._has_watches = False
@@ -268,7 +268,7 @@ class _Follower(Generic[T]):
         """Refresh the value after each change of the subtree and each reconnect, until `close` is called."""
         self._client.add_listener(self._connection_changed)
         try:
-            with self._watching.listening(self._happened):
+            with self._watching.listening(self._on_event):
                 while not self.is_closed:
                     self._is_read = False
                     self._changed.clear()
@@ -348,15 +348,15 @@ class _Follower(Generic[T]):
                 log.exception("on_change failed for %s", self._path)
         self._has_value.set()
 
-    def _result(self, answer: Any) -> Any:
+    def _result(self, request: Any) -> Any:
         """Wait for a Kazoo async result. Raise ConnectionLoss when disconnected or closed: Kazoo may wait forever."""
-        while not answer.ready():
+        while not request.ready():
             if self.is_closed or not self._client.connected:
                 raise ConnectionLoss
-            answer.wait(_CLOSE_POLL_S)
-        return answer.get()
+            request.wait(_CLOSE_POLL_S)
+        return request.get()
 
-    def _happened(self, event: Any) -> None:
+    def _on_event(self, event: Any) -> None:
         """Trigger a refresh if a watch event is in the subtree. Gets all recipes' events, on a Kazoo thread."""
         if event.path is not None and f"{event.path}/".startswith(f"{self._path.rstrip('/')}/"):
             self._changed.set()

@@ -35,11 +35,11 @@ def load(file: Path, path: str) -> dict[str, bytes]:
         text = stream.read(MAX_FILE_BYTES)
     try:
         content = json.loads(text)
-        is_whole = content["format"] == FORMAT and content["sha256"] == _checksum(content["znodes"])
+        is_valid = content["format"] == FORMAT and content["sha256"] == _checksum(content["znodes"])
         saved_path = content["path"]
     except (ValueError, LookupError, TypeError, RecursionError):
-        is_whole = False
-    if not is_whole:
+        is_valid = False
+    if not is_valid:
         raise ValueError("it is corrupt, or not a file of this version of CachedConfig")
     if saved_path != path:
         raise ValueError(f"it was saved for {saved_path}")

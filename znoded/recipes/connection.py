@@ -89,7 +89,7 @@ class Removals:
         return all(each.wait(timeout_s) for each in self.unanswered.copy())
 
 
-def _like(client: KazooLike) -> KazooLike:
+def _clone(client: KazooLike) -> KazooLike:
     """Return a new KazooClient with the same servers and logins, and the default handler, which works on any thread."""
     new: KazooLike = KazooClient(
         hosts_of(client),
@@ -114,7 +114,7 @@ class Connection:
         elif is_inherited(client):
             if not replace_inherited:
                 refuse()
-            self.client = _like(client)
+            self.client = _clone(client)
         else:
             self.client = client
         self.is_own = self.client is not client

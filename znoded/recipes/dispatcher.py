@@ -208,14 +208,14 @@ class Dispatcher:
             reply.finish([each.value for each in results], error)
 
     def _send(self) -> None:
-        room = WINDOW - sum(map(len, self._sent.values()))
+        free_slots = WINDOW - sum(map(len, self._sent.values()))
         while True:
             epoch, session = self.epoch, session_id(self._client)
             if session is None and self._client.client_state not in (KeeperState.CLOSED, KeeperState.AUTH_FAILED):
                 return
             with self._guard:
                 queue = next(filter(None, self._queues.values()), None)
-                if queue is None or (room <= 0 and queue is not self._queues[Priority.CONFIRMATION]):
+                if queue is None or (free_slots <= 0 and queue is not self._queues[Priority.CONFIRMATION]):
                     return
                 reply, send = queue.popitem(last=False)
             reply.epoch, reply.session = epoch, session
@@ -224,9 +224,9 @@ class Dispatcher:
             except Exception as error:
                 reply.finish([], error)
                 continue
-            room -= len(results)
+            free_slots -= len(results)
             for each in results:
-                each.rawlink(self._answered)
+                each.rawlink(self._on_result)
 
-    def _answered(self, _result: Any) -> None:
+    def _on_result(self, _result: Any) -> None:
         self._wake.set()

@@ -20,10 +20,10 @@ from znoded.recipes.session import connect
 
 #: The fraction of the session timeout without any reply after which the client leaves a server. It is doubled if the
 #: client has only one host, which may be a load balancer, and halved while connecting.
-PATIENCE = 1 / 6
-PATIENCE_MIN_S = 0.5
+SILENCE_SHARE = 1 / 6
+MIN_TIMEOUT_S = 0.5
 #: Polls of the connection per silence timeout. Silence is counted in polls, so a process pause counts as only one.
-LOOKS = 8
+POLLS = 8
 
 log = logging.getLogger("znoded.recipes")
 Address = tuple[str, int]
@@ -82,17 +82,17 @@ class Failover:
         self._drops: Counter[bool] = Counter()
         self._usual_silence_s = self._longest_silence_s = 0.0
         self._position: object = None
-        self._looks = 0
-        self._look_s = -math.inf
+        self._polls = 0
+        self._next_poll_s = -math.inf
         self._alternatives: list[Address] = []
 
-    def answered(self) -> None:
+    def on_confirmed(self) -> None:
         """Reset the backoff after a successful lease confirmation, and record the longest silence before it."""
         self._usual_silence_s, self._longest_silence_s = self._longest_silence_s, 0.0
         self._drops.clear()
         self._handler.forget()
 
-    def rest(self) -> None:
+    def reset(self) -> None:
         """Restore Kazoo's normal connect behaviour. Call this when the client has no leases left."""
         self._dialer.first_timeout_s, self._position = math.inf, None
         self._drops.clear()
@@ -105,32 +105,32 @@ class Failover:
         """
         client = self._client
         is_connected, stream = client.connected, client._connection._socket
-        usual_s = timeout_s * PATIENCE * (1 if len(client.hosts) > 1 else 2)
-        self._dialer.first_timeout_s = connect_s = max(PATIENCE_MIN_S, usual_s / 2)
+        usual_s = timeout_s * SILENCE_SHARE * (1 if len(client.hosts) > 1 else 2)
+        self._dialer.first_timeout_s = connect_s = max(MIN_TIMEOUT_S, usual_s / 2)
         # After an outage, the session has one timeout to get past the hosts that are still dead.
-        self._dialer.max_timeout_s = max(2 * PATIENCE_MIN_S, timeout_s / 2 / len(client.hosts))
+        self._dialer.max_timeout_s = max(2 * MIN_TIMEOUT_S, timeout_s / 2 / len(client.hosts))
         if not is_waiting:
-            self._position, self._look_s = None, -math.inf
+            self._position, self._next_poll_s = None, -math.inf
             return math.inf
-        if now_s < self._look_s:
-            return self._look_s
-        patience_s = max(PATIENCE_MIN_S, usual_s, 2 * self._usual_silence_s) if is_connected else connect_s
-        patience_s *= 2 ** self._drops[is_connected]
-        self._look_s = now_s + patience_s / LOOKS
+        if now_s < self._next_poll_s:
+            return self._next_poll_s
+        max_silence_s = max(MIN_TIMEOUT_S, usual_s, 2 * self._usual_silence_s) if is_connected else connect_s
+        max_silence_s *= 2 ** self._drops[is_connected]
+        self._next_poll_s = now_s + max_silence_s / POLLS
         position = stream, is_connected, self._oldest_request()
         if stream is None or position != self._position:
-            self._position, self._looks, self._alternatives = position, 0, []
-            return self._look_s
-        self._looks += 1
+            self._position, self._polls, self._alternatives = position, 0, []
+            return self._next_poll_s
+        self._polls += 1
         if is_connected:
-            self._longest_silence_s = max(self._longest_silence_s, patience_s * self._looks / LOOKS)
+            self._longest_silence_s = max(self._longest_silence_s, max_silence_s * self._polls / POLLS)
         with suppress(OSError, RuntimeError):  # the socket was closed meanwhile, or no thread can be started
             address = stream.getpeername()[:2]
-            if self._looks >= LOOKS and self._alternatives:
+            if self._polls >= POLLS and self._alternatives:
                 self._drop(stream, address, is_connected)
-            elif self._looks % (LOOKS // 2) == 0:
-                client.handler.spawn(self._probe_others, address, patience_s / 2, self._alternatives)
-        return self._look_s
+            elif self._polls % (POLLS // 2) == 0:
+                client.handler.spawn(self._probe_others, address, max_silence_s / 2, self._alternatives)
+        return self._next_poll_s
 
     def _oldest_request(self) -> int | None:
         """Return the xid of the oldest unanswered request, or None if there is none."""

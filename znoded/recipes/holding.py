@@ -62,7 +62,7 @@ class Holding:
         """The session timeout that applied when the lock was last confirmed."""
         return self._tenure.session_timeout_s
 
-    def look(self) -> tuple[Standing, float, float]:
+    def status(self) -> tuple[Standing, float, float]:
         """Return the lock's state, the seconds until its next deadline, and the seconds for which it is surely held."""
         with self._guard:
             now_s = self._clock.now_s()
@@ -82,7 +82,7 @@ class Holding:
         # Check Kazoo's watch table directly. A slow callback of the application may delay our watch callback.
         watchers = self._client._data_watchers
         is_watched = all(self._node_changed in watchers.get(path, ()) for path in self._watched_paths)
-        self._heard(confirmation, has_nodes=is_watched)
+        self._record_confirmation(confirmation, has_nodes=is_watched)
         if not is_watched:
             self.read()
 
@@ -100,15 +100,15 @@ class Holding:
                 return [self._client.get_async(node, watch=self._node_changed) for node in self.nodes]
             return [self._client.exists_async(node) for node in self.nodes]
 
-        self._dispatcher.submit(send, Priority.UPKEEP).then(partial(self._was_read, after))
+        self._dispatcher.submit(send, Priority.UPKEEP).then(partial(self._on_read, after))
 
-    def _was_read(self, after: list[Confirmation | None], reply: Reply) -> None:
+    def _on_read(self, after: list[Confirmation | None], reply: Reply) -> None:
         self._is_reading = False
         if isinstance(reply.error, NoNodeError) or (reply.error is None and None in reply.values):
             self.end()
         elif reply.error is None:
             if confirmation := after[0]:
-                self._heard(confirmation, has_nodes=True)
+                self._record_confirmation(confirmation, has_nodes=True)
                 self._on_change(self)
         elif self._may_watch and not isinstance(reply.error, UNANSWERED + ENDED):  # perhaps a watch limit
             self._may_watch = False
@@ -120,13 +120,13 @@ class Holding:
         elif event.type == EventType.CHANGED:
             self.read()
 
-    def _heard(self, confirmation: Confirmation, has_nodes: bool) -> None:
+    def _record_confirmation(self, confirmation: Confirmation, has_nodes: bool) -> None:
         with self._guard:
             now_s = self._clock.now_s()
             self._standing(now_s)
             if confirmation.epoch == self._epoch:
-                self._tenure.granted(confirmation.timeout_s)
-                (self._tenure.heard if has_nodes else self._tenure.session_heard)(confirmation.sent_s, now_s)
+                self._tenure.set_timeout(confirmation.timeout_s)
+                (self._tenure.confirm if has_nodes else self._tenure.confirm_session)(confirmation.sent_s, now_s)
 
     def _standing(self, now_s: float) -> Standing:
         """Return the lock's state. Checks the client's connection directly, so as not to rely on another thread."""

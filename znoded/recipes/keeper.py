@@ -52,12 +52,12 @@ class Keeper:
         self._timeout_s = 0.0
         self._rounds = 0
         #: The pending timeout query or confirmation, with the handler for its reply.
-        self._asked: tuple[Reply, Callable[[Reply], None]] | None = None
-        client.add_listener(self._poke)
+        self._pending: tuple[Reply, Callable[[Reply], None]] | None = None
+        client.add_listener(self._wake_up)
 
     def add(self, holding: Holding, report: Callable[[Standing], object], confirm_in_s: float) -> None:
         """Keep confirming a lock until it is lost. `report` gets each possibly changed state, and must not block."""
-        is_safe = holding.look()[0] is Standing.SAFE
+        is_safe = holding.status()[0] is Standing.SAFE
         with self._guard:
             self._holdings[holding] = report
             self._timeout_s = holding.timeout_s
@@ -76,30 +76,30 @@ class Keeper:
 
     def review(self, holding: Holding) -> None:
         """Report a lock's current state to its callback, and schedule a check at its next deadline."""
-        standing, changes_in_s, _ = holding.look()
+        standing, changes_in_s, _ = holding.status()
         changes_s = self._clock.now_s() + changes_in_s
         with self._guard:
             if standing is Standing.LOST:
-                report, is_news = self._holdings.pop(holding, None), not self._holdings
+                report, must_wake = self._holdings.pop(holding, None), not self._holdings
             else:
-                report, is_news = self._holdings.get(holding), changes_s < self._review_s
+                report, must_wake = self._holdings.get(holding), changes_s < self._review_s
                 self._review_s = min(self._review_s, changes_s)
-        if is_news:
+        if must_wake:
             self._wake.set()
         if report is not None:
             report(standing)
 
-    def _poke(self, *_cause: object) -> None:
+    def _wake_up(self, *_cause: object) -> None:
         """Wake the keeper's thread. Any thread may call this, including Kazoo's connection thread."""
         self._wake.set()
 
     def _run(self) -> None:
         # This also keeps the dispatcher's thread alive, so that a release need not start a thread.
-        with self._dispatcher.after_each_loss(partial(self._poke)):
+        with self._dispatcher.after_each_loss(partial(self._wake_up)):
             while self._has_work():
                 self._step()
                 now_s = self._clock.now_s()
-                is_waiting = self._asked is not None or not self._client.connected
+                is_waiting = self._pending is not None or not self._client.connected
                 due_s = self._failover.check(now_s, self._timeout_s, is_waiting)
                 due_s = min(due_s, self._review_s, math.inf if is_waiting else self._confirm_s)
                 self._clock.wait(self._wake, None if due_s == math.inf else max(0.0, due_s - now_s))
@@ -108,7 +108,7 @@ class Keeper:
     def _has_work(self) -> bool:
         with self._guard:
             if not self._holdings:
-                self._failover.rest()
+                self._failover.reset()
                 self._confirm_s, self._is_running = math.inf, False
             return self._is_running
 
@@ -121,13 +121,13 @@ class Keeper:
         if epoch != self._epoch:
             self._epoch = epoch
             self._review_s = self._confirm_s = -math.inf
-        if self._asked and self._asked[0].is_done:
-            (reply, handle), self._asked = self._asked, None
+        if self._pending and self._pending[0].is_done:
+            (reply, handle), self._pending = self._pending, None
             handle(reply)
         if self._clock.now_s() >= self._review_s:
             self._review_all()
-        if self._asked is None and self._client.connected and self._clock.now_s() >= self._confirm_s:
-            self._ask(self._granted_timeout.ask(), self._confirm)
+        if self._pending is None and self._client.connected and self._clock.now_s() >= self._confirm_s:
+            self._set_pending(self._granted_timeout.fetch(), self._confirm)
 
     def _all(self) -> list[Holding]:
         with self._guard:
@@ -141,9 +141,9 @@ class Keeper:
         with self._guard:
             self._review_s = max(self._review_s, self._clock.now_s() + REVIEW_PAUSE_S * (len(holdings) - 1))
 
-    def _ask(self, reply: Reply, handle: Callable[[Reply], None]) -> None:
-        self._asked = reply, handle
-        reply.then(self._poke)
+    def _set_pending(self, reply: Reply, handle: Callable[[Reply], None]) -> None:
+        self._pending = reply, handle
+        reply.then(self._wake_up)
 
     def _confirm(self, granted: Reply) -> None:
         """Confirm all leases with a sync and one znode read. A partitioned member may answer reads, but no sync."""
@@ -163,13 +163,13 @@ class Keeper:
         def send() -> list[Any]:
             return [self._client.sync_async(node), self._client.exists_async(node)]
 
-        def answered(reply: Reply) -> None:
+        def on_reply(reply: Reply) -> None:
             if reply.epoch != confirmation.epoch:  # a new connection, whose timeout is not known yet
                 self._confirm_s = -math.inf
                 return
             if reply.error:
                 return
-            self._failover.answered()
+            self._failover.on_confirmed()
             self._review_s = -math.inf
             if reply.result() is None or reply.result().ephemeralOwner != sample.session:
                 self._confirm_s = -math.inf
@@ -178,4 +178,4 @@ class Keeper:
             for holding in self._all():
                 holding.confirm(confirmation)
 
-        self._ask(self._dispatcher.submit(send, Priority.CONFIRMATION), answered)
+        self._set_pending(self._dispatcher.submit(send, Priority.CONFIRMATION), on_reply)

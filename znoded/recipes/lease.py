@@ -20,7 +20,7 @@ from znoded.recipes.lock_delay import LockDelay
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.workers import Workers
 
-RELEASE_PATIENCE_S = 5.0
+RELEASE_TIMEOUT_S = 5.0
 #: A sentinel default for required arguments. They need a default because `connection` may be passed as `client`.
 _REQUIRED: Any = object()
 
@@ -55,11 +55,11 @@ class Lease:
             raise TypeError("Lease() takes either `connection` or `client`")
         if _REQUIRED in (path, nodes, own_id, token, session, tenure, confirm_every_s, on_standing, clock):
             raise TypeError("Lease() is missing an argument: all from `path` to `clock` are required")
-        given = client if connection is _REQUIRED else connection
+        source = client if connection is _REQUIRED else connection
         self.path = path
         self.node = nodes[0]
         self.token = token
-        self._recipe_connection = given if isinstance(given, Connection) else Connection(given)
+        self._recipe_connection = source if isinstance(source, Connection) else Connection(source)
         self._client = client = self._recipe_connection.client
         self._origin = Origin()
         self._own_id = own_id
@@ -67,12 +67,12 @@ class Lease:
         self._clock = clock
         self._grace_s = tenure.grace_s
         self._guard = threading.Lock()
-        self._told = Standing.SAFE
+        self._reported = Standing.SAFE
         #: Whether JEOPARDY must still be reported, even if it has passed. SAFE is reported only while it is true.
-        self._owes_jeopardy = False
-        self._is_telling = False
+        self._jeopardy_pending = False
+        self._is_notifying = False
         self._is_released = False
-        self._is_over: Event = client.handler.event_object()
+        self._has_ended: Event = client.handler.event_object()
         #: An event for each thread that is blocked in `wait_until_safe`.
         self._paused: set[Event] = set()
         self._delay = LockDelay(client, path, nodes, clock)
@@ -87,14 +87,14 @@ class Lease:
     @property
     def standing(self) -> Standing:
         """The lock's state as known now: SAFE, JEOPARDY (unconfirmed) or LOST. It is LOST after a release."""
-        return Standing.LOST if self._origin.is_inherited else self._holding.look()[0]
+        return Standing.LOST if self._origin.is_inherited else self._holding.status()[0]
 
     @property
     def remaining_s(self) -> float:
         """The seconds for which the lock is guaranteed to be held, whatever happens; 0 unless the lease is SAFE."""
         if self._origin.is_inherited:
             return 0.0
-        remaining_s = self._holding.look()[2]
+        remaining_s = self._holding.status()[2]
         if remaining_s > self._grace_s:  # a disconnect would end the lease sooner, so the znodes must outlast it
             self._delay.promised_s = max(self._delay.promised_s, self._clock.now_s() + remaining_s)
         return remaining_s
@@ -131,8 +131,8 @@ class Lease:
         """Block until the lease is lost or released. Return False on timeout."""
         if self._origin.is_inherited:
             return True
-        self._clock.wait(self._is_over, timeout_s)
-        return self._is_over.is_set()
+        self._clock.wait(self._has_ended, timeout_s)
+        return self._has_ended.is_set()
 
     def release(self) -> None:
         """Release the lock. If disconnected, its znodes are deleted after the reconnect. Idempotent; never raises."""
@@ -142,7 +142,7 @@ class Lease:
         self._holding.end()
         self._delay.end()
         self._remove()
-        self._is_over.set()
+        self._has_ended.set()
         self._await_removal()
 
     def abandon(self) -> None:
@@ -168,20 +168,20 @@ class Lease:
         for changed in self._paused.copy():
             changed.set()
         if self._origin.is_inherited:  # greenlets survive a fork
-            self._is_over.set()
+            self._has_ended.set()
             return
         with self._guard:
-            self._owes_jeopardy |= standing is Standing.JEOPARDY and self._told is Standing.SAFE
-            if standing is self._told or self._is_telling or self._is_released:
+            self._jeopardy_pending |= standing is Standing.JEOPARDY and self._reported is Standing.SAFE
+            if standing is self._reported or self._is_notifying or self._is_released:
                 return
-            self._is_telling = True
-        per_client(self._client, Workers).run(self._tell_all)
+            self._is_notifying = True
+        per_client(self._client, Workers).run(self._notify_all)
 
-    def _tell_all(self) -> None:
+    def _notify_all(self) -> None:
         """Pass each pending state change to `on_standing`. After LOST, the znodes keep others out until it returns."""
         try:
-            while (standing := self._next_to_tell()) is not None:
-                self._tell(standing)
+            while (standing := self._next_to_notify()) is not None:
+                self._notify(standing)
                 if standing is Standing.LOST:
                     break
             else:
@@ -191,16 +191,16 @@ class Lease:
             raise
         self._give_up()
 
-    def _next_to_tell(self) -> Standing | None:
+    def _next_to_notify(self) -> Standing | None:
         with self._guard:
-            standing = Standing.JEOPARDY if self._owes_jeopardy else self.standing
-            if standing is self._told or self._is_released or self._origin.is_inherited:
-                self._is_telling = False
+            standing = Standing.JEOPARDY if self._jeopardy_pending else self.standing
+            if standing is self._reported or self._is_released or self._origin.is_inherited:
+                self._is_notifying = False
                 return None
-            self._told, self._owes_jeopardy = standing, False
+            self._reported, self._jeopardy_pending = standing, False
             return standing
 
-    def _tell(self, standing: Standing) -> None:
+    def _notify(self, standing: Standing) -> None:
         log.info("lease of %s with token %d is %s", self.path, self.token, standing.value)
         if self._on_standing is not None:
             try:
@@ -216,7 +216,7 @@ class Lease:
         self._remove()
         if self._recipe_connection.is_own:  # the program may exit next, and nothing else closes that session
             self._await_removal()
-        self._is_over.set()
+        self._has_ended.set()
 
     def _remove(self) -> Event:
         """Start deleting the lock's znodes, at most once, and return the completion event.
@@ -231,8 +231,8 @@ class Lease:
 
     def _await_removal(self) -> None:
         """Wait for the znodes' deletion, and close an owned client. Never waits for a reconnect or a lock-delay."""
-        is_gone, timeout_s = self._remove(), RELEASE_PATIENCE_S if self._client.connected else 0.0
+        is_gone, timeout_s = self._remove(), RELEASE_TIMEOUT_S if self._client.connected else 0.0
         self._clock.wait(self._delay.is_decided, timeout_s)
-        if self._delay.is_over:
+        if self._delay.has_ended:
             self._clock.wait(is_gone, timeout_s)
-        self._recipe_connection.close(waits=self._delay.is_over)
+        self._recipe_connection.close(waits=self._delay.has_ended)

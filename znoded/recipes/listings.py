@@ -12,20 +12,20 @@ from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.names import Queue
 
 #: To parse only new names, the last queue is cached for CACHED_QUEUES paths with more than LONG_QUEUE children.
-REMEMBERED, LONG = 8, 100
+CACHED_QUEUES, LONG_QUEUE = 8, 100
 
 
-@lru_cache(REMEMBERED)
-def _latest(_path: str) -> list[Queue]:
+@lru_cache(CACHED_QUEUES)
+def _cache_slot(_path: str) -> list[Queue]:
     """Return a one-item list that caches a path's last queue. It needs no mutex: a stale queue only costs parsing."""
     return [Queue(())]
 
 
-def _parsed(path: str, children: list[str]) -> Queue:
-    if len(children) <= LONG:
+def _parse_queue(path: str, children: list[str]) -> Queue:
+    if len(children) <= LONG_QUEUE:
         return Queue(children)
-    cell = _latest(path)
-    cell[0] = queue = Queue(children, cell[0])
+    slot = _cache_slot(path)
+    slot[0] = queue = Queue(children, slot[0])
     return queue
 
 
@@ -39,7 +39,7 @@ class Listings:
         self._unsent: dict[str, Reply] = {}
         self._busy: set[str] = set()
 
-    def ask(self, path: str) -> Reply:
+    def fetch(self, path: str) -> Reply:
         """Return a future for the lock queue at `path`. The listing is never older than this call."""
         with self._guard:
             reply = self._unsent.setdefault(path, Reply())
@@ -56,7 +56,7 @@ class Listings:
             return [self._client.get_children_async(path)]
 
         def listed(reply: Reply) -> None:
-            shared.finish([] if reply.error else [_parsed(path, reply.result())], reply.error)
+            shared.finish([] if reply.error else [_parse_queue(path, reply.result())], reply.error)
             with self._guard:
                 following = self._unsent.get(path)
                 if following is None:

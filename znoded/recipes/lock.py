@@ -10,7 +10,7 @@ from kazoo.exceptions import NoNodeError
 from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import GRACE_S
-from znoded.recipes.attempt import Attempt, Wanted
+from znoded.recipes.attempt import Attempt, LockSpec
 from znoded.recipes.clock import SYSTEM_CLOCK, Clock
 from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled
@@ -56,7 +56,7 @@ class FencedLock:
         check_client(client)
         self.path = path
         self._client: KazooLike | str = client
-        self._wanted = Wanted(
+        self._spec = LockSpec(
             path,
             identifier.encode(),
             self._is_shared,
@@ -131,7 +131,7 @@ class FencedLock:
         if self._is_closed:
             raise AcquireCancelled(f"waiting for {self.path} was cancelled")
         connection = Connection(self._client)
-        attempt = Attempt(connection, self._wanted, timeout_s, waits)
+        attempt = Attempt(connection, self._spec, timeout_s, waits)
         self._attempts.add(attempt)
         lease = None
         try:

@@ -40,20 +40,20 @@ class LockDelay:
         self._path = path
         self._nodes = nodes
         self._clock = clock
-        self._over = Reply()
+        self._ended = Reply()
 
     @property
-    def is_over(self) -> bool:
-        return self._over.is_done
+    def has_ended(self) -> bool:
+        return self._ended.is_done
 
     def end(self) -> None:
         """End the delay now. Any thread may call it."""
-        self._over.finish([None])
+        self._ended.finish([None])
         self.is_decided.set()
 
     def wait(self) -> Steps:
         """Rename the lease's remaining znodes, and wait out the delay. If renaming fails, they keep their names."""
-        if self.is_over:
+        if self.has_ended:
             return
         delay_ms = _delay_ms((yield self._read_delay))
         left: dict[str, bytes] = {}
@@ -63,12 +63,12 @@ class LockDelay:
                 left[node] = b"" if reply.error else reply.result()[0]
         if len(left) < len(self._nodes):  # a znode was deleted, which is a request to free the lock
             self.promised_s = -math.inf
-        if left and (delay_ms or self._is_promised) and not self.is_over:
+        if left and (delay_ms or self._is_promised) and not self.has_ended:
             self.kept = [f"{self._path}/{_PREFIX}{node.rpartition('/')[2]}" for node in left]
             yield partial(self._rename, left)
             self._end_at(self._clock.now_s() + delay_ms / 1000)
             self.is_decided.set()
-            yield self._over
+            yield self._ended
         self.end()
 
     @property
@@ -76,7 +76,11 @@ class LockDelay:
         return self._clock.now_s() < self.promised_s
 
     def _end_at(self, ends_s: float) -> None:
-        if self.is_over or self._clock.now_s() >= max(ends_s, self.promised_s) or self._client.state == KazooState.LOST:
+        if (
+            self.has_ended
+            or self._clock.now_s() >= max(ends_s, self.promised_s)
+            or self._client.state == KazooState.LOST
+        ):
             self.end()
         else:
             per_client(self._client, Dispatcher).retry_later(partial(self._end_at, ends_s))

@@ -36,7 +36,7 @@ def prefixes(own_id: str, is_shared: bool, curator_read_write: bool = False) -> 
 
 def queue(children: Iterable[str]) -> list[Contender]:
     """Return a lock's contenders in queue order, leaving out the extra znodes that we create for Curator."""
-    return [each for each in Queue(children) if not each.is_second]
+    return [each for each in Queue(children) if not each.is_extra]
 
 
 def holder(children: Iterable[str]) -> Contender | None:

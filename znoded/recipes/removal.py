@@ -48,9 +48,9 @@ def remove_in_background(
 
     def submit(steps: Steps, step: Send | Reply) -> None:
         reply = step if isinstance(step, Reply) else dispatcher.submit(step, Priority.UPKEEP)
-        reply.then(partial(answered, steps, step))
+        reply.then(partial(on_reply, steps, step))
 
-    def answered(steps: Steps, step: Send | Reply, reply: Reply) -> None:
+    def on_reply(steps: Steps, step: Send | Reply, reply: Reply) -> None:
         nonlocal refused_session
         try:
             submit(steps, step if isinstance(reply.error, UNANSWERED) else steps.send(reply))

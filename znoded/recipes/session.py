@@ -31,7 +31,7 @@ ENDED: Final = (SessionExpiredError, ConnectionClosedError, AuthFailedError)
 #: The number of attempts to query the session timeout, and the pause between them.
 TRIES, PAUSE_S = 3, 0.5
 
-CONF_BYTES_MOST = 64 * 1024
+MAX_CONF_BYTES = 64 * 1024
 _LIMIT = re.compile(r"(min|max)SessionTimeout=(\d+)\s")
 #: Length, protocol version, last zxid, timeout, session id, password with its length, read-only.
 _CONNECT_REQUEST = struct.Struct(">iiqiqi16s?")
@@ -51,7 +51,7 @@ class SessionTimeout:
         self._guard = threading.Lock()
         self._latest = Reply()
 
-    def ask(self) -> Reply:
+    def fetch(self) -> Reply:
         """Return a future for the session timeout in seconds. Each connection negotiates its own timeout.
 
         The future fails with SessionTimeoutUnknown, or with ConnectionLoss if the connection is down or has changed.
@@ -62,12 +62,12 @@ class SessionTimeout:
             reply = self._latest = Reply()
             reply.epoch = self._dispatcher.epoch
         try:
-            self._client.handler.spawn(self._learn, reply)
+            self._client.handler.spawn(self._query, reply)
         except RuntimeError as error:
             reply.finish([], SessionTimeoutUnknown(f"cannot ask for the session timeout: {error}"))
         return reply
 
-    def _learn(self, reply: Reply) -> None:
+    def _query(self, reply: Reply) -> None:
         """Query the timeout on a separate connection, and complete `reply`. May block as long as a session timeout."""
 
         def is_outdated() -> bool:
@@ -92,19 +92,19 @@ def granted_timeout_ms(client: KazooLike) -> int | None:
 
     Tries the four-letter word `conf`, which is cheap. A trial session costs two writes, but is never disallowed.
     """
-    for ask in (_from_conf, _from_trial_session):
+    for query in (_from_conf, _from_trial_session):
         with suppress(Exception), closing(_connect(client)) as connection:  # any error counts as no answer
-            if timeout_ms := ask(connection, int(client._session_timeout)):
+            if timeout_ms := query(connection, int(client._session_timeout)):
                 return timeout_ms
     return None
 
 
 def _from_conf(connection: socket.socket, wanted_ms: int) -> int | None:
     connection.sendall(b"conf")
-    told = ""
-    while len(told) < CONF_BYTES_MOST and (part := connection.recv(CONF_BYTES_MOST)):
-        told += str(part, "utf-8", "replace")
-        limits = {name: int(value) for name, value in _LIMIT.findall(told)}
+    response = ""
+    while len(response) < MAX_CONF_BYTES and (part := connection.recv(MAX_CONF_BYTES)):
+        response += str(part, "utf-8", "replace")
+        limits = {name: int(value) for name, value in _LIMIT.findall(response)}
         if limits.keys() == {"min", "max"}:
             return min(max(wanted_ms, limits["min"]), limits["max"])
     return None
@@ -116,13 +116,13 @@ def _from_trial_session(connection: socket.socket, wanted_ms: int) -> int | None
     )
     response = b""
     while len(response) < _CONNECT_RESPONSE_START.size:
-        if not (part := connection.recv(CONF_BYTES_MOST)):
+        if not (part := connection.recv(MAX_CONF_BYTES)):
             return None
         response += part
     timeout_ms: int = _CONNECT_RESPONSE_START.unpack_from(response)[2]
     with suppress(OSError):  # if the close fails, the trial session expires
         connection.sendall(_CLOSE_SESSION)
-        connection.recv(CONF_BYTES_MOST)
+        connection.recv(MAX_CONF_BYTES)
     return timeout_ms if timeout_ms > 0 else None
 
 

@@ -63,8 +63,8 @@ class Subtree:
 
     def _drop_changed(self) -> bool:
         """Evict the cached znodes whose Stat has changed on the server. Return whether there were any."""
-        answers = {name: self._client.exists_async(self._path(name)) for name in self._znodes}
-        changed = [name for name, answer in answers.items() if self._result(answer) != self._znodes[name].stat]
+        requests = {name: self._client.exists_async(self._path(name)) for name in self._znodes}
+        changed = [name for name, request in requests.items() if self._result(request) != self._znodes[name].stat]
         for name in changed:
             del self._znodes[name]
         return bool(changed)
@@ -84,10 +84,10 @@ class Subtree:
 
     def _fetch(self, names: list[str]) -> None:
         client, watch = self._client, self._watch
-        answers = [
+        requests = [
             (client.get_async(path, watch), client.get_children_async(path, watch)) for path in map(self._path, names)
         ]
-        for name, (value, children) in zip(names, answers, strict=True):
+        for name, (value, children) in zip(names, requests, strict=True):
             data, stat = self._result(value)
             self._znodes[name] = _Znode(data or b"", stat, self._result(children))
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.clock import Event
 
-AT_A_TIME = 4
+MAX_WAKING = 4
 
 
 class Wakeups:
@@ -26,7 +26,7 @@ class Wakeups:
         self._due: OrderedDict[Event, None] = OrderedDict()
 
     @contextmanager
-    def taking_part(self, event: Event) -> Iterator[None]:
+    def registered(self, event: Event) -> Iterator[None]:
         """Register a waiter's event for the block. Call `woke` after each wait, before checking for changes."""
         self._present.add(event)
         try:
@@ -41,7 +41,7 @@ class Wakeups:
         with self._guard:
             if event in self._present and event not in self._waking:
                 self._due[event] = None
-        self._pass_on()
+        self._wake_next()
 
     def woke(self, event: Event) -> None:
         """Acknowledge a wake-up: clear the event, and wake the next queued waiter."""
@@ -49,11 +49,11 @@ class Wakeups:
         with self._guard:
             self._waking.discard(event)
             self._due.pop(event, None)
-        self._pass_on()
+        self._wake_next()
 
-    def _pass_on(self) -> None:
+    def _wake_next(self) -> None:
         with self._guard:
-            if not self._due or len(self._waking) >= AT_A_TIME:
+            if not self._due or len(self._waking) >= MAX_WAKING:
                 return
             event, _ = self._due.popitem(last=False)
             self._waking.add(event)

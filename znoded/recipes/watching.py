@@ -34,7 +34,7 @@ class Watching:
                 if not self._listeners[name]:
                     del self._listeners[name]
 
-    def happened(self, event: Any) -> None:
+    def on_event(self, event: Any) -> None:
         """Pass a znode or connection event to the matching listeners."""
         names = {None, event.path and event.path.rpartition("/")[2]}
         with self._guard:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.installer.changes import Options, has_data
+from znoded.installer.changes import Options, has_data_error
 from znoded.installer.facts import InstallError
 from znoded.rollout.state import Server, State
 
@@ -55,7 +55,7 @@ def start_options(state: State, cluster_id: str) -> Options:
     machines = [each.machine for each in state.members if each.machine]
     with_tree = [each for each in machines if each.data.has_tree]
     if state.restore and with_tree and not any(each.is_restored for each in with_tree):
-        raise has_data(with_tree[0])
+        raise has_data_error(with_tree[0])
     has_old_tree = any(each.installed_data.has_tree for each in machines) and not state.force
     has_run = state.deployment is not None or any(
         each.machine.shows_earlier_run for each in state.servers if each.machine and each.is_member

@@ -10,7 +10,7 @@ from znoded.rollout.state import LiveMember, Membership, Server, State, is_quoru
 from znoded.rollout.steps import Action, Step
 
 
-def has_line(member: LiveMember | None, line: Member) -> bool:
+def matches_line(member: LiveMember | None, line: Member) -> bool:
     """Return whether a live member matches its `line` in cluster.toml. An omitted client address matches any."""
     if member is None:
         return False
@@ -34,7 +34,7 @@ def forecast(state: State) -> Membership:
     return {each.number: LiveMember(each) for each in lines if each.number in unretired}
 
 
-def check_hand_changes(state: State, live: Membership) -> None:
+def check_manual_changes(state: State, live: Membership) -> None:
     """Raise InstallError if the roll-out would undo a manual change made with `znoded members`."""
     known = [each for each in state.servers if each.is_member and each.number in live]
     if not any(each.machine for each in state.members):  # then no installer can detect a stale cluster directory
@@ -79,10 +79,10 @@ def change_members(
     def order(change: tuple[Server, Action]) -> tuple[bool, bool, bool]:
         """Sort key: changes that cost no vote first. Within each group, down members first, then replacements."""
         server, action = change
-        return _takes_vote(server, action), server.number in up, action is not Action.REPLACE
+        return _removes_vote(server, action), server.number in up, action is not Action.REPLACE
 
     for server, action in sorted(_changes(state, live, started, moving), key=order):
-        if _takes_vote(server, action):
+        if _removes_vote(server, action):
             voters.discard(server.number)
             _check_quorum(server, voters, up)
         steps.append(Step(action, (server.name,)))
@@ -106,18 +106,18 @@ def _changes(
                 yield server, Action.REMOVE
         elif member and is_other_machine(server, member):
             yield server, Action.REPLACE
-        elif not has_line(member, server.line):
+        elif not matches_line(member, server.line):
             yield server, Action.ADD
         elif server.name in started or not live[server.number].has_role:
             yield server, Action.WAIT_ROLE
 
 
-def _takes_vote(server: Server, action: Action) -> bool:
+def _removes_vote(server: Server, action: Action) -> bool:
     return action is Action.REPLACE or not server.is_voter
 
 
 def _check_quorum(leaving: Server, voters: set[int], up: set[int]) -> None:
     if not is_quorum(len(voters & up), len(voters)):
         down = ", ".join(f"member-{number}" for number in sorted(voters - up))
-        way = f"First repair or delete {down}" if down else "First add a voter, in a roll-out of its own"
-        raise InstallError(f"The cluster would have no quorum without {leaving.name}. {way}, and leave out --limit.")
+        remedy = f"First repair or delete {down}" if down else "First add a voter, in a roll-out of its own"
+        raise InstallError(f"The cluster would have no quorum without {leaving.name}. {remedy}, and leave out --limit.")

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from znoded.installer.changes import FORCE, Changes, Options, is_older, plan_changes, takes_back_settings
+from znoded.installer.changes import FORCE, Changes, Options, is_older, plan_changes, reverts_settings
 from znoded.installer.facts import VOTER, Deployment, InstallError, Machine
 from znoded.rollout import identity, membership, rounds
 from znoded.rollout.state import Server, State, is_quorum, voters_of
@@ -58,7 +58,7 @@ class _Planner:
         moving = [each.name for each in self._serving if self._moves(each)]
         self._check_deleted()
         if self._has_leader:
-            membership.check_hand_changes(state, self._live)
+            membership.check_manual_changes(state, self._live)
         self._check_rounds()
         member_steps, voters = membership.change_members(state, self._live, started, moving)
         if any(each.installed.members != each.wanted.members for each in self._serving_members):
@@ -111,7 +111,7 @@ class _Planner:
         If a new setting broke just this server, it may roll back to its previous bundle.
         """
         options = self._start
-        is_only_revert = [each for each, other in self._machines.items() if takes_back_settings(other)] == [name]
+        is_only_revert = [each for each, other in self._machines.items() if reverts_settings(other)] == [name]
         if is_only_revert and not self._servers[name].serves and machine.installed:
             machine = replace(machine, installed=replace(machine.installed, history=machine.bundle.history))
             options = replace(options, force=True)
@@ -208,7 +208,7 @@ class _Planner:
 
         Keys are installed without waiting for a leader: expired or revoked keys may be why there is none.
         """
-        yield from step_for(Action.KEYS, (each.name for each in self._serving if rounds.takes_keys(each)))
+        yield from step_for(Action.KEYS, (each.name for each in self._serving if rounds.can_reload_keys(each)))
         programs = [self._machines[each.name].program for each in self._serving if each.is_member]
         is_upgrade = programs and all(each.wanted not in ("", each.installed) for each in programs)
         backup = [Step(Action.BACKUP)] if is_upgrade else []

@@ -17,7 +17,7 @@ def loses_name(server: Server) -> bool:
     return is_moved and host_of(server.installed.peer) not in server.hosts
 
 
-def takes_keys(server: Server) -> bool:
+def can_reload_keys(server: Server) -> bool:
     """Return whether a server has new keys that can be installed while it runs, rather than at its restart."""
     machine = server.machine
     if machine is None or not machine.program.works or machine.program.config_error:
@@ -43,18 +43,18 @@ def check_without_leader(running: Sequence[Server], with_data: Sequence[Server],
 def check_joins(members: Sequence[Server], serving: Sequence[Server]) -> None:
     """Reject a new member if all existing members change address: it joins before they move, and would reach none."""
     joining = [each for each in members if each.machine and not each.has_tree]
-    away = list(filter(_moves_at_restart, serving))
-    if joining and away and len(joining) + len(away) == len(members):
+    moving = list(filter(_moves_at_restart, serving))
+    if joining and moving and len(joining) + len(moving) == len(members):
         raise InstallError(
             f"{joining[0].name} could not join, since all members with data get new addresses. First roll out with "
-            f"{away[0].name} at {away[0].installed.peer}."
+            f"{moving[0].name} at {moving[0].installed.peer}."
         )
 
 
 def _moves_at_restart(server: Server) -> bool:
     """Return whether a member's new address works only after its restart."""
     old, new = server.installed.peer, server.wanted.peer
-    lacks_keys = bool(server.machine and server.machine.has_new_keys) and not takes_keys(server)
+    lacks_keys = bool(server.machine and server.machine.has_new_keys) and not can_reload_keys(server)
     return old != new and (lacks_keys or old.rpartition(":")[2] != new.rpartition(":")[2])
 
 

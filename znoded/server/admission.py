@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class Occupancy:
     """The number of open connections, in total and by host. `limit` caps the total; 0 means no limit."""
 
-    most: int
+    limit: int
     count: int = 0
     by_host: dict[str, int] = field(default_factory=dict)
 
@@ -59,13 +59,13 @@ class Admission:
         return self.rejected_by.total()
 
     @property
-    def room(self) -> int:
+    def free_slots(self) -> int:
         """The number of further connections that the limit allows."""
-        return (self._occupancy.most or sys.maxsize) - self._occupancy.count
+        return (self._occupancy.limit or sys.maxsize) - self._occupancy.count
 
     def cap(self, connections: int) -> None:
         """Lower the connection limit to `connections`, unless it is lower already."""
-        self._occupancy.most = min(self._occupancy.most or connections, connections)
+        self._occupancy.limit = min(self._occupancy.limit or connections, connections)
 
     def enter(
         self, connection: ClientConnection, displace: Callable[[], ClientConnection | None] = lambda: None
@@ -93,7 +93,7 @@ class Admission:
         if limits.connections_per_address and count >= limits.connections_per_address:
             self.rejected_by["connections_per_address"] += 1
             return f"its address already has {count} open connections (limits.connections_per_address)"
-        if self.room <= 0:
+        if self.free_slots <= 0:
             self.rejected_by["connections"] += 1
             if (displaced := displace()) is None:
                 return f"{self._occupancy.count} connections are already open (limits.connections)"
@@ -125,18 +125,18 @@ class Admission:
         if count:
             self._occupancy.by_host[connection.host] = count
 
-    def abort(self, are_meant: Callable[[ClientConnection], bool]) -> None:
+    def abort(self, matches: Callable[[ClientConnection], bool]) -> None:
         """Abort every connection that `matches`, so that its client reconnects to this or another server."""
         for connection in self:
-            if not connection.has_ended and are_meant(connection):
+            if not connection.has_ended and matches(connection):
                 connection.abort()
 
-    def keep_while(self, connection: ClientConnection, login: str, is_valid: Callable[[], bool]) -> None:
+    def track_login(self, connection: ClientConnection, login: str, is_valid: Callable[[], bool]) -> None:
         """Register a validity check for a login. `revoked_logins` lists the connection once the check fails."""
         if connection in self._connections:
             self._logins.setdefault(connection, {})[login] = is_valid
 
-    def withdrawn(self) -> list[tuple[ClientConnection, str]]:
+    def revoked_logins(self) -> list[tuple[ClientConnection, str]]:
         """Return the connection and the login name of each login that is no longer valid."""
         return [
             (connection, login)

@@ -13,10 +13,10 @@ DRAINING = "the process is draining its connections before it stops"
 class Availability:
     """Decides whether to serve clients, from status flags, the back end's state and the phase of a migration."""
 
-    def __init__(self, tree: Tree, backend: Backend, is_to_migrate: bool = False) -> None:
+    def __init__(self, tree: Tree, backend: Backend, wants_migration: bool = False) -> None:
         """Start as not serving. `wants_migration` is true for a member with `[migrate]` in its configuration."""
         self._tree = tree
-        self._is_to_migrate = is_to_migrate
+        self._wants_migration = wants_migration
         self._backend = backend
         #: True from the end of startup until shutdown begins.
         self.serving = False
@@ -41,19 +41,19 @@ class Availability:
     def lacks_link(self) -> bool:
         """Whether a live migration has no link to ZooKeeper, which owns the sessions and may be expiring them."""
         migration = self._tree.migration
-        return self.was_founded_apart if migration is None else not migration.serves_clients
+        return self.missed_migration if migration is None else not migration.serves_clients
 
     @property
-    def was_founded_apart(self) -> bool:
+    def missed_migration(self) -> bool:
         """Whether this member is configured to follow ZooKeeper, but is in an empty cluster that never followed it.
 
         Serving clients from there would grant ZooKeeper's locks a second time.
         """
         tree = self._tree
-        return self._is_to_migrate and tree.migration is None and not tree.base and len(tree.children[b"/"]) == 1
+        return self._wants_migration and tree.migration is None and not tree.base and len(tree.children[b"/"]) == 1
 
     @property
-    def turns_clients_away(self) -> bool:
+    def rejects_clients(self) -> bool:
         """Whether new clients are rejected, so that they try another member."""
         return not self.serving or self.is_cut_off or bool(self._backend.stall) or self.lacks_link
 

@@ -114,11 +114,11 @@ class Backend(Protocol):
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
         """Call `then(True)` once every command committed so far is applied here, or `then(False)` without a leader."""
 
-    def tell_leader(self, payload: bytes) -> None:
+    def send_to_leader(self, payload: bytes) -> None:
         """Send the leader a report about this process's sessions.
 
         Either the report arrives before any read that is requested later, or `FrontEnd.leader_reached` is called first.
         """
 
-    def tell_members(self, payload: bytes) -> None:
+    def send_to_members(self, payload: bytes) -> None:
         """Send a report of local tenant usage to all other members, or to a proxy's upstream. It may be lost."""

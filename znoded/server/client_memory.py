@@ -46,11 +46,11 @@ class ClientMemory:
         state = self._state
         return state.limits.client_memory_bytes or self._reserved_bytes + memory.spare_bytes(state.tree) // 2
 
-    def has_room(self, added_bytes: int) -> bool:
+    def fits(self, added_bytes: int) -> bool:
         """Return whether `added_bytes` more would stay within the limit."""
         total_bytes = self._watches.memory_bytes + self._logins_bytes + added_bytes
-        sure_bytes = self._state.limits.client_memory_bytes or self._reserved_bytes
-        return total_bytes <= sure_bytes or total_bytes <= self.limit_bytes
+        guaranteed_bytes = self._state.limits.client_memory_bytes or self._reserved_bytes
+        return total_bytes <= guaranteed_bytes or total_bytes <= self.limit_bytes
 
     def is_within_share(self, connection: ClientConnection, added_bytes: int) -> bool:
         """Return whether a connection, with `added_bytes` more, stays within the share that it gets at the limit."""
@@ -71,7 +71,7 @@ class ClientMemory:
         if self.used_bytes <= self.limit_bytes * MAX_EXCESS:
             return
         for connection in sorted({**self._watches.watchers, **self._logins}, key=self._bytes_of, reverse=True):
-            if self.has_room(0):
+            if self.fits(0):
                 return
             self.release(connection)
             yield connection

@@ -9,16 +9,16 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 
-_BEGINNING = b"srvr is this znoded cluster "
+_PREFIX = b"srvr is this znoded cluster "
 THIS_CLUSTER = b"This is the znoded cluster that you named.\n"
 
 
-def question_for(cluster_id: str) -> bytes:
+def probe_request(cluster_id: str) -> bytes:
     """Return the bytes that ask a client port whether it belongs to the cluster with this id."""
-    return _BEGINNING + hashlib.sha256(cluster_id.encode()).hexdigest().encode() + b"\n"
+    return _PREFIX + hashlib.sha256(cluster_id.encode()).hexdigest().encode() + b"\n"
 
 
-def answer_to(first_bytes: bytes, cluster_id: Callable[[], str]) -> bytes:
+def probe_response(first_bytes: bytes, cluster_id: Callable[[], str]) -> bytes:
     """Return the confirmation to send if `first_bytes` are the probe for this cluster, else empty bytes."""
-    is_meant = first_bytes.startswith(_BEGINNING) and (own := cluster_id()) and first_bytes == question_for(own)
-    return THIS_CLUSTER if is_meant else b""
+    matches = first_bytes.startswith(_PREFIX) and (own := cluster_id()) and first_bytes == probe_request(own)
+    return THIS_CLUSTER if matches else b""

@@ -53,7 +53,7 @@ SMALL_OUTPUT_BYTES = 4096
 #: The output of a client that keeps reading may grow to this multiple of `limits.queued_bytes_per_connection`.
 BURST_FACTOR = 16
 #: A connection in the request queue is read, for its pings, until it has buffered this much. Thousands may be queued.
-QUEUED_BYTES = 16 * 1024
+MAX_QUEUED_BYTES = 16 * 1024
 #: The `need_bytes` of requests that are held, as at the read gate: no amount of further input releases them.
 UNTIL_CONFIRMED = sys.maxsize
 
@@ -105,9 +105,9 @@ Received = Sequence[tuple["ClientConnection", bytes]]
 class RequestHandler(typing.Protocol):
     """The part of `Pipeline` that a connection calls to get its requests served."""
 
-    kept_bytes_limit: int
+    max_buffer_bytes: int
 
-    def serve(self, received: Received, *, turn: Hashable = None, was_kept: bool = False) -> None: ...
+    def serve(self, received: Received, *, from_lane: Hashable = None, was_held: bool = False) -> None: ...
 
     def oversized(self, connection: ClientConnection, xid: int) -> None: ...
 
@@ -169,7 +169,7 @@ class ClientConnection(Protocol):
         "prepaid", "prepaid_at",
         "_burst_bytes", "_need_bytes", "_reading_until_ms", "_sender", "_skip_bytes", "_skip_xid", "accepted_ms",
         "answered_sequence", "attach", "host", "identities", "identities_record", "is_queued", "is_read_only",
-        "is_reading", "is_serializable", "kept", "largest_write_bytes", "last_op", "last_received", "last_xid",
+        "is_reading", "is_serializable", "buffered", "largest_write_bytes", "last_op", "last_received", "last_xid",
         "last_zxid", "listener", "live", "server", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
         "writes_answered", "is_logged_in", "_is_draining", "tenant", "confirming_ms", "has_backlog", "was_notified",
@@ -219,7 +219,7 @@ class ClientConnection(Protocol):
         self.was_notified = False  # whether a watch event was queued since the last ping that `listener` saw
         self.touched = False  # whether the connection is in `Flusher.to_flush`
         #: Input that is not served yet. None if there is none, and no oversized frame is being skipped.
-        self.kept: bytearray | None = None
+        self.buffered: bytearray | None = None
         self._need_bytes = 0  # the size that `buffered` must reach before it is parsed again
         self._skip_bytes = 0  # bytes of an oversized frame that remain to be discarded
         self._skip_xid = 0
@@ -241,7 +241,7 @@ class ClientConnection(Protocol):
         peer = transport.getPeer()
         self.host: str = shown_address(getattr(peer, "host", "127.0.0.1"))
         self.port: int = getattr(peer, "port", 0)
-        self._sender: Sender = sender_for(transport, self._resume)
+        self._sender: Sender = sender_for(transport, self._on_writable)
         self.accepted_ms = self.server.monotonic_ms()
         self.add_identities(initial_identities(self.host, self.server.config.auth))
         self.server.connection_made(self)
@@ -264,10 +264,10 @@ class ClientConnection(Protocol):
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
         self.server.stats.dropped_count += self.state is not ENDED and not self.is_own
         self.state = ENDED
-        self.kept = None
+        self.buffered = None
         self.out.clear()
         self.out_bytes = 0
-        self._sender.let_go()
+        self._sender.release()
         self.server.unread.remove(self)
         self.server.connection_lost(self)
 
@@ -281,7 +281,7 @@ class ClientConnection(Protocol):
         if self.state is ENDED:
             return
         self.state = ENDED
-        self.kept = None
+        self.buffered = None
         if self.out:
             self._sender.send(data := b"".join(self.out))
             self.out.clear()
@@ -304,9 +304,9 @@ class ClientConnection(Protocol):
         """Drain the connection: stop receiving, and close it if every complete request has been answered."""
         if self.state is ENDED:
             return
-        if self.state is OPEN and (self.pending or self.waits_at_gate or not self.is_reading):
+        if self.state is OPEN and (self.pending or self.is_held or not self.is_reading):
             self._is_draining = True
-            self._receive(False)
+            self._set_receiving(False)
             return
         self._is_draining = False
         self.finish()
@@ -340,64 +340,64 @@ class ClientConnection(Protocol):
     def dataReceived(self, data: bytes) -> None:
         self.server.serve_read([(self, data)])
 
-    def joined(self, data: bytes) -> bytes:
+    def reassemble(self, data: bytes) -> bytes:
         """Join `data` to the buffered input, and return the bytes to serve; empty if they have to wait."""
         if self._skip_bytes:
             skipped_bytes = min(self._skip_bytes, len(data))
             self._skip_bytes -= skipped_bytes
             if self._skip_bytes:
                 return b""
-            self.kept = None
+            self.buffered = None
             self.server.pipeline.oversized(self, self._skip_xid)
             return data[skipped_bytes:]
-        if self.kept is None:
+        if self.buffered is None:
             return data
-        self.kept += data
-        return self.take_kept() if len(self.kept) >= self._need_bytes else b""
+        self.buffered += data
+        return self.take_buffered() if len(self.buffered) >= self._need_bytes else b""
 
-    def keep(self, data: bytes, need_bytes: int = 0) -> None:
+    def buffer(self, data: bytes, need_bytes: int = 0) -> None:
         """Store `data` as the unserved input, to be parsed again once the buffer has grown to `need_bytes`."""
-        self.kept = bytearray(data)
+        self.buffered = bytearray(data)
         self._need_bytes = need_bytes
 
     @property
-    def only_hears(self) -> bool:
+    def only_buffers(self) -> bool:
         """Whether serving is paused, so that new input is only buffered until `resume_reading`."""
         return not self.is_reading and not self._skip_bytes and self.state is OPEN
 
     @property
-    def waits_at_gate(self) -> bool:
+    def is_held(self) -> bool:
         """Whether the buffered requests are held by the read gate, a tenant's rate limit or the request queue."""
-        return self.kept is not None and self._need_bytes == UNTIL_CONFIRMED
+        return self.buffered is not None and self._need_bytes == UNTIL_CONFIRMED
 
     def skip(self, size_bytes: int, xid: int) -> None:
         """Discard the next `size_bytes` of input, which are the rest of the oversized request `xid`."""
-        self.keep(b"")
+        self.buffer(b"")
         self._skip_bytes = size_bytes
         self._skip_xid = xid
 
-    def take_kept(self) -> bytes:
+    def take_buffered(self) -> bytes:
         """Return the buffered input, and clear the buffer."""
-        kept = bytes(self.kept or b"")
-        self.kept = None
-        return kept
+        buffered = bytes(self.buffered or b"")
+        self.buffered = None
+        return buffered
 
-    def serve_behind(self, data: bytes) -> None:
+    def serve_rest(self, data: bytes) -> None:
         """Serve or buffer `data`, the input that followed a just released batch of requests. Then resume reading."""
-        if data and self.kept is not None and self.waits_at_gate:  # held again, as after a skipped oversized frame
-            self.kept += data
+        if data and self.buffered is not None and self.is_held:  # held again, as after a skipped oversized frame
+            self.buffered += data
         elif data and self.is_stalled() and not self._skip_bytes:  # bytes to be skipped are never buffered
-            self.keep(bytes(self.kept or b"") + data)
+            self.buffer(bytes(self.buffered or b"") + data)
             self.stop_reading()
         elif data:
-            self.server.pipeline.serve([(self, data)], was_kept=True)
-        self.go_on()
+            self.server.pipeline.serve([(self, data)], was_held=True)
+        self.resume_reading()
 
     def is_stalled(self) -> bool:
         """Return whether reading from this client has to pause (backpressure)."""
         if self.state is OPENING or self._sender.blocked or self.waits_for_writes:
             return True
-        if self.kept is not None and self.waits_at_gate and not self.may_keep_more:
+        if self.buffered is not None and self.is_held and not self.may_buffer_more:
             return True
         if not self.pending:
             return False  # without a write in flight, nothing would resume this connection
@@ -411,23 +411,25 @@ class ClientConnection(Protocol):
         if self.state is ENDED:
             return
         self.is_reading = False
-        hears_on = self._sender.blocked and not self._skip_bytes
-        if hears_on and self.kept is None:
-            self.keep(b"")
-        self._receive(hears_on and self.may_keep_more)
+        keeps_receiving = self._sender.blocked and not self._skip_bytes
+        if keeps_receiving and self.buffered is None:
+            self.buffer(b"")
+        self._set_receiving(keeps_receiving and self.may_buffer_more)
 
-    def hear(self, data: bytes) -> None:
+    def buffer_while_paused(self, data: bytes) -> None:
         """Buffer input that arrives while serving is paused, and stop receiving once the buffer is full."""
-        assert self.kept is not None
-        self.kept += data
-        self._receive(self._sender.blocked and self.may_keep_more)
+        assert self.buffered is not None
+        self.buffered += data
+        self._set_receiving(self._sender.blocked and self.may_buffer_more)
 
     @property
-    def may_keep_more(self) -> bool:
+    def may_buffer_more(self) -> bool:
         """Whether the buffer of unserved input is still within its size limit."""
-        return len(self.kept or b"") <= (QUEUED_BYTES if self.is_queued else self.server.pipeline.kept_bytes_limit)
+        return len(self.buffered or b"") <= (
+            MAX_QUEUED_BYTES if self.is_queued else self.server.pipeline.max_buffer_bytes
+        )
 
-    def _receive(self, on: bool) -> None:
+    def _set_receiving(self, on: bool) -> None:
         transport: Any = self.transport
         self.server.note_paused(self, not on)
         if on and not self._is_draining:
@@ -435,7 +437,7 @@ class ClientConnection(Protocol):
         else:
             transport.pauseProducing()
 
-    def go_on(self) -> None:
+    def resume_reading(self) -> None:
         """Resume a paused connection if the reason for the pause is gone. Buffered input is served first."""
         if self.is_reading or self.has_ended or not self.server.serving:
             return
@@ -445,12 +447,12 @@ class ClientConnection(Protocol):
         if self.live is not None and self.live.closing:
             return  # its session is about to end
         self.is_reading = True
-        if self.kept and not self._skip_bytes and not self.waits_at_gate:  # held input is served on release
-            self.server.pipeline.serve([(self, self.take_kept())], was_kept=True)
+        if self.buffered and not self._skip_bytes and not self.is_held:  # held input is served on release
+            self.server.pipeline.serve([(self, self.take_buffered())], was_held=True)
         if self.is_reading and not self.has_ended:
-            self._receive(True)
+            self._set_receiving(True)
 
-    def _resume(self) -> None:
+    def _on_writable(self) -> None:
         """Resume sending and serving, now that the socket has accepted all blocked output."""
         self.server.unread.remove(self)
         if self.state is ENDED:
@@ -461,7 +463,7 @@ class ClientConnection(Protocol):
         self.server.pipeline.answer_waiting(self)
         self.server.flusher.flush_later(self)
         self.server.flusher.flush()
-        self.go_on()
+        self.resume_reading()
 
     # ---- output
 

@@ -22,7 +22,7 @@ from znoded.net.wrong_protocol import Spoken, wrong_protocol
 from znoded.server import debug_log
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend, OpenSession
-from znoded.server.cluster_probe import answer_to
+from znoded.server.cluster_probe import probe_response
 from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
 from znoded.server.hooks import Hooks
 from znoded.server.limiter import Limiter
@@ -41,9 +41,9 @@ from znoded.tree.sessions import (
     PASSWORD_BYTES,
     attach_mark,
     attach_member,
+    intern_int,
     next_attach,
-    password_if_not_over,
-    shared,
+    password_unless_ended,
 )
 
 CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
@@ -124,17 +124,17 @@ class Handshake:
         if self._router is not None and self._router.hand_over(connection, data):
             return b""
         if len(data) < 4:
-            connection.keep(data, 4)
+            connection.buffer(data, 4)
             return b""
         word = data[:4]
         if self._words.is_word(word):
-            self._received(connection)
+            self._count_packet(connection)
             connection.is_reading = False  # nothing more is read, as `stat` and `cons` show
             connection.state = OPENING
             if answer := self.answer_probe(data):
                 self._answer_word(connection, answer)
             else:
-                self._scheduler.run(partial(self._ask_word, connection, data), word)
+                self._scheduler.run(partial(self._run_word, connection, data), word)
             connection.stop_reading()  # `nc` half-closes, and reading that EOF would cut off a slow reply
             return b""
         (length,) = INT.unpack(word)
@@ -142,14 +142,14 @@ class Handshake:
             self._limiter.cut_off(connection, why)
             return b""
         if len(data) < 4 + length:
-            connection.keep(data, 4 + length)
+            connection.buffer(data, 4 + length)
             return b""
         try:
             request = ConnectRequest.decode(Reader(data, 4, 4 + length))
         except JuteError as error:
             self._limiter.cut_off(connection, f"sent an invalid connect request: {error}")
             return b""
-        self._received(connection)
+        self._count_packet(connection)
         self.request_count += 1
         self.revalidate_count += request.session_id != 0
         self._connect(connection, request)
@@ -157,9 +157,9 @@ class Handshake:
 
     def answer_probe(self, first_bytes: bytes) -> bytes:
         """Return the confirmation if `first_bytes` are this cluster's probe for its own ports, else empty bytes."""
-        return answer_to(first_bytes, lambda: self._backend.cluster_id)
+        return probe_response(first_bytes, lambda: self._backend.cluster_id)
 
-    def _ask_word(self, connection: ClientConnection, data: bytes) -> None:
+    def _run_word(self, connection: ClientConnection, data: bytes) -> None:
         if not connection.has_ended:
             self._words.ask(data[:4], data[4:], partial(self._answer_word, connection))
 
@@ -171,7 +171,7 @@ class Handshake:
                 connection.put(answer)
             connection.close_when_answered()
 
-    def _received(self, connection: ClientConnection) -> None:
+    def _count_packet(self, connection: ClientConnection) -> None:
         """Count a received handshake packet in the statistics, since the pipeline does not see it."""
         connection.stats.packets_received += 1
         self._state.stats.packets_received += 1
@@ -186,7 +186,7 @@ class Handshake:
             return
         availability = self._availability
         is_read_only = availability.is_read_only
-        if availability.is_draining or (availability.turns_clients_away and not (is_read_only and request.read_only)):
+        if availability.is_draining or (availability.rejects_clients and not (is_read_only and request.read_only)):
             _refuse(connection, request.session_id, "this server is draining or not serving")
             return
         live = self._session_of(request) if request.session_id and not is_read_only else None
@@ -207,12 +207,12 @@ class Handshake:
         confirm = self._migration.confirm if availability.follows else self._confirm_reads
         if may_be_behind and confirm is not None and not is_confirmed and not is_read_only:
             connection.state = OPENING
-            self.resumes.confirm(confirm, partial(self._confirmed, connection, request))
+            self.resumes.confirm(confirm, partial(self._on_confirmed, connection, request))
             return
         connection.read_only_byte = request.read_only is not None
         is_current = (is_confirmed or confirm is None) and not is_read_only
         if is_behind and is_current and live is None and (self._router is not None or state.tree.moves.by_name):
-            self._turn_away(connection, request.session_id)  # its zxid may be another cell's
+            self._reject_as_expired(connection, request.session_id)  # its zxid may be another cell's
             return
         if is_behind:
             # The client must look for another member. ZooKeeper closes without an answer, too.
@@ -228,9 +228,9 @@ class Handshake:
         elif live is not None:
             self._resume(connection, live, timeout_ms)
         elif request.session_id:
-            self._turn_away(connection, request.session_id)
+            self._reject_as_expired(connection, request.session_id)
         else:
-            self.new_sessions.ask(connection, timeout_ms)
+            self.new_sessions.request(connection, timeout_ms)
 
     def _session_of(self, request: ConnectRequest) -> LiveSession | None:
         """Return the session to resume, or None if it is unknown or the password is wrong. Its owner is unaffected."""
@@ -244,7 +244,7 @@ class Handshake:
         self.resumes.forget(connection)
         self.new_sessions.forget(connection)
 
-    def _confirmed(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool) -> None:
+    def _on_confirmed(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool) -> None:
         if connection.state is not OPENING:
             return
         connection.state = NEW
@@ -261,10 +261,10 @@ class Handshake:
             )
             return
         connection.state = OPENING
-        if not self._open_session(self._first_attach, timeout_ms, partial(self._assigned, connection, [])):
+        if not self._open_session(self._first_attach, timeout_ms, partial(self._on_id_assigned, connection, [])):
             _refuse(connection, 0, "this server takes no writes now")
 
-    def _assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
+    def _on_id_assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
         """Register the connection under its new session id, replacing any earlier id. An id of 0 rejects it."""
         if earlier_ids:
             self._opening.pop((earlier_ids.pop(), self._first_attach), None)
@@ -301,14 +301,14 @@ class Handshake:
                 _refuse(connection, session_id, "the session id was used before")
             return
         session = state.tree.sessions[session_id]
-        live = state.sessions.add(session_id, session.timeout_ms, shared(state.monotonic_ms()), session.attach)
-        state.sessions.expect_reports([live], live.heard_ms)
-        self._let_in(live, session.password, "opened")
+        live = state.sessions.add(session_id, session.timeout_ms, intern_int(state.monotonic_ms()), session.attach)
+        state.sessions.expect_reports([live], live.contact_ms)
+        self._complete(live, session.password, "opened")
 
     def _resume(self, connection: ClientConnection, live: LiveSession, timeout_ms: int) -> None:
         session = self._state.tree.sessions[live.session_id]
         # Requests from the session's old connection take effect before any from this one, or never.
-        live.attach_asked = attach = self._next_attach(max(session.attach, live.attach_asked))
+        live.proposed_attach = attach = self._next_attach(max(session.attach, live.proposed_attach))
         if not self._backend.propose_attach(attach_session(wall_ms(), session.id, attach, timeout_ms)):
             _refuse(connection, session.id, "this server takes no writes now")
             return
@@ -327,7 +327,7 @@ class Handshake:
         if error or live is None:
             connection = self._opening.pop((session_id, attach), None)
             if connection is not None and error == ErrorCode.SESSION_EXPIRED:
-                self._turn_away(connection, session_id)
+                self._reject_as_expired(connection, session_id)
                 connection.server.flusher.flush_later(connection)
             elif connection is not None:
                 # A later reconnect won. This client retries if it still wants the session.
@@ -340,7 +340,7 @@ class Handshake:
         session = state.tree.sessions[session_id]
         live.attach = attach
         state.sessions.renew(live, session.timeout_ms, state.monotonic_ms())
-        self._let_in(live, session.password, "resumed")
+        self._complete(live, session.password, "resumed")
 
     def _detach(self, live: LiveSession, connection: ClientConnection, attach: int) -> None:
         """Take a session from its old connection, which may still read if the new one is elsewhere, as in ZooKeeper.
@@ -355,13 +355,13 @@ class Handshake:
         else:
             live.former = connection
 
-    def _turn_away(self, connection: ClientConnection, session_id: int) -> None:
+    def _reject_as_expired(self, connection: ClientConnection, session_id: int) -> None:
         """Respond with "session expired" and close, because the session has ended or the password is wrong."""
         debug_log.client(connection, "handshake refused: the session has ended, or the password is wrong", session_id)
         self._respond(connection, 0, 0, bytes(PASSWORD_BYTES))
         connection.finish()
 
-    def _let_in(self, live: LiveSession, password: bytes, how: str) -> None:
+    def _complete(self, live: LiveSession, password: bytes, how: str) -> None:
         """Complete the handshake of the connection that now owns the session, if it is still waiting at this server."""
         connection = self._opening.pop((live.session_id, live.attach), None)
         if connection is None or connection.state is not OPENING:
@@ -392,11 +392,11 @@ class Handshake:
             # No state has been applied here yet, so the password cannot be verified.
             _refuse(connection, request.session_id, "this server has no data yet")
             return
-        password = password_if_not_over(state.tree, request.session_id) if request.session_id else None
+        password = password_unless_ended(state.tree, request.session_id) if request.session_id else None
         if password and hmac.compare_digest(password, request.password or b""):
             session_id = request.session_id
         elif request.session_id:
-            self._turn_away(connection, request.session_id)
+            self._reject_as_expired(connection, request.session_id)
             return
         else:
             session_id, password = state.next_session_id(), secrets.token_bytes(PASSWORD_BYTES)

@@ -74,7 +74,7 @@ class Limiter:
         self._throttled[limit] = connection.host
         return True
 
-    def room_for_writes(self) -> tuple[int, int]:
+    def write_capacity(self) -> tuple[int, int]:
         """Update the write window, and return how many more writes and bytes all connections together may propose."""
         limits, backend = self._state.limits, self._backend
         window = self._window.update(backend.applied_count)
@@ -118,7 +118,7 @@ class Limiter:
         return True
 
     def _has_memory(self, connection: ClientConnection, added_bytes: int) -> bool:
-        if self.client_memory.has_room(added_bytes):
+        if self.client_memory.fits(added_bytes):
             return True
         self._free_memory()
         return not connection.has_ended and self.client_memory.is_within_share(connection, added_bytes)

@@ -86,7 +86,7 @@ class Listeners:
             "client.proxy_protocol_from",
             config.proxy_protocol_from,
             server.limits.handshake_timeout_ms,
-            lambda: server.admission.room,
+            lambda: server.admission.free_slots,
             is_word,
         )
         self._opening = partial(self._open, config, ClientFactory(server), poller, balancers, answer_probe)

@@ -47,7 +47,7 @@ def namespace_metrics(state: ServerState) -> Iterator[Metric]:
 #: The bytes of a stored znode that are not data: the Stat and the data's length.
 NODE_OVERHEAD_BYTES = 72
 #: The tree's data size is cached for this multiple of the time that computing it took.
-COUNT_GOOD_FOR = 100
+CACHE_TIME_FACTOR = 100
 #: The keys of `[limits]` that a client can run into. A session timeout out of range is negotiated, not refused.
 COUNTED_LIMITS = tuple(each.name for each in fields(Limits) if not each.name.startswith("session_timeout_"))
 #: The limits that the tree enforces. The parent process applies every write, so its counts include its workers'
@@ -109,7 +109,7 @@ def session_metrics(sessions: SessionTracker, leases: Leases) -> Iterator[Metric
 def batching_metrics(gate: ReadGate | None, coalescer: ReadCoalescer, policy: BatchPolicy | None) -> Iterator[Metric]:
     """Yield the time spent waiting for larger batches of requests, and whether SCHED_BATCH is on."""
     yield batch_delay("read", gate.delay.total_s if gate else 0.0)
-    yield batch_delay("poll", coalescer.rested_s)
+    yield batch_delay("poll", coalescer.slept_s)
     is_on = policy is not None and policy.is_on
     yield gauge("sched_batch", int(is_on), "", "1 while the process has switched to SCHED_BATCH", PARENT)
 
@@ -168,5 +168,5 @@ class TreeMetrics:
             sizes_bytes = sum(map(len, nodes)) + sum(map(len, nodes.values()))
             self._data_bytes = sizes_bytes - NODE_OVERHEAD_BYTES * len(nodes)
             took_ms = self._monotonic_ms() - began_ms
-            self._data_bytes_good_until_ms = began_ms + COUNT_GOOD_FOR * took_ms
+            self._data_bytes_good_until_ms = began_ms + CACHE_TIME_FACTOR * took_ms
         return self._data_bytes

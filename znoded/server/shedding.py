@@ -24,11 +24,11 @@ from znoded.zab_raft.replica.fitness.report import LASTING_S, MAX_PAUSE_S
 #: The topics of the two cluster-wide requests (see `ClusterSurvey`) that a rebalance makes.
 COUNT, SHED = "count connections", "shed connections"
 #: A response offers up to this many movable sessions without ephemerals, and as many with ephemerals.
-OFFERED = 500
+MAX_OFFERED = 500
 #: The extra time for draining connections to finish their requests. It is short, since their pings are not read.
 GRACE_MS = 1_000
 #: How many of a session's ephemerals are checked to guess whether it holds locks.
-PATHS_SEEN = 16
+MAX_PATHS_CHECKED = 16
 SEQUENCE_DIGITS = 10
 #: The shortest session timeout that is safe to move: Java's client may wait 2 s to reconnect, and pings after a third.
 MIN_TIMEOUT_MS = 4_000
@@ -71,7 +71,7 @@ class Shedding:
         """The reason why this member should neither gain nor shed clients; empty if there is none."""
         if self._availability.is_draining:
             return DRAINING
-        if self._availability.turns_clients_away or not self._backend.reaches_leader:
+        if self._availability.rejects_clients or not self._backend.reaches_leader:
             return "it does not serve clients"
         return "" if self._backend.writable else "it takes no writes"
 
@@ -79,36 +79,36 @@ class Shedding:
         admitted = self._state.admission.connections
         return [each for each in admitted if each.state is OPEN and each.owns_session and not each.is_own]
 
-    def _movable(self, connections: list[ClientConnection], least_timeout_ms: int) -> list[Session]:
+    def _movable(self, connections: list[ClientConnection], min_timeout_ms: int) -> list[Session]:
         """Return the sessions with enough time to reconnect. Paused connections are skipped: their pings may be old."""
         sessions = (self._state.tree.sessions.get(each.session_id) for each in connections if each.is_reading)
-        return [each for each in sessions if each is not None and each.timeout_ms >= least_timeout_ms]
+        return [each for each in sessions if each is not None and each.timeout_ms >= min_timeout_ms]
 
-    def _count(self, question: Any) -> dict[str, Any]:
+    def _count(self, request: Any) -> dict[str, Any]:
         """Handle a count request: return the connection counts, and a random sample of the movable sessions."""
         connections, api = self._connections(), self.api
-        sessions = self._movable(connections, question["min_timeout_ms"])
+        sessions = self._movable(connections, request["min_timeout_ms"])
         groups = [each for each in sessions if not each.ephemerals], [each for each in sessions if each.ephemerals]
-        offered = [each for group in groups for each in random.sample(group, min(len(group), OFFERED))]
+        offered = [each for group in groups for each in random.sample(group, min(len(group), MAX_OFFERED))]
         return {
             "fault": self._fault,
             "connections": len(connections),
             "api_connections": api.connections_count if api else None,
-            "movable": [[each.id, _holds(each.ephemerals or ())] for each in offered],
+            "movable": [[each.id, _classify(each.ephemerals or ())] for each in offered],
         }
 
-    def _shed(self, question: Any) -> dict[str, Any]:
+    def _shed(self, request: Any) -> dict[str, Any]:
         """Handle a shed request: drain the listed sessions' connections, and a number of HTTP API connections."""
         if self._fault:
             return {"sessions": [], "api_connections": 0}
-        wanted, api = set(question["sessions"]), self.api
+        wanted, api = set(request["sessions"]), self.api
         clients = [each for each in self._connections() if each.session_id in wanted and each.is_reading]
-        api_count = question["api"].get(str(self._state.number), 0)
+        api_count = request["api"].get(str(self._state.number), 0)
         of_api = api.movable() if api and api_count else []
         chosen: list[Sheddable] = [*clients, *random.sample(of_api, min(len(of_api), api_count))]
         if chosen:
             log.info("closing {count} client connections for a rebalance", count=len(chosen))
-            self._drain(chosen, question["within_ms"])
+            self._drain(chosen, request["within_ms"])
         return {"sessions": [each.session_id for each in clients], "api_connections": len(chosen) - len(clients)}
 
     def tick(self) -> None:
@@ -132,9 +132,9 @@ class Shedding:
         Drain(self._reactor, connections, within_ms, GRACE_MS).done.addCallback(lambda _: _abort(connections))
 
 
-def _holds(ephemerals: Collection[bytes]) -> str:
+def _classify(ephemerals: Collection[bytes]) -> str:
     """Classify a session as holding "locks", "ephemerals" or "nothing". Sequential ephemerals count as locks."""
-    if any(path[-SEQUENCE_DIGITS:].isdigit() for path in islice(ephemerals, PATHS_SEEN)):
+    if any(path[-SEQUENCE_DIGITS:].isdigit() for path in islice(ephemerals, MAX_PATHS_CHECKED)):
         return "locks"
     return "ephemerals" if ephemerals else "nothing"
 

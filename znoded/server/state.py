@@ -7,7 +7,7 @@ from collections.abc import Callable
 from random import Random
 
 from znoded.config import Config
-from znoded.config.memory import buffer_bytes, process_bytes, tree_room_bytes, unstored_limit_bytes
+from znoded.config.memory import buffer_bytes, process_bytes, tree_capacity_bytes, unstored_limit_bytes
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.admission import Admission, Occupancy
@@ -29,7 +29,7 @@ def tree_options(config: Config) -> TreeOptions:
     return TreeOptions(
         history_bytes=buffer_bytes(config, config.history.bytes) if config.is_proxy else config.history.bytes,
         history_memory_bytes=unstored_limit_bytes(config) * 3 // 2,  # the extra half is for writes in flight
-        room_bytes=tree_room_bytes(config, process_bytes(config)),
+        capacity_bytes=tree_capacity_bytes(config, process_bytes(config)),
         history_retention_ms=config.history.retention_ms,
         child_lists_bytes=buffer_bytes(config, TreeOptions().child_lists_bytes),
         keyspace_bytes=config.limits.keyspace_bytes,
@@ -114,7 +114,7 @@ class ServerState:
             live.attach = session.attach
         self.sessions.restart_clock(now_ms)
 
-    def disown_answers(self) -> None:
+    def invalidate_reads(self) -> None:
         """Disconnect all clients because the tree has diverged from the cluster's, so their reads may be wrong."""
         self.divergences += 1
         self.admission.abort(lambda connection: connection.state is not NEW)

@@ -14,12 +14,12 @@ from znoded.server.connection import ClientConnection
 from znoded.server.limiter import Limiter
 from znoded.server.state import ServerState
 
-LOOK_S = 0.5
+CHECK_S = 0.5
 #: At the limit, a client is dropped after this many checks without progress. One is too few: the server may have
 #: lagged.
-IDLE_LOOKS = 2
+MAX_IDLE_CHECKS = 2
 #: At the limit, a client has this many checks to read all of its output.
-MAX_LOOKS = 20
+MAX_CHECKS = 20
 #: Replies that cannot be deferred, such as those between two writes, may raise the total to this multiple of the limit.
 MAX_EXCESS = 1.5
 
@@ -28,8 +28,8 @@ MAX_EXCESS = 1.5
 class _Unread:
     size_bytes: int
     position: object = None
-    looks: int = 0
-    idle_looks: int = 0
+    checks: int = 0
+    idle_checks: int = 0
 
 
 class UnreadOutput:
@@ -43,7 +43,7 @@ class UnreadOutput:
         self._size_bytes = 0
         self._blocked: dict[ClientConnection, _Unread] = {}
         self._waiting: deque[Callable[[], None]] = deque()
-        self._is_looking = False
+        self._is_check_scheduled = False
 
     def add(self, connection: ClientConnection, size_bytes: int) -> None:
         """Add to a blocked connection's unsent bytes. Far over the limit, close it if it was already blocked."""
@@ -52,7 +52,7 @@ class UnreadOutput:
         self._count(size_bytes)
         if was_blocked and self._size_bytes > self._state.limits.unread_bytes * MAX_EXCESS:
             self._cut_off(connection)
-        self._look_later()
+        self._schedule_check()
 
     def remove(self, connection: ClientConnection) -> None:
         """Stop counting a connection's output, because the client has read it or has disconnected."""
@@ -72,23 +72,23 @@ class UnreadOutput:
         self._size_bytes += size_bytes
         self.is_full = self._size_bytes >= self._state.limits.unread_bytes
 
-    def _look_later(self) -> None:
-        if self.is_full and not self._is_looking:
-            self._is_looking = True
-            self._reactor.callLater(LOOK_S, self._look)
+    def _schedule_check(self) -> None:
+        if self.is_full and not self._is_check_scheduled:
+            self._is_check_scheduled = True
+            self._reactor.callLater(CHECK_S, self._check)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         """At the limit, disconnect all clients that read too slowly. Doing it one per check would delay the others."""
-        self._is_looking = False
+        self._is_check_scheduled = False
         if not self.is_full:
             return
         for connection, unread in list(self._blocked.items()):
             before, unread.position = unread.position, connection.send_position
-            unread.looks += 1
-            unread.idle_looks = unread.idle_looks + 1 if before == unread.position else 0
-            if unread.idle_looks >= IDLE_LOOKS or unread.looks > MAX_LOOKS:
+            unread.checks += 1
+            unread.idle_checks = unread.idle_checks + 1 if before == unread.position else 0
+            if unread.idle_checks >= MAX_IDLE_CHECKS or unread.checks > MAX_CHECKS:
                 self._cut_off(connection)
-        self._look_later()
+        self._schedule_check()
 
     def _cut_off(self, connection: ClientConnection) -> None:
         self._limiter.cut_off(connection, "does not read its replies (limits.unread_bytes)", "unread_bytes")

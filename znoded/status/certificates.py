@@ -37,7 +37,7 @@ class CertificateExpiry:
     """Reports when the configured certificates expire. Like the listeners, it rereads a file that has changed."""
 
     def __init__(self, config: Config) -> None:
-        self._files = list(dict.fromkeys(_configured(config)))
+        self._files = list(dict.fromkeys(_certificate_files(config)))
         self._read: dict[tuple[str, bool], tuple[tuple[int, int, int], int]] = {}
         self._trusted: dict[str, list[x509.Certificate]] = {}
         self._own: dict[str, list[x509.Certificate]] = {}
@@ -45,7 +45,7 @@ class CertificateExpiry:
         self._ca_and_list_files = {
             (table.trusted, table.crl)
             for table in config.all_tls_tables
-            if table.trusted and table.crl and table.asks_for != "none" and not table.crl_distribution_points
+            if table.trusted and table.crl and table.auth_mode != "none" and not table.crl_distribution_points
         }
 
     def metrics(self) -> Iterator[Metric]:
@@ -76,9 +76,9 @@ class CertificateExpiry:
         unstored, lists, counts, unstored_count = revocations.unstored(), revocations.stored(), Counter[str](), 0
         for ca in dict.fromkeys(ca for trusted in self._trusted.values() for ca in trusted):
             with suppress(ValueError):  # a malformed name
-                serials = set[int]().union(*(each.serials for each in lists if each.is_of(ca)))
+                serials = set[int]().union(*(each.serials for each in lists if each.is_signed_by(ca)))
                 counts[ca.fingerprint(SHA256())[:4].hex()] = len(serials)
-                unstored_count += sum(each.is_of(ca) for each in unstored)
+                unstored_count += sum(each.is_signed_by(ca) for each in unstored)
         if counts:
             yield gauge("unstored_revocation_lists", unstored_count, "lists", "In force, but in no file", PARENT)
         for name, count in counts.most_common(MAX_REPORTED_CAS):
@@ -100,10 +100,12 @@ class CertificateExpiry:
         shown = revocations.clients.in_use(now_s := time.time())
         trusted = {ca for cas in self._trusted.values() for ca in cas}
         used = {ca for cas in {cas for _, cas in shown} if cas & trusted for ca in cas}.union(*self._own.values())
-        found = {end for end, _ in shown}.union(self._of_cas(used), self._of_lists(revocations, trusted | used))
+        found = {end for end, _ in shown}.union(
+            self._ca_deadlines(used), self._crl_deadlines(revocations, trusted | used)
+        )
         return sorted(each for each in found if each.end_s - now_s < NOTICE_S)[:MAX_DEADLINES]
 
-    def _of_cas(self, used: set[x509.Certificate]) -> Iterator[Deadline]:
+    def _ca_deadlines(self, used: set[x509.Certificate]) -> Iterator[Deadline]:
         """Yield a deadline for each CA in use that expires soon, unless its file also holds a renewal.
 
         The last CA of a file to expire is skipped, since the file's own expiry metric covers it.
@@ -117,7 +119,7 @@ class CertificateExpiry:
                         what = f"the CA {quoted_subject(ca)} in {path!r}"
                         yield deadline(what, ca.issuer, ca.not_valid_before_utc, ca.not_valid_after_utc)
 
-    def _of_lists(self, revocations: Revocations, cas: set[x509.Certificate]) -> Iterator[Deadline]:
+    def _crl_deadlines(self, revocations: Revocations, cas: set[x509.Certificate]) -> Iterator[Deadline]:
         """Yield the expiry of the newest revocation list of each CA and scope.
 
         A ca.crl that no `crl` setting names is skipped, since its expiry causes no rejections.
@@ -125,7 +127,9 @@ class CertificateExpiry:
         files = {f"in {path!r}": lists for path, lists in revocations.by_file().items() if path in self._list_files}
         for (place, lists), ca in product((files | {"at its URL": revocations.downloaded()}).items(), cas):
             with suppress(ValueError):  # a malformed name
-                issued = sorted((each for each in lists if each.is_of(ca)), key=attrgetter("parsed.last_update_utc"))
+                issued = sorted(
+                    (each for each in lists if each.is_signed_by(ca)), key=attrgetter("parsed.last_update_utc")
+                )
                 for newest in {repr(each.scope): each.parsed for each in issued if not each.is_delta}.values():
                     if until := newest.next_update_utc:
                         what = f"the revocation list of {quoted_subject(ca)} {place}"
@@ -169,7 +173,7 @@ def _chains(path: str, password: Password, *, is_ca: bool) -> list[list[x509.Cer
     return [key.chain for key in load_keys(path, password.read())]
 
 
-def _configured(config: Config) -> Iterator[tuple[str, str, Password]]:
+def _certificate_files(config: Config) -> Iterator[tuple[str, str, Password]]:
     """Yield (use, path, key store password) for each certificate file in the configuration."""
     for name, table in config.tls_tables.items():
         use, settings = "peer" if name == "cluster" else name, settings_of(table)

@@ -106,7 +106,7 @@ class Clients:
 
     # ---- between a worker and its parent
 
-    def reported(self, number: int, report: Report) -> None:
+    def store_report(self, number: int, report: Report) -> None:
         """Store the latest report of worker `number`."""
         self.reports[number] = report._replace(namespaces={})
         self._namespaces.add_reads(report.namespaces)
@@ -125,12 +125,12 @@ class Clients:
         counts = len(self._connections), self._watches.data_count, self._watches.children_count
         return Report(*counts, stats, summed, self._namespaces.take_reads(), self.deadlines())
 
-    def lists_for(self, question: str) -> Lists:
+    def lists_for(self, query: str) -> Lists:
         """List this worker's connections or watches for one of `QUERIES`. Send the rows at once: they are live."""
-        rows = list(map(self._row, self._connections)) if question == "cons" else []
-        if question not in ("wchc", "wchs"):
+        rows = list(map(self._row, self._connections)) if query == "cons" else []
+        if query not in ("wchc", "wchs"):
             return Lists(rows, [], [], 0)
-        watches, lists_paths = self._watches, question == "wchc"
+        watches, lists_paths = self._watches, query == "wchc"
         watchers = [
             Watcher(watcher.session_id, list(paths) if lists_paths else [])
             for watcher, paths in watches.data_paths_by_watcher()
@@ -145,7 +145,7 @@ class Clients:
             connection.host,
             connection.port,
             connection.session_id,
-            None if live is None else LiveRow(live.timeout_ms, live.heard_ms),
+            None if live is None else LiveRow(live.timeout_ms, live.contact_ms),
             connection.is_reading,
             connection.is_blocked,
             range(len(connection.pending or ())),

@@ -35,13 +35,13 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.net.reactor.interface import Reactor
-from znoded.status.survey_messages import ANSWER_BYTES, QUESTION_BYTES, Ask, Row, Rows, decode, encode_ask, encode_rows
+from znoded.status.survey_messages import ANSWER_BYTES, MAX_QUERY_BYTES, Ask, Row, Rows, decode, encode_ask, encode_rows
 
 TIMEOUT_MS = 3_000
 #: Each hop waits this fraction of its sender's timeout, so that it can answer in time even if a neighbour hangs.
 TIMEOUT_SHARE = 0.85
 #: A query with less time left is not forwarded. This also stops a query that loops between proxies.
-TIMEOUT_MS_LEAST = 50
+MIN_TIMEOUT_MS = 50
 #: The shorter timeout for a neighbour that missed a round and has been silent since, and so may be hung.
 SILENT_TIMEOUT_S = 0.2
 #: The minimum average interval between the rounds that a process starts for one topic. Large answers lengthen it.
@@ -147,15 +147,15 @@ class ClusterSurvey:
         """
         self._topics[topic] = _Topic(answer, members_only, is_paced)
 
-    async def ask(self, topic: str, question: Any, timeout_ms: int = TIMEOUT_MS) -> list[Reply]:
+    async def ask(self, topic: str, query: Any, timeout_ms: int = TIMEOUT_MS) -> list[Reply]:
         """Send a query to all processes, and return one reply for each within a few seconds.
 
         This never fails. If too many queries are waiting, the only reply has the error `BUSY`.
         """
-        waiting, text = self._topics[topic].waiting, json.dumps(question, sort_keys=True)
-        assert len(text) <= QUESTION_BYTES, "the others would drop it"
+        waiting, text = self._topics[topic].waiting, json.dumps(query, sort_keys=True)
+        assert len(text) <= MAX_QUERY_BYTES, "the others would drop it"
         if (text, timeout_ms) not in waiting and len(waiting) >= WAITING_LIMIT:
-            return [_reply(self._failed(BUSY))]
+            return [_reply(self._error_row(BUSY))]
         replies: Deferred[list[Reply]] = Deferred(lambda cancelled: callers.remove(cancelled))
         callers = waiting.setdefault((text, timeout_ms), [])
         callers.append(replies)
@@ -167,25 +167,25 @@ class ClusterSurvey:
         """Handle a query or an answer from a neighbour. An invalid message is dropped."""
         self._silent.discard(source.key)
         match decode(message):
-            case Ask() as ask:
-                self._asked(source, ask)
+            case Ask() as request:
+                self._handle_query(source, request)
             case Rows(number, rows):
-                self.answered(source.key, number, rows)
+                self.add_rows(source.key, number, rows)
 
-    def answered(self, key: Hashable, number: int, rows: list[Row]) -> None:
+    def add_rows(self, key: Hashable, number: int, rows: list[Row]) -> None:
         """Add the answers from neighbour `key` to round `number`, if the round is still waiting for them."""
-        if (begun := self._rounds.get(number)) and key in begun.missing:
-            begun.rows.extend(self._named(begun.missing.pop(key), rows))
-            if not begun.missing:
-                begun.timer.cancel()
+        if (pending := self._rounds.get(number)) and key in pending.missing:
+            pending.rows.extend(self._fix_names(pending.missing.pop(key), rows))
+            if not pending.missing:
+                pending.timer.cancel()
                 self._end(number)
             else:
-                self._shorten(begun)
+                self._shorten_timeout(pending)
 
-    def gone(self, key: Hashable) -> None:
+    def drop_neighbour(self, key: Hashable) -> None:
         """Stop waiting for a neighbour whose process has exited, and leave it out of the results."""
         for number in list(self._rounds):
-            self.answered(key, number, [])
+            self.add_rows(key, number, [])
 
     # ---- queries from this process
 
@@ -194,8 +194,8 @@ class ClusterSurvey:
         topic.is_held = not topic.is_paced
         if not topic.is_paced or now_s >= topic.next_round_s - BURST_S:
             topic.next_round_s = max(topic.next_round_s, now_s) + PAUSE_S
-            question, timeout_ms = first = next(iter(topic.waiting))
-            self._begin(name, question, timeout_ms, None, partial(self._deliver, name, topic.waiting.pop(first)))
+            query, timeout_ms = first = next(iter(topic.waiting))
+            self._begin(name, query, timeout_ms, None, partial(self._deliver, name, topic.waiting.pop(first)))
         if topic.waiting and not topic.is_held:  # a caller may have asked again
             topic.is_held = True
             self._reactor.callLater(max(0, topic.next_round_s - BURST_S - now_s), self._begin_next, name)
@@ -215,17 +215,17 @@ class ClusterSurvey:
 
     # ---- queries from other processes
 
-    def _asked(self, source: Neighbour, ask: Ask) -> None:
+    def _handle_query(self, source: Neighbour, request: Ask) -> None:
         def reply(rows: list[Row]) -> None:
-            source.send(encode_rows(ask.number, rows))
+            source.send(encode_rows(request.number, rows))
 
-        if why := self._why_not(source, self._topics.get(ask.topic)):
-            reply([self._failed(why)])
+        if why := self._rejection(source, self._topics.get(request.topic)):
+            reply([self._error_row(why)])
         else:
-            timeout_ms = int(min(max(ask.timeout_ms, 0), TIMEOUT_MS) * TIMEOUT_SHARE)
-            self._begin(ask.topic, ask.question, timeout_ms, source, reply)
+            timeout_ms = int(min(max(request.timeout_ms, 0), TIMEOUT_MS) * TIMEOUT_SHARE)
+            self._begin(request.topic, request.query, timeout_ms, source, reply)
 
-    def _why_not(self, source: Neighbour, topic: _Topic | None) -> str:
+    def _rejection(self, source: Neighbour, topic: _Topic | None) -> str:
         """Return why a query is rejected, or "" to accept it. Unknown topics may be members-only, so they fail."""
         if topic is None:
             return TOO_OLD
@@ -240,19 +240,19 @@ class ClusterSurvey:
     # ---- a round
 
     def _begin(
-        self, name: str, question: str, timeout_ms: int, source: Neighbour | None, then: Callable[[list[Row]], object]
+        self, name: str, query: str, timeout_ms: int, source: Neighbour | None, then: Callable[[list[Row]], object]
     ) -> None:
         topic, number = self._topics[name], next(self._numbers)
         places = set(Place) - ({Place.PROXY} if topic.members_only else set())
         if source and source.place is Place.ABOVE:
             places.remove(Place.ABOVE)
-        rows, missing, neighbours = [self._own_row(topic, question)], {}, self._neighbours()
+        rows, missing, neighbours = [self._own_row(topic, query)], {}, self._neighbours()
         self._silent &= {each.key for each in neighbours if not each.fault}
         for each in neighbours:
             if each.place not in places or (source and each.key == source.key):
                 continue
-            if fault := each.fault or ("is too far away" if timeout_ms < TIMEOUT_MS_LEAST else ""):
-                rows.append(self._failed(fault, each))
+            if fault := each.fault or ("is too far away" if timeout_ms < MIN_TIMEOUT_MS else ""):
+                rows.append(self._error_row(fault, each))
             else:
                 missing[each.key] = each
         if not missing:
@@ -260,15 +260,18 @@ class ClusterSurvey:
             return
         timer = self._reactor.callLater(timeout_ms / 1000, self._end, number)
         self._rounds[number] = _Round(rows, missing, timer, then)
-        self._shorten(self._rounds[number])
-        message = encode_ask(Ask(number, name, question, timeout_ms))
+        self._shorten_timeout(self._rounds[number])
+        message = encode_ask(Ask(number, name, query, timeout_ms))
         for each in list(missing.values()):
             each.send(message)
 
-    def _shorten(self, begun: _Round) -> None:
+    def _shorten_timeout(self, pending: _Round) -> None:
         """Cut a round's timeout short if it waits only for neighbours that are already known to be silent."""
-        if begun.missing.keys() <= self._silent and begun.timer.getTime() > self._reactor.seconds() + SILENT_TIMEOUT_S:
-            begun.timer.reset(SILENT_TIMEOUT_S)
+        if (
+            pending.missing.keys() <= self._silent
+            and pending.timer.getTime() > self._reactor.seconds() + SILENT_TIMEOUT_S
+        ):
+            pending.timer.reset(SILENT_TIMEOUT_S)
 
     def _end(self, number: int) -> None:
         rows, missing, _, then = self._rounds.pop(number)
@@ -277,26 +280,26 @@ class ClusterSurvey:
                 each.on_timeout()
             else:
                 self._silent.add(each.key)
-        then([*rows, *(self._failed("did not answer in time", each) for each in missing.values())])
+        then([*rows, *(self._error_row("did not answer in time", each) for each in missing.values())])
 
-    def _own_row(self, topic: _Topic, question: str) -> Row:
+    def _own_row(self, topic: _Topic, query: str) -> Row:
         try:
-            answer = json.dumps(topic.answer(json.loads(question)))
+            answer = json.dumps(topic.answer(json.loads(query)))
         except (ValueError, TypeError, LookupError, ArithmeticError, RecursionError):
-            return self._failed("refused the question")
+            return self._error_row("refused the question")
         except Exception:  # it would close the link that the question came by
             log.failure("internal error while answering another process")
-            return self._failed("had an internal error")
+            return self._error_row("had an internal error")
         if len(answer) > ANSWER_BYTES:
-            return self._failed("has too large an answer")
+            return self._error_row("has too large an answer")
         return Row(self._name(), self._member, answer, "")
 
-    def _failed(self, why: str, neighbour: Neighbour | None = None) -> Row:
+    def _error_row(self, why: str, neighbour: Neighbour | None = None) -> Row:
         if neighbour is None:
             return Row(self._name(), self._member, "", why)
-        return next(iter(self._named(neighbour, [Row(neighbour.name, neighbour.member, "", why)])))
+        return next(iter(self._fix_names(neighbour, [Row(neighbour.name, neighbour.member, "", why)])))
 
-    def _named(self, sender: Neighbour, rows: list[Row]) -> Iterable[Row]:
+    def _fix_names(self, sender: Neighbour, rows: list[Row]) -> Iterable[Row]:
         """Correct the process names in `rows`: workers do not know theirs, and proxies must not pose as members."""
         if sender.place is Place.WORKER:
             return [row._replace(name=f"{self._name()} {sender.name}", member=self._member) for row in rows[:1]]

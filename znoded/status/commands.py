@@ -159,7 +159,7 @@ def _detailed_connections(words: Words) -> Answer:
             "session_timeout": live.timeout_ms if live else 0,
             "last_cxid": connection.last_xid,
             "last_zxid": connection.last_zxid,
-            "last_response_time": live.heard_ms if live else 0,
+            "last_response_time": live.contact_ms if live else 0,
             "last_latency": int(stats.latency_last_ms),
             "min_latency": int(stats.latency_min_ms),
             "avg_latency": int(stats.latency_avg_ms),
@@ -175,7 +175,9 @@ def _dump(words: Words) -> Answer:
         "expiry_time_to_session_ids": {
             str(ms): ids for ms, ids in sorted(server.state.sessions.expiry_buckets().items())
         },
-        "session_id_to_ephemeral_paths": {str(owner): _shown(words, paths) for owner, paths in server.ephemerals()},
+        "session_id_to_ephemeral_paths": {
+            str(owner): _public_paths(words, paths) for owner, paths in server.ephemerals()
+        },
     }
 
 
@@ -190,10 +192,12 @@ def _watch_summary(words: Words) -> Answer:
 
 def _watches(words: Words) -> Answer:
     by_watcher = words.server.clients.watches.data_paths_by_watcher()
-    return {"session_id_to_watched_paths": {str(each.session_id): _shown(words, paths) for each, paths in by_watcher}}
+    return {
+        "session_id_to_watched_paths": {str(each.session_id): _public_paths(words, paths) for each, paths in by_watcher}
+    }
 
 
-def _shown(words: Words, paths: Iterable[bytes]) -> list[str]:
+def _public_paths(words: Words, paths: Iterable[bytes]) -> list[str]:
     return [_text(path) for path in paths if words.server.is_public(path)]
 
 

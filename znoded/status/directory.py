@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from twisted.internet.defer import Deferred
 
 from znoded.common.addresses import Address, host_of
-from znoded.config.values import place_of
+from znoded.config.values import bind_address
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.server_status import ServerStatus
 
@@ -30,7 +30,7 @@ class Directory:
         self._survey = survey
         #: The members' entries from earlier surveys, so that a partitioned member can still list the others.
         self._members: dict[int, Entry] = {}
-        survey.on(TOPIC, lambda _question: None if server.backend.is_proxy else self._own_entry())
+        survey.on(TOPIC, lambda _query: None if server.backend.is_proxy else self._own_entry())
 
     def identity(self) -> Entry:
         """Return the cluster id (empty until the server has joined) and other facts that need no login."""
@@ -87,7 +87,7 @@ class Directory:
             "names": [host_of(own.client), own.host] if own else [],
             "admin_path": admin.path,
             "listeners": {
-                kind: [next((place.interface for place in map(place_of, endpoints) if place), ""), port]
+                kind: [next((place.interface for place in map(bind_address, endpoints) if place), ""), port]
                 for kind, endpoints, port in listeners
                 if port > 0
             },

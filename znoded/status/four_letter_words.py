@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from znoded.common.addresses import Address
-from znoded.common.word_client import ASK_IDENTITY, ASK_MEMBERS
+from znoded.common.word_client import IDENTITY_REQUEST, MEMBERS_REQUEST
 from znoded.config.values import EVERY_WORD
 from znoded.jute.op_traits import OPS
 from znoded.metrics.metric import monitor_values
@@ -89,9 +89,9 @@ class Words:
 
     def ask(self, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
         """Run a four-letter word or a discovery request, and call `then` with the response, possibly later."""
-        if self.directory and (question := word + argument) in (ASK_IDENTITY, ASK_MEMBERS):
+        if self.directory and (request := word + argument) in (IDENTITY_REQUEST, MEMBERS_REQUEST):
             # `conf` lists members too
-            self.directory.answer(question == ASK_MEMBERS and self.is_allowed(b"conf"), then)
+            self.directory.answer(request == MEMBERS_REQUEST and self.is_allowed(b"conf"), then)
         else:
             self.refresh(word if self.is_allowed(word) else b"", lambda: then(self.answer(word, argument)))
 
@@ -264,7 +264,7 @@ def _session_part(connection: ConnectionView, boot_ms: int) -> str:
         "to": live.timeout_ms,
         **({"lcxid": long_hex(connection.last_xid)} if connection.last_xid >= 0 else {}),
         "lzxid": long_hex(connection.last_zxid),
-        "lresp": live.heard_ms,
+        "lresp": live.contact_ms,
         "llat": int(connection.stats.latency_last_ms),
         "minlat": int(connection.stats.latency_min_ms),
         "avglat": int(connection.stats.latency_avg_ms),

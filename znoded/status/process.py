@@ -120,7 +120,7 @@ class StallMonitor:
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._delays = Histogram()
-        self._timer = Periodic(reactor, self._fired, rests=True)
+        self._timer = Periodic(reactor, self._record_delay, fixed_delay=True)
         self._due_s = 0.0
 
     def start(self) -> None:
@@ -131,7 +131,7 @@ class StallMonitor:
         """Stop measuring. Safe to call before `start`."""
         self._timer.stop()
 
-    def _fired(self) -> None:
+    def _record_delay(self) -> None:
         self._delays.observe(max(0.0, self._reactor.seconds() - self._due_s))
         self._due_s = self._timer.due_s
 

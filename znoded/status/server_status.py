@@ -71,7 +71,7 @@ class ServerStatus:
     @property
     def has_leader(self) -> bool:
         """Whether the server is the leader or keeps up with one, and so can serve reads and writes."""
-        return self.backend.reaches_leader and not self._availability.turns_clients_away
+        return self.backend.reaches_leader and not self._availability.rejects_clients
 
     @property
     def not_serving(self) -> str:

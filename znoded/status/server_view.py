@@ -45,7 +45,7 @@ class LiveView(Protocol):
     @property
     def timeout_ms(self) -> int: ...
     @property
-    def heard_ms(self) -> int:
+    def contact_ms(self) -> int:
         """The time of the last contact with the client, on the monotonic clock."""
 
 
@@ -125,7 +125,7 @@ class AvailabilityView(Protocol):
     @property
     def is_read_only(self) -> bool: ...
     @property
-    def turns_clients_away(self) -> bool: ...
+    def rejects_clients(self) -> bool: ...
 
 
 class ListenersView(Protocol):

@@ -14,7 +14,7 @@ from znoded.net.reactor.periodic import Periodic
 from znoded.status.stats import ServerStats
 from znoded.zab_raft.replica.timings import Timings
 
-LOOK_S = 1.0
+CHECK_S = 1.0
 #: The minimum time between two warnings about the same kind of operation.
 QUIET_S = 10.0
 SLOW_CHECKPOINT_MS = 5_000
@@ -22,7 +22,7 @@ SLOW_CHECKPOINT_MS = 5_000
 log = Logger()
 
 
-class Measured(NamedTuple):
+class TimedOperation(NamedTuple):
     """A kind of operation, its durations, the threshold (0: never logged), and what an operator should check."""
 
     name: str
@@ -31,41 +31,43 @@ class Measured(NamedTuple):
     advice: str
 
 
-def measured_at(timings: Timings, stats: ServerStats, config: Config) -> list[Measured]:
+def measured_operations(timings: Timings, stats: ServerStats, config: Config) -> list[TimedOperation]:
     """Return the operations that a member logs when they are slow: fsyncs, checkpoints, reads and writes."""
     return [
-        Measured("fsync", timings.syncs, config.logging.slow_fsync_ms, "check the disk, or use another for log.dir"),
-        Measured("checkpoint", timings.checkpoints, SLOW_CHECKPOINT_MS, "check the disk of the data directory"),
+        TimedOperation(
+            "fsync", timings.syncs, config.logging.slow_fsync_ms, "check the disk, or use another for log.dir"
+        ),
+        TimedOperation("checkpoint", timings.checkpoints, SLOW_CHECKPOINT_MS, "check the disk of the data directory"),
         *measured_requests(stats, config),
     ]
 
 
-def measured_requests(stats: ServerStats, config: Config) -> list[Measured]:
+def measured_requests(stats: ServerStats, config: Config) -> list[TimedOperation]:
     """Return the kinds of request that any server logs when they are slow. A proxy monitors only these."""
     request_ms = config.logging.slow_request_ms
     return [
-        Measured("read", stats.reads, request_ms, "check for elections, network delay and CPU starvation"),
-        Measured("write", stats.writes, request_ms, "check for slow fsyncs, elections and CPU starvation"),
+        TimedOperation("read", stats.reads, request_ms, "check for elections, network delay and CPU starvation"),
+        TimedOperation("write", stats.writes, request_ms, "check for slow fsyncs, elections and CPU starvation"),
     ]
 
 
 class SlowLog:
     """Periodically warns of slow operations. Each check calls `measured()`, as startup may replace a histogram."""
 
-    def __init__(self, reactor: Reactor, measured: Callable[[], Iterable[Measured]]) -> None:
+    def __init__(self, reactor: Reactor, measured: Callable[[], Iterable[TimedOperation]]) -> None:
         self._measured = measured
         self._seconds: Callable[[], float] = reactor.seconds
         self._quiet_until_s: dict[str, float] = {}
-        self._timer = Periodic(reactor, self._look)
+        self._timer = Periodic(reactor, self._check)
 
     def start(self) -> None:
-        self._timer.start(LOOK_S, now=False)
+        self._timer.start(CHECK_S, now=False)
 
     def stop(self) -> None:
         """Stop checking. Safe to call before `start`."""
         self._timer.stop()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         now_s = self._seconds()
         for name, durations, threshold_ms, advice in self._measured():
             if now_s < self._quiet_until_s.get(name, now_s):

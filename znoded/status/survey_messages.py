@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterable
 from typing import NamedTuple
 
-QUESTION_BYTES = 16 << 10
+MAX_QUERY_BYTES = 16 << 10
 ANSWER_BYTES = 64 << 10
 #: The largest message. It is limited because surveys share their connections with log replication.
 MESSAGE_BYTES = 2 << 20
@@ -21,7 +21,7 @@ class Ask(NamedTuple):
 
     number: int
     topic: str
-    question: str
+    query: str
     timeout_ms: int
 
 
@@ -43,8 +43,8 @@ class Rows(NamedTuple):
     rows: list[Row]
 
 
-def encode_ask(ask: Ask) -> bytes:
-    return json.dumps(["ask", *ask]).encode()
+def encode_ask(request: Ask) -> bytes:
+    return json.dumps(["ask", *request]).encode()
 
 
 def encode_rows(number: int, rows: Iterable[Row]) -> bytes:
@@ -69,8 +69,8 @@ def decode(message: bytes) -> Ask | Rows | None:
     except (ValueError, RecursionError):
         return None
     match fields:
-        case ["ask", int(number), str(topic), str(question), int(timeout_ms), *_] if len(question) <= QUESTION_BYTES:
-            return Ask(number, topic, question, timeout_ms) if 0 <= number < 1 << 63 else None
+        case ["ask", int(number), str(topic), str(query), int(timeout_ms), *_] if len(query) <= MAX_QUERY_BYTES:
+            return Ask(number, topic, query, timeout_ms) if 0 <= number < 1 << 63 else None
         case ["rows", int(number), list(rows), *_]:
             return Rows(number, list(filter(None, map(_row, rows))))
     return None

@@ -10,7 +10,7 @@ from znoded.status.load.namespaces import Usage
 from znoded.status.stats import RequestStats
 
 #: The query sent to the workers for each four-letter word about clients. Words with the same query share a round.
-QUESTIONS = {
+QUERIES = {
     **dict.fromkeys((b"mntr", b"srvr"), "mntr"),
     **dict.fromkeys((b"cons", b"stat", b"dump"), "cons"),
     **dict.fromkeys((b"wchc", b"wchp"), "wchc"),
@@ -24,7 +24,7 @@ class LiveRow(NamedTuple):
     """A copy of a session's timeout and last contact time. Implements `LiveView`."""
 
     timeout_ms: int
-    heard_ms: int
+    contact_ms: int
 
 
 class ConnectionRow(NamedTuple):

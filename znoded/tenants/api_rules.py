@@ -36,14 +36,16 @@ class ApiRules:
         self._tenancy = tenancy
         self._waiting = waiting
 
-    async def charge(self, call: Call, operation: str, asked: Fields, identities: Identities) -> None:
+    async def charge(self, call: Call, operation: str, request: Fields, identities: Identities) -> None:
         """Charge a call to the rate limits of the tenants it touches. Wait for tokens, or raise rate_limited.
 
         A transaction costs as much as its longer branch, and at least one token per tenant. Lock releases always pass.
         """
         tenancy = self._tenancy
-        paths = Counter(asked[field].encode() for field in PATH_FIELDS if field in asked)
-        branches = [Counter(op["key"].encode() for op in asked.get(field, ())) for field in ("then", "else", "compare")]
+        paths = Counter(request[field].encode() for field in PATH_FIELDS if field in request)
+        branches = [
+            Counter(op["key"].encode() for op in request.get(field, ())) for field in ("then", "else", "compare")
+        ]
         costs = tenancy.costs(WRITE if operation in WRITES else READ, paths, identities)
         for branch in branches:
             writes, reads = tenancy.costs(WRITE, branch, identities), tenancy.costs(READ, branch, identities)
@@ -55,28 +57,28 @@ class ApiRules:
                     bucket.take(1)
                     tenancy.activate(usage)
                 else:
-                    asked["is_over_rate"] = True
+                    request["is_over_rate"] = True
             return
         try:
-            waited_s = await self._pay(call, costs, identities)
+            waited_s = await self._take_tokens(call, costs, identities)
         except CancelledError:
             raise errors.withdrawn() if operation in WAITS else errors.stopping() from None
         if operation in WAITS:
-            asked["timeout_ms"] = max(0, asked["timeout_ms"] - int(waited_s * 1000))
+            request["timeout_ms"] = max(0, request["timeout_ms"] - int(waited_s * 1000))
 
     def charge_root_range(self, call: Call, items: list[Fields], identities: Identities) -> Deferred[float]:
         """Charge a range read of / as one read to each tenant in the result. May fail with rate_limited."""
         by_top = {item["key"].split("/")[1]: item["key"].encode() for item in items}
         costs = self._tenancy.costs(READ, Counter(by_top.values()), identities)
-        return Deferred.fromCoroutine(self._pay(call, costs, identities))
+        return Deferred.fromCoroutine(self._take_tokens(call, costs, identities))
 
-    async def _pay(self, call: Call, costs: Costs, identities: Identities) -> float:
+    async def _take_tokens(self, call: Call, costs: Costs, identities: Identities) -> float:
         """Wait for rate tokens, in the same queue as ZooKeeper clients, and return the seconds waited."""
         flow = "HTTP", identities, call.channel
         for _, bucket in costs:
             if bucket.level < 1:
                 bucket.throttled += 1
-                if bucket.wait_s(flow) > MAX_WAIT_S or not _has_room(call):
+                if bucket.wait_s(flow) > MAX_WAIT_S or not _can_wait(call):
                     raise _rate_limited(costs, flow)
         claims = self._tenancy.claim(costs, flow)
         if not claims:
@@ -85,7 +87,7 @@ class ApiRules:
         began_s = reactor.seconds()
         channel.throttled_bytes += call.size_bytes
         try:
-            await Deferred.fromCoroutine(_granted(claims)).addTimeout(MAX_WAIT_S, reactor)
+            await Deferred.fromCoroutine(_wait_for_claims(claims)).addTimeout(MAX_WAIT_S, reactor)
         except TimeoutError:
             raise _rate_limited(costs, flow[:-1]) from None
         finally:
@@ -112,7 +114,7 @@ class ApiRules:
 
         on_end(ended)
 
-    def explained(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError:
+    def explain(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError:
         """Return a more specific error for a no_auth caused by a tenant's move or a missing role, else `error`."""
         if error.code != "no_auth":
             return error
@@ -120,16 +122,16 @@ class ApiRules:
         path = key.encode(errors="replace")
         placement = self._tree.moves.at(path)
         if placement.phase not in (Phase.SETTLED, Phase.FROZEN):
-            told = errors.tenant_moved(key) if placement.has_left else errors.tenant_moving(key)
+            detailed = errors.tenant_moved(key) if placement.has_left else errors.tenant_moving(key)
         elif "op" in error.body or self._tree.roles_let_read(path, identities):
             return error  # for a transaction's op, the tree has already reported the cause
         else:
-            told = errors.no_role(key, is_write=operation in WRITES and operation != "txn")
-        told.body = error.body | told.body
-        return told
+            detailed = errors.no_role(key, is_write=operation in WRITES and operation != "txn")
+        detailed.body = error.body | detailed.body
+        return detailed
 
 
-async def _granted(claims: list[Claim]) -> None:
+async def _wait_for_claims(claims: list[Claim]) -> None:
     for claim in claims:
         if not claim.is_granted:
             granted: Deferred[None] = Deferred()
@@ -137,7 +139,7 @@ async def _granted(claims: list[Claim]) -> None:
             await granted
 
 
-def _has_room(call: Call) -> bool:
+def _can_wait(call: Call) -> bool:
     """Return whether the memory limits allow a throttled call to wait."""
     site, waiting_bytes = call.channel.site, call.channel.throttled_bytes
     if site.bodies_bytes > site.bodies_limit_bytes // 2:

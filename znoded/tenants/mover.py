@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
 from znoded.common.units import counted
-from znoded.tree.moves.copy import ITEM_BYTES_MOST
+from znoded.tree.moves.copy import MAX_ITEM_BYTES
 from znoded.tree.moves.state import Phase, Placement
 
 _RESUME = "run the same command without --abort to finish it"
@@ -96,7 +96,7 @@ class Mover:
 
     def run(self) -> tuple[Placement, Placement]:
         """Run the move to completion, and return the source's and the target's final records. Raises MoveFailed."""
-        source, target = self._look()
+        source, target = self._read_views()
         if source.cell == target.cell:
             raise MoveFailed(f"{self._source.url} and {self._target.url} are the same cluster")
         if source.placement.phase is Phase.SETTLED:
@@ -111,7 +111,7 @@ class Mover:
             except StepRefused as refused:
                 refusal = refused
             before = source.placement, target.placement
-            source, target = self._look()
+            source, target = self._read_views()
             if source.placement.move_id != move_id:
                 raise MoveFailed(f"another command ended this move, and a later one of {self._name} has begun")
             if source.placement.is_aborted:
@@ -123,8 +123,8 @@ class Mover:
                 raise self._give_up(source.placement, refusal)
         return source.placement, target.placement
 
-    def _look(self) -> tuple[View, View]:
-        return _look(self._name, self._source, self._target)
+    def _read_views(self) -> tuple[View, View]:
+        return _read_views(self._name, self._source, self._target)
 
     def _abort(self, move_id: int) -> None:
         Aborter(self._name, self._source, self._target, self._progress).run(move_id)
@@ -156,7 +156,7 @@ class Mover:
     def _begin(self, source: View, target: View) -> tuple[View, View]:
         if _is_abandoned(source, target):
             _discard(self._name, self._target, target.placement, self._progress)
-            before, (source, target) = source.placement, self._look()
+            before, (source, target) = source.placement, self._read_views()
             if source.placement != before:
                 raise MoveFailed(f"another command began a move of {self._name} meanwhile; run this one again")
         self._check(source, target)
@@ -167,7 +167,7 @@ class Mover:
             take_step(self._source, "freeze", self._name, source.placement, peer_url=self._target.url, **fields)
         except StepRefused as refused:
             refusal = refused  # a second operator may have begun the same move
-        before, (source, target) = source.placement, self._look()
+        before, (source, target) = source.placement, self._read_views()
         placement = source.placement
         if refusal is not None and placement == before:
             raise refusal
@@ -299,26 +299,26 @@ class Aborter:
 
     def run(self, move_id: int | None = None) -> None:
         """Abort the move `move_id`, by default the one currently in progress. Raises MoveFailed."""
-        source, target = self._look()
+        source, target = self._read_views()
         if move_id is None:
             move_id = source.placement.move_id if source else target.placement.move_id if target else 0
         while True:
             try:
                 if not self._next_step(source, target, move_id):
                     return
-                source, target = self._look()
+                source, target = self._read_views()
             except StepRefused:
                 before = source and source.placement, target and target.placement
-                source, target = self._look()
+                source, target = self._read_views()
                 if before == (source and source.placement, target and target.placement):
                     raise
 
-    def _look(self) -> tuple[View | None, View | None]:
+    def _read_views(self) -> tuple[View | None, View | None]:
         if self._source is None:
             return None, None if self._target is None else view_of(self._target, self._name)
         if self._target is not None:
             try:
-                return _look(self._name, self._source, self._target)
+                return _read_views(self._name, self._source, self._target)
             except Unreachable as unreachable:
                 self._target, self.unreachable = None, unreachable
         return view_of(self._source, self._name), None
@@ -327,7 +327,7 @@ class Aborter:
         """Take one step of the abort. Returns False if none was left."""
         if source is not None and source.placement.move_id == move_id and not source.placement.is_aborted:
             if source.placement.phase is Phase.FROZEN or source.placement.has_left:
-                self._take_back(source, target)
+                self._abort_at_source(source, target)
                 return True
             if source.placement.phase is Phase.INCOMING:
                 raise MoveFailed(f"{self._name} is being moved to the cluster of --from; exchange --from and --to")
@@ -347,7 +347,7 @@ class Aborter:
             )
         return True
 
-    def _take_back(self, source: View, target: View | None) -> None:
+    def _abort_at_source(self, source: View, target: View | None) -> None:
         here, name = source.placement, self._name
         there = target.placement if target is not None and target.placement.move_id == here.move_id else None
         if here.phase is Phase.AWAY:
@@ -377,7 +377,7 @@ class Aborter:
         self.discarded = there
 
 
-def _look(name: str, source: Cluster, target: Cluster) -> tuple[View, View]:
+def _read_views(name: str, source: Cluster, target: Cluster) -> tuple[View, View]:
     """Return the source's and the target's views of a tenant, as they both were at one moment.
 
     The source is read before and after the target. That suffices, as a record never returns to an earlier value.
@@ -412,10 +412,10 @@ def _is_abandoned(source: View, target: View) -> bool:
 
 
 def _require_small_items(survey: Any) -> None:
-    if survey["largest_bytes"] > ITEM_BYTES_MOST:
+    if survey["largest_bytes"] > MAX_ITEM_BYTES:
         raise StepRefused(
             f"{survey['largest_path']} has {survey['largest_bytes']} bytes with its path and ACL, and a move takes "
-            f"znodes of at most {ITEM_BYTES_MOST}"
+            f"znodes of at most {MAX_ITEM_BYTES}"
         )
 
 

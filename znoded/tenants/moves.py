@@ -89,7 +89,7 @@ class TenantMoves(TreeObserver):
             # For a proxy with several cells: clients retry after a lost connection, but give up after NoAuth.
             self._state.admission.abort(lambda connection: connection.tenant == name)
         elif op == Command.MOVE_ACTIVATE:
-            self._tell_arrival(name)
+            self._notify_arrival(name)
 
     def _watches_of(self, name: bytes) -> list[tuple[ClientConnection, bytes, bool]]:
         """Return (connection, path, is_persistent) for each watch in a tenant, and each recursive watch above it."""
@@ -110,7 +110,7 @@ class TenantMoves(TreeObserver):
             if not watcher.has_ended:
                 watcher.abort()
 
-    def _tell_arrival(self, name: bytes) -> None:
+    def _notify_arrival(self, name: bytes) -> None:
         """Send creation events to the clients that watch znodes of a newly arrived tenant.
 
         Persistent watchers may be due very many events. They are disconnected, and catch up through `missed_arrivals`.

@@ -38,7 +38,7 @@ STEPS = {
 }
 COMMIT_TIMEOUT_S = 10.0
 #: How long a scan of a tenant may run before it yields to the reactor.
-TURN_S = 0.005
+TIME_SLICE_S = 0.005
 MAX_TEXT_CHARACTERS = 1024
 
 
@@ -57,14 +57,14 @@ class Moves:
         self._manifests: dict[tuple[bytes, int], Manifest] = {}
         self._holders: dict[tuple[bytes, int], list[int]] = {}
 
-    async def _step_of(self, call: Call) -> Step:
-        step = _step_in(call.body)
+    async def _read_step(self, call: Call) -> Step:
+        step = _parse_step(call.body)
         await self._reads.barrier()
-        self._manifests = {key: kept for key, kept in self._manifests.items() if self._is_fixed(*key)}
-        self._holders = {key: kept for key, kept in self._holders.items() if self._is_fixed(*key)}
+        self._manifests = {key: kept for key, kept in self._manifests.items() if self._has_copy(*key)}
+        self._holders = {key: kept for key, kept in self._holders.items() if self._has_copy(*key)}
         return step
 
-    def _is_fixed(self, name: bytes, move_id: int) -> bool:
+    def _has_copy(self, name: bytes, move_id: int) -> bool:
         """Return whether this cluster holds the tenant's complete, unchanging data for the move `move_id`."""
         placement = self._tree.moves.of(name)
         is_loaded = placement.phase is Phase.INCOMING and placement.loaded == placement.total
@@ -72,7 +72,7 @@ class Moves:
 
     async def status(self, call: Call) -> Answer:
         """Return the tenant's move record, and the facts about this cluster that are needed to plan a move."""
-        tree, name = self._tree, (await self._step_of(call)).name
+        tree, name = self._tree, (await self._read_step(call)).name
         placement, occupied = tree.moves.of(name), occupied_path(tree, name)
         return {
             "cell": self._cell_id(),
@@ -89,8 +89,8 @@ class Moves:
 
     async def survey(self, call: Call) -> Answer:
         """Return a tenant's znode count, size, largest znode and checksum. Without `move_id`, they are estimates."""
-        step = await self._step_of(call)
-        manifest = await (self._manifest(step) if step.move_id else self._surveyed(step.name))
+        step = await self._read_step(call)
+        manifest = await (self._manifest(step) if step.move_id else self._build_manifest(step.name))
         largest_bytes, largest_path = manifest.largest
         return {
             "znodes": len(manifest.paths),
@@ -102,35 +102,35 @@ class Moves:
 
     async def piece(self, call: Call) -> Answer:
         """Return a batch of the tenant's znodes in base64, starting at the index `number` in the request."""
-        step = await self._step_of(call)
+        step = await self._read_step(call)
         payload, count = (await self._manifest(step)).piece(step.number)
         return {"payload": base64.b64encode(payload).decode(), "znodes": count}
 
     async def _manifest(self, step: Step) -> Manifest:
         key = step.name, step.move_id
-        async with self._reads.turns.of("manifest"):
-            if key not in self._manifests and self._is_fixed(*key):
-                surveyed = await self._surveyed(step.name)
+        async with self._reads.turns.take("manifest"):
+            if key not in self._manifests and self._has_copy(*key):
+                surveyed = await self._build_manifest(step.name)
                 self._manifests[key] = surveyed
             manifest = self._manifests.get(key)
-        if manifest is None or not self._is_fixed(*key):
+        if manifest is None or not self._has_copy(*key):
             raise conflict("this cluster has no whole copy of the tenant for that move")
         return manifest
 
-    async def _surveyed(self, name: bytes) -> Manifest:
+    async def _build_manifest(self, name: bytes) -> Manifest:
         manifest = Manifest(self._tree, name)
-        end_s = time.monotonic() + TURN_S
+        end_s = time.monotonic() + TIME_SLICE_S
         for _ in manifest.survey():
             if time.monotonic() > end_s:
                 await self._reads.pause()
-                end_s = time.monotonic() + TURN_S
+                end_s = time.monotonic() + TIME_SLICE_S
         return manifest
 
     async def drain(self, call: Call) -> Answer:
         """Start to expire the sessions with ephemerals in a released tenant, and report how many remain."""
-        step, tree = await self._step_of(call), self._tree
+        step, tree = await self._read_step(call), self._tree
         key = step.name, step.move_id
-        if not self._is_fixed(*key) or tree.moves.of(step.name).phase is not Phase.RELEASED:
+        if not self._has_copy(*key) or tree.moves.of(step.name).phase is not Phase.RELEASED:
             raise conflict("the tenant is not released for that move")
         session_ids, delayed = holders(tree, step.name, self._holders.get(key, tree.sessions))
         self._holders[key] = session_ids
@@ -143,7 +143,7 @@ class Moves:
     async def step(self, call: Call) -> Answer:
         """Commit the move step that the route names (see `STEPS`), and return the tenant's new move record."""
         op = STEPS[call.name]
-        step, tree = await self._step_of(call), self._tree
+        step, tree = await self._read_step(call), self._tree
         if why := why_no_moves(tree):  # an older member must never get the command
             raise conflict(why)
         if op == Command.MOVE_PURGE:
@@ -166,7 +166,7 @@ class Moves:
         return {"placement": tree.moves.of(step.name)._asdict()}
 
 
-def _step_in(body: bytes) -> Step:
+def _parse_step(body: bytes) -> Step:
     try:
         fields = json.loads(body)
         name, payload = fields["name"].encode(), base64.b64decode(fields.get("payload", ""), validate=True)

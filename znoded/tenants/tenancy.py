@@ -34,7 +34,7 @@ REPORT_MS = 100
 BACKLOG_MS = 1000
 WATCH_REPORT_MS = 1000
 #: How long another server's reported watch count stays valid.
-WATCHES_FORGOTTEN_MS = 3000
+WATCH_REPORT_TTL_MS = 3000
 _ROW = struct.Struct(">qqq")
 
 
@@ -176,7 +176,7 @@ class Tenancy(TreeObserver):
                 continue
             usage = self.of(tenant)
             if not are_restored:
-                fresh_ms = self._state.monotonic_ms() - WATCHES_FORGOTTEN_MS
+                fresh_ms = self._state.monotonic_ms() - WATCH_REPORT_TTL_MS
                 count += sum(watches for watches, at_ms in usage.elsewhere.values() if at_ms > fresh_ms)
             if self.watches_here(tenant) + count > tenant.policy.max_watches:
                 tenant.quota_refusals += 1
@@ -209,11 +209,11 @@ class Tenancy(TreeObserver):
         if self.active or self._watched:  # reschedule first, so that an exception below cannot stop the refills
             self._is_ticking = True
             self._reactor.callLater(TICK_S, self._tick)
-        for go_on in list(self.waiting) if self._availability.serving else ():
-            if go_on():
+        for resume in list(self.waiting) if self._availability.serving else ():
+            if resume():
                 self._start()
             else:
-                self.waiting.remove(go_on)
+                self.waiting.remove(resume)
 
     def _report(self, now_ms: int) -> None:
         due = {usage for usage in self.active if _unreported(usage.reads) or _unreported(usage.writes)}
@@ -223,7 +223,9 @@ class Tenancy(TreeObserver):
         rows = []
         for usage in due:
             watches = self._state.watches.count_in(usage.name) + usage.streams if usage in self._watched else 0
-            rows.append(encode_buffer(usage.name) + _ROW.pack(_taken(usage.reads), _taken(usage.writes), watches))
+            rows.append(
+                encode_buffer(usage.name) + _ROW.pack(_take_count(usage.reads), _take_count(usage.writes), watches)
+            )
             if not watches:
                 self._watched.discard(usage)
         if rows:
@@ -244,7 +246,7 @@ class Tenancy(TreeObserver):
                     continue
                 usage = self.of(tenant)
                 if sender not in usage.elsewhere:  # each start of a proxy is a new sender
-                    fresh_ms = now_ms - WATCHES_FORGOTTEN_MS
+                    fresh_ms = now_ms - WATCH_REPORT_TTL_MS
                     usage.elsewhere = {key: each for key, each in usage.elsewhere.items() if each[1] > fresh_ms}
                 due_ms = max(now_ms, usage.elsewhere[sender][1] + REPORT_MS) if sender in usage.elsewhere else now_ms
                 usage.elsewhere[sender] = watches, min(due_ms, now_ms + BACKLOG_MS)
@@ -287,7 +289,7 @@ def _unreported(bucket: Bucket | None) -> int:
     return 0 if bucket is None else bucket.served - bucket.reported
 
 
-def _taken(bucket: Bucket | None) -> int:
+def _take_count(bucket: Bucket | None) -> int:
     """Return the number of tokens used since the last report, and mark them as reported."""
     if bucket is None:
         return 0

@@ -139,15 +139,15 @@ class Throttle:
     def _hold(
         self, connection: ClientConnection, claims: list[Claim], paid_at: object, count: int, data: bytes
     ) -> None:
-        connection.keep(data, UNTIL_CONFIRMED)
+        connection.buffer(data, UNTIL_CONFIRMED)
         for claim in claims:
             claim.bucket.throttled += count
         self._held[connection] = _Held(claims, paid_at, count, HeldPings(connection))
-        self._tenancy.waiting.add(self._go_on)
+        self._tenancy.waiting.add(self._resume)
         if connection.is_stalled():
             connection.stop_reading()
 
-    def _go_on(self) -> bool:
+    def _resume(self) -> bool:
         """Resume connections whose tokens were granted, and answer pings of the rest. Return whether any wait."""
         self._leases.enforce()
         now_ms = self._state.monotonic_ms()
@@ -156,7 +156,7 @@ class Throttle:
             self._kept_alive_ms = now_ms
         due = []
         for connection, held in list(self._held.items()):
-            if connection.kept and connection.state is OPEN:
+            if connection.buffered and connection.state is OPEN:
                 held.pings.answer(self._state.zxid, is_keep_alive_due)
                 if not all(claim.is_granted for claim in held.claims):
                     continue
@@ -164,9 +164,11 @@ class Throttle:
                 due.append(connection)
             for claim in self._held.pop(connection).claims:
                 claim.bucket.withdraw(claim)
-        due = [connection for connection in due if connection.kept and connection.state is OPEN]
+        due = [connection for connection in due if connection.buffered and connection.state is OPEN]
         if due:
-            due[0].server.pipeline.serve([(connection, connection.take_kept()) for connection in due], was_kept=True)
+            due[0].server.pipeline.serve(
+                [(connection, connection.take_buffered()) for connection in due], was_held=True
+            )
         for connection in due:
-            connection.go_on()
+            connection.resume_reading()
         return bool(self._held)

@@ -34,10 +34,10 @@ class Network:
         self._links: set[_Link] = set()
         self.delays_s: dict[tuple[int, int], float] = {}
 
-    async def serve(self, member: int, port: int, behind_port: int, source: int | None = None) -> None:
+    async def serve(self, member: int, port: int, target_port: int, source: int | None = None) -> None:
         """Relay connections from `port` to `member` at `target_port`. If given, `source` is the id of every caller."""
         loop = asyncio.get_running_loop()
-        server = await loop.create_server(lambda: _Link(self, source, member, behind_port).near, HOST, port)
+        server = await loop.create_server(lambda: _Link(self, source, member, target_port).near, HOST, port)
         self._servers.append(server)
 
     def slow_down(self, pairs: list[tuple[int, int]], delay_s: float) -> None:
@@ -64,10 +64,10 @@ class Network:
     def cut_between(self, source: int, target: int) -> Cut | None:
         return self._cuts.get((source, target))
 
-    def begun(self, link: _Link) -> None:
+    def add_link(self, link: _Link) -> None:
         self._links.add(link)
 
-    def ended(self, link: _Link) -> None:
+    def remove_link(self, link: _Link) -> None:
         self._links.discard(link)
 
 
@@ -84,7 +84,7 @@ class _Link:
         self._port = port
         self._hello = b""
         self._handshake: asyncio.Task[None] | None = None
-        network.begun(self)
+        network.add_link(self)
 
     def delay_s(self, end: _End) -> float:
         """Return the delay for data that was read from `end`."""
@@ -100,9 +100,9 @@ class _Link:
             self.far.write(data)
         else:
             self._hello += data
-            self._greeted()
+            self._parse_hello()
 
-    def _greeted(self) -> None:
+    def _parse_hello(self) -> None:
         """Identify the connecting peer once its hello is complete, and connect it to the target unless cut off."""
         if len(self._hello) < HELLO.size:
             return
@@ -120,8 +120,8 @@ class _Link:
             self.abort()
             return
         self.is_silent = cut is Cut.SILENT
-        self.near.read_or_not()
-        self.far.read_or_not()
+        self.near.update_reading()
+        self.far.update_reading()
         if not self.is_silent and self._handshake is None:
             self._handshake = asyncio.create_task(self._dial())
 
@@ -142,10 +142,10 @@ class _Link:
         self.near.close()
         self.far.close()
         if self.near.is_lost and (self.far.is_lost or self.far.transport is None):
-            self._network.ended(self)
+            self._network.remove_link(self)
 
     def abort(self) -> None:
-        self._network.ended(self)
+        self._network.remove_link(self)
         for end in (self.near, self.far):
             if end.transport is not None:
                 end.transport.abort()
@@ -168,7 +168,7 @@ class _End(asyncio.Protocol):
         if self.transport is not None:
             self.transport.close()
 
-    def read_or_not(self) -> None:
+    def update_reading(self) -> None:
         if self.transport is None or self.transport.is_closing():
             return
         other = self._link.far if self is self._link.near else self._link.near
@@ -182,12 +182,12 @@ class _End(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
         self.transport = transport
-        self.read_or_not()
+        self.update_reading()
 
     def data_received(self, data: bytes) -> None:
         if delay_s := self._link.delay_s(self):
             self._is_delaying = True
-            self.read_or_not()
+            self.update_reading()
             asyncio.get_running_loop().call_later(delay_s, self._pass_on, data)
         else:
             self._link.received(self, data)
@@ -195,7 +195,7 @@ class _End(asyncio.Protocol):
     def _pass_on(self, data: bytes) -> None:
         self._is_delaying = False
         self._link.received(self, data)
-        self.read_or_not()
+        self.update_reading()
 
     def pause_writing(self) -> None:
         self._set_full(True)
@@ -206,7 +206,7 @@ class _End(asyncio.Protocol):
     def _set_full(self, is_full: bool) -> None:
         self._is_full = is_full
         other = self._link.far if self is self._link.near else self._link.near
-        other.read_or_not()
+        other.update_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.is_lost = True

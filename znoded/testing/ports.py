@@ -16,7 +16,7 @@ HOST = "127.0.0.1"
 PORTS = range(15_000, 25_000)
 
 #: Each process starts at a different port, so that it seldom has to skip other processes' reservations.
-_places = itertools.count(os.getpid() * 997)
+_indexes = itertools.count(os.getpid() * 997)
 #: The ports that this process has reserved. File locks only exclude other processes.
 _reserved: set[int] = set()
 
@@ -32,8 +32,8 @@ def _lock_file() -> int:
 def free_port() -> int:
     """Reserve and return an unused loopback port. It stays reserved until it is released or this process exits."""
     lock_file = _lock_file()
-    for place in itertools.islice(_places, len(PORTS)):
-        port = PORTS[place % len(PORTS)]
+    for index in itertools.islice(_indexes, len(PORTS)):
+        port = PORTS[index % len(PORTS)]
         if port in _reserved:
             continue
         with socket.socket() as probe:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NoReturn, Self
 
 from znoded.common.forks import Origin
-from znoded.common.word_client import ask_word, mode_in
+from znoded.common.word_client import parse_mode, send_word
 from znoded.testing.control import module_command, send_command
 from znoded.testing.ports import HOST, endpoint, free_port
 from znoded.testing.reaper import spawn
@@ -185,7 +185,7 @@ class Process:
     def mode(self) -> str:
         """Return the server's role: `leader`, `follower`, `observer` or `standalone`, or "" if it reports none."""
         try:
-            return mode_in(ask_word((HOST, self.port), b"srvr", PROBE_TIMEOUT_S))
+            return parse_mode(send_word((HOST, self.port), b"srvr", PROBE_TIMEOUT_S))
         except (TimeoutError, ConnectionError):
             return ""
 

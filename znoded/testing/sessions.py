@@ -57,11 +57,11 @@ def _end_session(session_id: int, leader: Callable[[], Process]) -> bool:
     deadline_s = time.monotonic() + START_TIMEOUT_S
     is_retry = False
     while True:
-        status, answer = _post(leader(), f"/sessions/expire?id={session_id % 2**64:#x}")
+        status, body = _post(leader(), f"/sessions/expire?id={session_id % 2**64:#x}")
         if status in (http.client.OK, http.client.NOT_FOUND):
             return status == http.client.OK or is_retry
         if status < http.client.INTERNAL_SERVER_ERROR or time.monotonic() > deadline_s:
-            raise RuntimeError(f"cannot expire session {session_id:#x}: {answer}")
+            raise RuntimeError(f"cannot expire session {session_id:#x}: {body}")
         is_retry = True
         time.sleep(POLL_INTERVAL_S)
 

@@ -109,10 +109,10 @@ def indexed_identities(identities: Identities) -> Identities:
 class _Rights:
     """An index of the permissions that an ACL grants to each identity. Its results must match `allowed`."""
 
-    __slots__ = ("_by_id", "_by_network", "_last", "_of_anyone")
+    __slots__ = ("_by_id", "_by_network", "_last", "_world_perms")
 
     def __init__(self, acl: Acls) -> None:
-        self._of_anyone = 0
+        self._world_perms = 0
         self._last: tuple[object, int] = None, 0  # the last `ManyIdentities.token` seen, and its permissions
         self._by_id: dict[bytes | None, dict[bytes | None, int]] = {}
         #: (address width in bits, host bits) -> network prefix -> permissions.
@@ -121,7 +121,7 @@ class _Rights:
             ids = self._by_id.setdefault(scheme, {})
             ids[acl_id] = ids.get(acl_id, 0) | perms
             if scheme in _FOR_ANYONE:
-                self._of_anyone |= perms
+                self._world_perms |= perms
             elif wildcard := _WILDCARDS.get(scheme):
                 ids[wildcard[1]] = ids.get(wildcard[1], 0) | perms
             elif scheme in _BY_NETWORK and (wanted := _known_network(acl_id or b"")):
@@ -130,27 +130,27 @@ class _Rights:
                 networks = self._by_network.setdefault((width_bits, host_bits), {})
                 networks[number >> host_bits] = networks.get(number >> host_bits, 0) | perms
 
-    def of(self, identities: Iterable[Identity]) -> int:
+    def granted_to(self, identities: Iterable[Identity]) -> int:
         """Return the union of the permission bits that the ACL grants to these identities."""
         if type(identities) is not ManyIdentities:
-            return self._of_each(identities)
+            return self._granted_to_each(identities)
         if self._last[0] is not identities.token:
-            self._last = identities.token, self._of_many(identities)
+            self._last = identities.token, self._granted_to_many(identities)
         return self._last[1]
 
-    def _of_many(self, identities: ManyIdentities) -> int:
+    def _granted_to_many(self, identities: ManyIdentities) -> int:
         """Return the granted permission bits, by iterating over the entries or the identities, whichever are fewer."""
         if len(identities) <= sum(map(len, self._by_id.values())):
-            return self._of_each(identities)
-        perms = self._of_each(identities.addresses)
+            return self._granted_to_each(identities)
+        perms = self._granted_to_each(identities.addresses)
         for scheme, ids in self._by_id.items():
             for acl_id, granted in ids.items():
                 if (scheme, acl_id) in identities:
                     perms |= granted
         return perms
 
-    def _of_each(self, identities: Iterable[Identity]) -> int:
-        perms = self._of_anyone
+    def _granted_to_each(self, identities: Iterable[Identity]) -> int:
+        perms = self._world_perms
         for scheme, identity_id in identities:
             ids = self._by_id.get(scheme)
             if ids is None:
@@ -184,7 +184,7 @@ def allowed(acl: Acls | None, perms: int, identities: Collection[Identity]) -> b
     if acl is None:
         return True
     if type(acl) is LongAcl:
-        return SUPER in identities or bool(acl.rights.of(identities) & perms)
+        return SUPER in identities or bool(acl.rights.granted_to(identities) & perms)
     for entry_perms, scheme, acl_id in acl:
         if not entry_perms & perms:
             continue
@@ -209,10 +209,10 @@ def fix_acl(acl: Acls | None, identities: Iterable[Identity], options: TreeOptio
     for entry in dict.fromkeys(acl or ()):
         if entry.scheme == AUTH.name:
             known = (identity for identity in identities if scheme_of(identity[0]).level <= level)
-            mine = [Acl(entry.perms, *identity) for identity in known if scheme_of(identity[0]).is_user]
-            if not mine:
+            expanded = [Acl(entry.perms, *identity) for identity in known if scheme_of(identity[0]).is_user]
+            if not expanded:
                 raise Refused(ErrorCode.INVALID_ACL)
-            fixed += mine
+            fixed += expanded
         elif _is_valid(entry, options, level):
             fixed.append(entry)
         else:
@@ -308,7 +308,7 @@ class SharedAcls:
         self._requested_bytes = 0
         self._options: TreeOptions | None = None
 
-    def requested(self, acl: Acls | None, identities: Identities, options: TreeOptions, level: int) -> Acls | None:
+    def resolve(self, acl: Acls | None, identities: Identities, options: TreeOptions, level: int) -> Acls | None:
         """Return the ACL to store for a requested ACL; None for the open ACL. Caches `fix_acl` and raises like it."""
         key = id(acl), identities  # without `level`: a new level always comes with a new options object
         known = self._requested.get(key) if options is self._options else None

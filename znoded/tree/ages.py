@@ -51,10 +51,10 @@ class Ages:
     def _thin_out(self, now_ms: int) -> None:
         """Drop the samples that `PRECISION` does not need. Their changes count as applied at the next sample."""
         times_ms, kept = self._times_ms, [0]
-        for place in range(1, len(times_ms) - 1):
-            next_ms = times_ms[place + 1]
+        for index in range(1, len(times_ms) - 1):
+            next_ms = times_ms[index + 1]
             if next_ms - times_ms[kept[-1]] > (now_ms - next_ms) * PRECISION:
-                kept.append(place)
+                kept.append(index)
         kept.append(len(times_ms) - 1)
-        self._zxids = [self._zxids[place] for place in kept]
-        self._times_ms = [times_ms[place] for place in kept]
+        self._zxids = [self._zxids[index] for index in kept]
+        self._times_ms = [times_ms[index] for index in kept]

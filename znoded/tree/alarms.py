@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 #: The maximum number of stored alarms. Further divergences are only logged.
 ALARMS_LIMIT = 32
 SUBJECT_BYTES_LIMIT = 200
-_LEAST_ALARM_BYTES = 20
+_MIN_ALARM_BYTES = 20
 
 
 class Alarm(NamedTuple):
@@ -37,7 +37,7 @@ def encode(alarms: Iterable[Alarm]) -> bytes:
 
 def decode(record: bytes) -> dict[bytes, Alarm]:
     """Decode the result of `encode` into alarms by subject. Raises JuteError."""
-    return {alarm.subject: alarm for alarm in Reader(record).vector(_read_one, _LEAST_ALARM_BYTES) or ()}
+    return {alarm.subject: alarm for alarm in Reader(record).vector(_read_one, _MIN_ALARM_BYTES) or ()}
 
 
 def raise_command(alarm: Alarm) -> bytes:

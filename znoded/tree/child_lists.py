@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 #: Shorter lists are not cached: encoding them is about as fast as a lookup.
-MIN_KEPT_NAMES = 4
+MIN_CACHED_NAMES = 4
 BLOCK_NAMES = 32
 #: Upper estimates of memory overhead, excluding paths and encoded names. LIST_BYTES also bounds the number of lists.
 LIST_BYTES = 768
-NOTE_BYTES = 192
+CHANGE_BYTES = 192
 NAME_IN_BLOCK_BYTES = 144
 
 _pack_int = INT.pack
@@ -64,11 +64,11 @@ class _Blocks:
         waiting = iter(paced(paths, pulse))
         while True:
             block = self._paths.get(self._last)
-            room = BLOCK_NAMES - len(block) if block else 0
-            more = list(islice(waiting, room or BLOCK_NAMES))
+            free_slots = BLOCK_NAMES - len(block) if block else 0
+            more = list(islice(waiting, free_slots or BLOCK_NAMES))
             if not more:
                 return
-            if block and room:
+            if block and free_slots:
                 block += more
                 self._encoded[self._last] += _encode(more, self._name_at)
             else:
@@ -85,17 +85,17 @@ class _Blocks:
         return b"".join([_pack_int(len(self._number_of)), *self._encoded.values()])
 
 
-class _KeptList:
+class _CachedList:
     """A cache entry: a child list as it was last encoded, and the children added and removed since."""
 
-    __slots__ = ("added", "blocks", "encoded", "notes_left", "removed", "size_bytes")
+    __slots__ = ("added", "blocks", "encoded", "changes_left", "removed", "size_bytes")
 
-    def __init__(self, encoded: bytes, blocks: _Blocks | None, size_bytes: int, notes_left: int) -> None:
+    def __init__(self, encoded: bytes, blocks: _Blocks | None, size_bytes: int, changes_left: int) -> None:
         self.encoded = encoded
         self.blocks = blocks
         self.size_bytes = size_bytes
         #: The changes allowed before the next listing. After more, the entry is dropped: re-encoding is as cheap.
-        self.notes_left = notes_left
+        self.changes_left = changes_left
         self.added: dict[bytes, None] = {}
         self.removed: list[bytes] = []
 
@@ -108,53 +108,53 @@ class ChildLists:
         self._limit_bytes = limit_bytes
         self.size_bytes = 0
         #: Parent path -> cache entry. This attribute is never rebound.
-        self.kept: OrderedDict[bytes, _KeptList] = OrderedDict()
+        self.cached: OrderedDict[bytes, _CachedList] = OrderedDict()
 
     def added(self, parent: bytes, path: bytes) -> None:
         """Record that `path` was appended to the children of `parent`, whose list must be cached."""
-        kept = self.kept[parent]
-        kept.added[path] = None
-        self._count_note(parent, kept, path)
+        entry = self.cached[parent]
+        entry.added[path] = None
+        self._count_change(parent, entry, path)
 
     def removed(self, parent: bytes, path: bytes) -> None:
         """Record that `path` was removed from the children of `parent`, whose list must be cached."""
-        kept = self.kept[parent]
-        if path in kept.added:
-            del kept.added[path]
+        entry = self.cached[parent]
+        if path in entry.added:
+            del entry.added[path]
         else:
-            kept.removed.append(path)
-        self._count_note(parent, kept, path)
+            entry.removed.append(path)
+        self._count_change(parent, entry, path)
 
     def clear(self) -> None:
-        self.kept.clear()
+        self.cached.clear()
         self.size_bytes = 0
 
     def encoded(self, parent: bytes) -> bytes:
         """Return the names of the children of `parent` as a jute vector, in the order of `Tree.children`."""
-        kept = self.kept.get(parent)
-        if kept is None or kept.added or kept.removed:
-            return self._encode_and_keep(parent, kept)
-        self.kept.move_to_end(parent)
-        return kept.encoded
+        entry = self.cached.get(parent)
+        if entry is None or entry.added or entry.removed:
+            return self._encode_and_cache(parent, entry)
+        self.cached.move_to_end(parent)
+        return entry.encoded
 
     def share_to_encode(self, parent: bytes) -> float:
         """Estimate the fraction of a child list that a listing would have to encode now: 0 if it is fully cached."""
-        kept = self.kept.get(parent)
-        if kept is not None and not (kept.added or kept.removed):
+        entry = self.cached.get(parent)
+        if entry is not None and not (entry.added or entry.removed):
             return 0
-        if kept is None or kept.blocks is None or kept.blocks.is_sparse:
+        if entry is None or entry.blocks is None or entry.blocks.is_sparse:
             return 1
         count = len(self._tree.children.get(parent, ()))
-        return min(1, (len(kept.added) + BLOCK_NAMES * len(kept.removed)) / (count or 1))
+        return min(1, (len(entry.added) + BLOCK_NAMES * len(entry.removed)) / (count or 1))
 
-    def _encode_and_keep(self, parent: bytes, old: _KeptList | None) -> bytes:
+    def _encode_and_cache(self, parent: bytes, old: _CachedList | None) -> bytes:
         tree, pulse = self._tree, self._tree.pulse
         paths: Collection[bytes] = tree.children.get(parent, ())
         count = len(paths)
         name_at = len(parent) + 1 if parent != b"/" else 1
         if old is not None:
             self._drop(parent)
-        if count < MIN_KEPT_NAMES:
+        if count < MIN_CACHED_NAMES:
             return _pack_int(count) + _encode(paths, name_at)
         encoded_bytes = INT.size * (1 + count) + tree.children_bytes[parent]
         size_bytes = LIST_BYTES + len(parent) + encoded_bytes
@@ -173,23 +173,23 @@ class ChildLists:
             encoded = blocks.joined()
             size_bytes += blocks_bytes
         if size_bytes <= self._limit_bytes:
-            self.kept[parent] = _KeptList(encoded, blocks, size_bytes, count // 2 if count > BLOCK_NAMES else 0)
+            self.cached[parent] = _CachedList(encoded, blocks, size_bytes, count // 2 if count > BLOCK_NAMES else 0)
             self._grow(size_bytes)
         return encoded
 
-    def _count_note(self, parent: bytes, kept: _KeptList, path: bytes) -> None:
-        if not kept.notes_left:
+    def _count_change(self, parent: bytes, entry: _CachedList, path: bytes) -> None:
+        if not entry.changes_left:
             self._drop(parent)
             return
-        kept.notes_left -= 1
-        size_bytes = NOTE_BYTES + 2 * len(path)  # twice: a block may hold its own copy of a deleted path
-        kept.size_bytes += size_bytes
+        entry.changes_left -= 1
+        size_bytes = CHANGE_BYTES + 2 * len(path)  # twice: a block may hold its own copy of a deleted path
+        entry.size_bytes += size_bytes
         self._grow(size_bytes)
 
     def _grow(self, size_bytes: int) -> None:
         self.size_bytes += size_bytes
         while self.size_bytes > self._limit_bytes:
-            self._drop(next(iter(self.kept)))
+            self._drop(next(iter(self.cached)))
 
     def _drop(self, parent: bytes) -> None:
-        self.size_bytes -= self.kept.pop(parent).size_bytes
+        self.size_bytes -= self.cached.pop(parent).size_bytes

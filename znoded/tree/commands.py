@@ -134,7 +134,7 @@ def _read_identity(reader: Reader) -> Identity:
 
 def decode_identities(identities: bytes) -> tuple[Identity, ...]:
     """Decode the result of `encode_identities`. Empty input means no identities. Raises JuteError."""
-    decoded = Reader(identities).vector(_read_identity, least_item_bytes=8) if identities else None
+    decoded = Reader(identities).vector(_read_identity, min_item_bytes=8) if identities else None
     return indexed_identities(tuple(decoded or ()))
 
 

@@ -21,7 +21,7 @@ from znoded.tree.paths import parent_of
 from znoded.tree.pulse import paced
 from znoded.tree.request_fields import CHECK, DELETE, SET_DATA, multi_ops
 from znoded.tree.tree import Tree
-from znoded.tree.txn import LEVELS_MOST
+from znoded.tree.txn import MAX_LEVELS
 from znoded.tree.txn_records import Kind, TxnRequest
 from znoded.tree.znode import STAT_BYTES
 
@@ -38,8 +38,8 @@ _CREATE, _SET_ACL, _MULTI, _CLOSE, _GET_DATA = map(
 )
 _CREATES = ops_with(Trait.CREATE)
 _DELETES = frozenset((DELETE, int(Op.DELETE_CONTAINER)))
-_OF_CHILD = _CREATES | _DELETES
-_OF_ONE_PATH = _OF_CHILD | {SET_DATA, _SET_ACL}
+_CHILD_OPS = _CREATES | _DELETES
+_SINGLE_PATH_OPS = _CHILD_OPS | {SET_DATA, _SET_ACL}
 _CHILD_READS = frozenset((int(Op.GET_CHILDREN), int(Op.GET_CHILDREN2)))
 #: The ZooKeeper ops that each kind of TXN operation may execute.
 _OPS_OF_KIND: dict[int, tuple[int, ...]] = {
@@ -99,7 +99,7 @@ class CommandCosts:
             if has_large:
                 op, identities_bytes = _unpack_op(command)
                 path = _path_at(command, HEAD_BYTES + identities_bytes)
-                if op in _OF_ONE_PATH and self._touched_bytes(op, path) > 2 * SMALL_BYTES:
+                if op in _SINGLE_PATH_OPS and self._touched_bytes(op, path) > 2 * SMALL_BYTES:
                     return False
         return True
 
@@ -113,7 +113,7 @@ class CommandCosts:
             operations = list(self._operations(op, command, at, session_id, sequence))
         except JuteError:
             return assumed_cost(command)
-        if op in _OF_ONE_PATH:
+        if op in _SINGLE_PATH_OPS:
             cost_bytes = len(command) + self._touched_bytes(op, operations[0][1])
         else:
             steps_bytes = OPERATION_BYTES * len(operations)
@@ -134,7 +134,7 @@ class CommandCosts:
         self, op: int, command: bytes, at: int, session_id: int, sequence: int
     ) -> Iterator[tuple[int, bytes, int]]:
         """Yield (op, path, approximate bytes of value and ACL written) for each operation. Raises JuteError."""
-        if op in _OF_ONE_PATH:
+        if op in _SINGLE_PATH_OPS:
             yield op, _path_at(command, at), len(command) - at
         elif op == _MULTI:
             for each, (path, *fields) in multi_ops(command, at):
@@ -156,21 +156,21 @@ class CommandCosts:
         for each in (*(request.then or ()), *(request.otherwise or ())):
             path, written_bytes = each.path or b"", len(each.data or b"") + size_bytes(each.acl or ())
             yield from ((op, path, written_bytes) for op in _OPS_OF_KIND.get(each.kind, ()))
-            while each.parents and levels < 2 * LEVELS_MOST and (path := parent_of(path)) not in self._tree.nodes:
+            while each.parents and levels < 2 * MAX_LEVELS and (path := parent_of(path)) not in self._tree.nodes:
                 levels += 1
                 yield _CREATE, path, 0
 
     def _touched_bytes(self, op: int, path: bytes) -> int:
         """Return the bytes of existing znodes that one operation copies and records. A setACL records them twice."""
         touched_bytes = 0 if op in _CREATES else self._znode_bytes(path)
-        if op in _OF_CHILD:
+        if op in _CHILD_OPS:
             return touched_bytes + self._znode_bytes(parent_of(path))
         return 2 * touched_bytes if op == _SET_ACL else touched_bytes
 
     def _touched_together(self, operations: list[tuple[int, bytes, int]]) -> int:
         """Return the bytes that a command's operations touch: each written znode once, and a read znode per read."""
         paths = {path for op, path, _ in operations if op not in (CHECK, _GET_DATA)}
-        paths.update(parent_of(path) for op, path, _ in operations if op in _OF_CHILD)
+        paths.update(parent_of(path) for op, path, _ in operations if op in _CHILD_OPS)
         read = [path for op, path, _ in operations if op == _GET_DATA]
         return sum(len(path) + self._znode_bytes(path) for path in paced([*paths, *read], self._tree.pulse))
 

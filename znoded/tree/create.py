@@ -15,7 +15,7 @@ from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import NUL, check_name, is_plain_name, numbered
 from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.tenants import writes as tenant_writes
-from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
+from znoded.tree.tenants.state import AFTER_ROOT, ROOT
 from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, EMPTY_NODE_BYTES, INT32_MAX, NO_OWNER, next_count
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ _SEQUENTIAL = frozenset(
 )
 _WITH_TTL = frozenset((int(CreateFlags.PERSISTENT_WITH_TTL), _TTL_SEQUENTIAL))
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
-_MOST_OVERHEAD_BYTES = memory.ZNODE_BYTES + memory.PARENT_BYTES
+_MAX_OVERHEAD_BYTES = memory.ZNODE_BYTES + memory.PARENT_BYTES
 _pack_int, _pack_stat = INT.pack, STAT.pack
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
 
@@ -91,7 +91,7 @@ def create_node(
     if flags in _SEQUENTIAL:
         name = numbered(name, created)
         path = above + slash + name
-    is_reserved = quota.ROOT_SLASH <= path < BEHIND_ROOT  # this range covers quotas and tenant policies
+    is_reserved = quota.ROOT_SLASH <= path < AFTER_ROOT  # this range covers quotas and tenant policies
     concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
     if concerns_tenants:
         tree.require_role(CREATE, path)
@@ -103,8 +103,8 @@ def create_node(
         tree.require(CREATE, parent)
     if path in nodes:
         raise Refused(ErrorCode.NODE_EXISTS)
-    is_below_root_twice = len(above) == 1  # a path like //a, whose parent would also be /
-    if is_below_root_twice or not (is_plain_name(name) or check_name(name)):
+    has_double_slash = len(above) == 1  # a path like //a, whose parent would also be /
+    if has_double_slash or not (is_plain_name(name) or check_name(name)):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     has_large_parent = len(parent_node) > LARGE_BYTES
     parent_end = tree.large.end_of(parent) if has_large_parent else parent_node[PARENT_END]
@@ -123,7 +123,7 @@ def create_node(
         acl is not None
         or concerns_tenants
         or total_bytes > tree.keyspace_limit_bytes
-        or total_bytes + tree.overhead_bytes + _MOST_OVERHEAD_BYTES + 2 * path_bytes > tree.memory_limit_bytes
+        or total_bytes + tree.overhead_bytes + _MAX_OVERHEAD_BYTES + 2 * path_bytes > tree.memory_limit_bytes
     ):
         acl_bytes = keyspace.acl_bytes(acl)
         overhead_bytes = memory.link_overhead(tree, path, parent) + memory.acl_overhead(tree, path, acl)
@@ -153,7 +153,7 @@ def create_node(
     dirty.created[parent] = _pack_int(created)
     tree.link(path, parent, owner)
     if tree.indexes.credit:
-        tree.indexes.changed(path, 1, data_bytes)
+        tree.indexes.update(path, 1, data_bytes)
     if acl is not None:
         tree.replace_acl(path, acl)
     if is_container or ttl_ms is not None:
@@ -163,7 +163,7 @@ def create_node(
     tree.events.append((_CHILDREN_CHANGED, parent, parent_acl))
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)
-    if is_reserved and path < quota.BEHIND_ROOT:
+    if is_reserved and path < quota.AFTER_ROOT:
         quota.node_created(tree, path)
     if tree.tenants is not None:
         tree.tenants.changed(path, 1, data_bytes)

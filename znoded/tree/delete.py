@@ -13,7 +13,7 @@ from znoded.tree.history.block import PARENT_END
 from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import NUL, parent_of
 from znoded.tree.request_fields import path_and_version
-from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
+from znoded.tree.tenants.state import AFTER_ROOT, ROOT
 from znoded.tree.znode import (
     BEFORE_CHILD_FIELDS,
     CHILD_FIELDS,
@@ -52,7 +52,7 @@ def delete_node(tree: Tree, path: bytes, version: int) -> None:
     above, slash, _ = path.rpartition(b"/")
     if not slash or NUL in path or path in RESERVED:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    if tree.tenants is not None or tree.moves.frozen or ROOT <= path < BEHIND_ROOT:
+    if tree.tenants is not None or tree.moves.frozen or ROOT <= path < AFTER_ROOT:
         tree.require_role(DELETE, path)
     parent = above or b"/"
     parent_node = tree.nodes.get(parent)
@@ -87,7 +87,7 @@ def _remove(tree: Tree, path: bytes, node: bytes, parent: bytes, parent_node: by
     tree.keyspace_bytes -= len(path) + len(node)
     dirty.nodes[path] = None
     if tree.indexes.credit:
-        tree.indexes.changed(path, -1, -data_bytes_of(node))
+        tree.indexes.update(path, -1, -data_bytes_of(node))
     has_large_parent = len(parent_node) > LARGE_BYTES
     parent_end = tree.large.end_of(parent) if has_large_parent else parent_node[PARENT_END]
     cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
@@ -109,7 +109,7 @@ def _remove(tree: Tree, path: bytes, node: bytes, parent: bytes, parent_node: by
     tree.history.log.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_end, tree.author, kind))
     tree.events.append((_NODE_DELETED, path, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
-    if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:
+    if quota.ROOT_SLASH <= path < quota.AFTER_ROOT:
         quota.limits_changed(tree, path)
     if tree.quotas:
         quota.count(tree, path, -1, -data_bytes_of(node))

@@ -30,15 +30,15 @@ def differences(first: State, second: State) -> Iterator[str]:
     older, newer = (first, second) if first.zxid <= second.zxid else (second, first)
     for table, what in _BY_PATH.items():
         one, other = first.tables[table], second.tables[table]
-        for path in _differing(one, other):
+        for path in _differing_keys(one, other):
             if first.zxid == second.zxid or not _is_written_between(path, older, newer):
-                yield f"{what} {path.decode(errors='replace')}: {_how(table, one.get(path), other.get(path))}"
+                yield f"{what} {path.decode(errors='replace')}: {_describe(table, one.get(path), other.get(path))}"
     if first.zxid == second.zxid:  # each request changes its session
-        for key in _differing(first.tables[SESSIONS], second.tables[SESSIONS]):
+        for key in _differing_keys(first.tables[SESSIONS], second.tables[SESSIONS]):
             yield f"session 0x{key.hex()} differs"
 
 
-def _differing(one: Mapping[bytes, bytes], other: Mapping[bytes, bytes]) -> list[bytes]:
+def _differing_keys(one: Mapping[bytes, bytes], other: Mapping[bytes, bytes]) -> list[bytes]:
     return sorted([key for key, value in one.items() if other.get(key) != value] + [*(other.keys() - one.keys())])
 
 
@@ -54,7 +54,7 @@ def _is_written_between(path: bytes, older: State, newer: State) -> bool:
     return has_new_acl or max(stat.mzxid, stat.pzxid) > older.zxid
 
 
-def _how(table: bytes, one: bytes | None, other: bytes | None) -> str:
+def _describe(table: bytes, one: bytes | None, other: bytes | None) -> str:
     if one is None or other is None:
         return f"only in the {'second' if one is None else 'first'}"
     if table != NODES:

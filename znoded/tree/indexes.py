@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 #: The result of a shorter walk is not worth caching.
-KEPT_FROM_STEPS = 64
+MIN_CACHED_STEPS = 64
 _DICT_BYTES_PER_STEP = 32
 
 
@@ -51,7 +51,7 @@ class Indexes:
         self._tops = PathIndex()
         self._contenders: dict[bytes, LockQueue] = {}
 
-    def changed(self, path: bytes, added_nodes: int, added_data_bytes: int, added_acl_bytes: int = 0) -> None:
+    def update(self, path: bytes, added_nodes: int, added_data_bytes: int, added_acl_bytes: int = 0) -> None:
         """Update the cached results after a znode was created, set or deleted, or its ACL changed."""
         if not (added_nodes or added_data_bytes or added_acl_bytes):
             return
@@ -84,7 +84,7 @@ class Indexes:
         if found is None:
             children = self._tree.children[parent]
             found = LockQueue(sorted(filter(None, map(_contender, paced(children, self._tree.pulse)))))
-            if _steps(children) >= KEPT_FROM_STEPS:
+            if _steps(children) >= MIN_CACHED_STEPS:
                 self._contenders[parent] = found
                 self.credit += _steps(children)
         return found
@@ -104,7 +104,7 @@ class Indexes:
                 else:
                     stack.append(_Walk(tree, parent))
                 continue
-            if walk.steps >= KEPT_FROM_STEPS or (walk.parent == top and walk.below[0] >= KEPT_FROM_STEPS):
+            if walk.steps >= MIN_CACHED_STEPS or (walk.parent == top and walk.below[0] >= MIN_CACHED_STEPS):
                 self._below[walk.parent] = walk.below
                 self._tops.add(walk.parent)
                 self.credit += walk.steps

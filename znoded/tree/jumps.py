@@ -17,7 +17,7 @@ GAPS_LIMIT = 64
 SPARE_EPOCHS = 64
 EPOCH_SHIFT = 32
 #: The minimum jump when the clock is behind the zxid: two months of 50,000 writes a second.
-BLIND_JUMP = 1 << 38
+FALLBACK_JUMP = 1 << 38
 #: In storage format 1, `znoded recover` added this to the log index, and recorded nothing in the state.
 _FORMAT_1_JUMP = 1 << 40
 
@@ -52,7 +52,7 @@ class Jumps(NamedTuple):
         """Return the zxid to restart at when the writes after `zxid` are lost, and the record with that gap added."""
         first = now_us + self.lead
         if first <= zxid:  # the clock is wrong, but still distinguishes one restore from the next
-            first = zxid + BLIND_JUMP + now_us % BLIND_JUMP
+            first = zxid + FALLBACK_JUMP + now_us % FALLBACK_JUMP
         gaps = (*self.gaps, Gap(zxid, first))
         if len(gaps) > GAPS_LIMIT:
             gaps = (Gap(gaps[0].last_kept, gaps[1].first_new), *gaps[2:])

@@ -58,7 +58,7 @@ def to_keep(tree: Tree, session: Session) -> set[bytes]:
         path
         for parent, paths in contenders.items()
         if delay_ms(tree, parent)
-        for path in _holding(tree, parent, paths, session.id)
+        for path in _holders(tree, parent, paths, session.id)
     }
 
 
@@ -100,7 +100,7 @@ class Delays:
         #: (path, mzxid) -> when it was first seen. The mzxid distinguishes a new znode with the same name.
         self._since_ms: dict[tuple[bytes, int], int] = {}
 
-    def over(self, tree: Tree, now_ms: int, limit: int) -> list[tuple[bytes, int, int]]:
+    def expired(self, tree: Tree, now_ms: int, limit: int) -> list[tuple[bytes, int, int]]:
         """Return up to `limit` kept znodes whose lock-delay has ended, each as (path, mzxid, pzxid).
 
         Also starts timing newly kept znodes. `now_ms` is monotonic time.
@@ -119,7 +119,7 @@ class Delays:
         return found
 
 
-def _holding(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> list[bytes]:
+def _holders(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> list[bytes]:
     """Return those of `paths` that hold the lock at `parent`: no other session has a conflicting contender ahead."""
     numbered = [(sequence, path) for path in paths if (sequence := sequence_of(path)) is not None]
     if not numbered:

@@ -39,7 +39,7 @@ def estimate(tree: Tree) -> int:
 
 def spare_bytes(tree: Tree) -> int:
     """Return the unused part of the tree's memory capacity in this process."""
-    return max(0, tree.options.room_bytes - estimate(tree))
+    return max(0, tree.options.capacity_bytes - estimate(tree))
 
 
 def smallest_voter(tree: Tree) -> int:
@@ -52,11 +52,11 @@ def link_overhead(tree: Tree, path: bytes, parent: bytes) -> int:
     return ZNODE_BYTES + len(path) + (0 if parent in tree.children else PARENT_BYTES + len(parent))
 
 
-def acl_overhead(tree: Tree, path: bytes, acl: Acls | None, *, has_it: bool = False) -> int:
+def acl_overhead(tree: Tree, path: bytes, acl: Acls | None, *, is_set: bool = False) -> int:
     """Return the memory overhead of `acl` (None: open) on a znode. `is_set` means that the znode has it already."""
     if acl is None:
         return 0
-    is_shared = tree.shared_acls.znodes_with(acl) > has_it
+    is_shared = tree.shared_acls.znodes_with(acl) > is_set
     return ACL_BYTES + len(path) + (0 if is_shared else _distinct_acl_bytes(acl))
 
 

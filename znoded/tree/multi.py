@@ -74,8 +74,10 @@ def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
                         op, ttl_ms = _CREATE, None
                     is_container = op == _CREATE_CONTAINER
                     path, stat = create_node(tree, session, path, data, acl or (), flags, is_container, ttl_ms)
-                    made = encode_int(len(path)) + path
-                    results.append(_CREATED + made if op == _CREATE else _CREATED_WITH_STAT + made + stat)
+                    encoded_path = encode_int(len(path)) + path
+                    results.append(
+                        _CREATED + encoded_path if op == _CREATE else _CREATED_WITH_STAT + encoded_path + stat
+                    )
     except Refused as refused:
         results = _all_refused(len(operations), len(results), refused.err)
     results.append(MULTI_END)

@@ -63,7 +63,7 @@ class TreeOptions:
     history_retention_ms: int = 3_600_000
     #: The memory for history that awaits a checkpoint. It may also use the free part of the tree's `capacity_bytes`.
     history_memory_bytes: int = 192 * 1024 * 1024
-    room_bytes: int = 0
+    capacity_bytes: int = 0
     #: Not replicated: the size of the cache of encoded child lists.
     child_lists_bytes: int = 32 * 1024 * 1024
     #: The limit to propose as leader: 0 for none, None for the default. `Tree.keyspace_limit_bytes` is in force.
@@ -86,7 +86,7 @@ class TreeOptions:
         names, layout = _stored_at(level)
         return layout.pack(*(getattr(self, name) for name in names))
 
-    def decided(self, encoded: bytes, level: int = Level.BASE) -> TreeOptions:
+    def with_encoded(self, encoded: bytes, level: int = Level.BASE) -> TreeOptions:
         """Return a copy with the replicated options decoded from the result of `encode`. Raises JuteError."""
         names, layout = _stored_at(level)
         return replace(self, **_DEFAULTS | dict(zip(names, Reader(encoded).unpack(layout), strict=True)))

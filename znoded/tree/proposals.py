@@ -53,24 +53,24 @@ def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, 
     return encode_command(time_ms, 0, 0, 0, Command.NEW_TERM, b"", record)
 
 
-def made_reconfig(command: bytes, membership: bytes, text: bytes) -> bytes:
+def accepted_reconfig(command: bytes, membership: bytes, text: bytes) -> bytes:
     """Wrap a client's reconfig command as accepted by the leader. `text` is the configuration without its version."""
-    return _decided(command, ErrorCode.OK, membership, text)
+    return _wrap_reconfig(command, ErrorCode.OK, membership, text)
 
 
 def refused_reconfig(command: bytes, err: ErrorCode) -> bytes:
     """Wrap a client's reconfig command as refused by the leader with `err`."""
-    return _decided(command, err, b"", b"")
+    return _wrap_reconfig(command, err, b"", b"")
 
 
-def _decided(command: bytes, err: ErrorCode, membership: bytes, text: bytes) -> bytes:
+def _wrap_reconfig(command: bytes, err: ErrorCode, membership: bytes, text: bytes) -> bytes:
     """Build a DECIDED_RECONFIG around a client's command. Raises JuteError if that command is truncated."""
     time_ms, session, attach, sequence, _, _ = Reader(command).unpack(HEAD)
     record = encode_int(err) + encode_buffer(membership) + encode_buffer(text) + encode_buffer(command)
     return encode_command(time_ms, session, attach, sequence, Command.DECIDED_RECONFIG, b"", record)
 
 
-def new_roster(time_ms: int, membership: bytes, text: bytes) -> bytes:
+def new_membership(time_ms: int, membership: bytes, text: bytes) -> bytes:
     """Build a SET_MEMBERSHIP command, which is idempotent. `text` is the configuration without its version."""
     record = encode_long(time_ms) + encode_buffer(membership) + encode_buffer(text)
     return encode_command(time_ms, 0, 0, 0, Command.SET_MEMBERSHIP, b"", record)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from znoded.common.path_index import PathIndex
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import encode_buffer
-from znoded.tree.znode import data_bytes_of, data_of, with_data_unnoticed
+from znoded.tree.znode import data_bytes_of, data_of, with_data_only
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -21,7 +21,7 @@ ROOT = b"/zookeeper/quota"
 #: The prefix of all limits and stats znodes.
 ROOT_SLASH = b"/zookeeper/quota/"
 #: The end of the range of paths with that prefix ("0" follows "/"). Comparing is 3 times as fast as `startswith`.
-BEHIND_ROOT = b"/zookeeper/quota0"
+AFTER_ROOT = b"/zookeeper/quota0"
 _LIMITS = b"/zookeeper_limits"
 _STATS = b"/zookeeper_stats"
 #: A quota on this path counts nothing, as in ZooKeeper.
@@ -61,7 +61,7 @@ def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
 
 def exceeded(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> bytes | None:
     """Return the root of the subtree whose hard quota this growth at `path` would exceed, or None."""
-    top = _deepest(tree, path)
+    top = _deepest_quota(tree, path)
     usage = None if top is None else usage_of(tree, top)
     if top is None or usage is None:
         return None
@@ -73,7 +73,7 @@ def exceeded(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> byt
 
 def count(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
     """Add a change at `path` to the usage of the deepest quota that covers it."""
-    top = _deepest(tree, path)
+    top = _deepest_quota(tree, path)
     usage = None if top is None else usage_of(tree, top)
     if top is not None and usage is not None:
         _write_usage(tree, top, Usage(usage.nodes + added_nodes, usage.data_bytes + added_bytes))
@@ -82,7 +82,7 @@ def count(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
 def node_created(tree: Tree, path: bytes) -> None:
     """Handle the creation of a znode below /zookeeper/quota: load new limits, or fill in new stats."""
     limits_changed(tree, path)
-    top = _top(path, _STATS)
+    top = _quota_path(path, _STATS)
     if top:
         _write_usage(tree, top, _count_subtree(tree, top))
 
@@ -90,14 +90,14 @@ def node_created(tree: Tree, path: bytes) -> None:
 def node_set(tree: Tree, path: bytes) -> None:
     """Handle a setData below /zookeeper/quota: reload limits, or replace malformed stats with the real usage."""
     limits_changed(tree, path)
-    top = _top(path, _STATS)
+    top = _quota_path(path, _STATS)
     if top and not _USAGE.fullmatch(data_of(tree.nodes[path])):
         _write_usage(tree, top, _count_subtree(tree, top))
 
 
 def limits_changed(tree: Tree, path: bytes) -> None:
     """If `path` is a limits znode, reload its quota, or remove the quota if the znode was deleted."""
-    top = _top(path, _LIMITS)
+    top = _quota_path(path, _LIMITS)
     if top:
         node = tree.nodes.get(path)
         put(tree, top, None if node is None else parse_limits(data_of(node)))
@@ -135,19 +135,19 @@ def recount(tree: Tree) -> None:
 
 def is_stats(path: bytes) -> bool:
     """Return whether `path` is a stats znode, which holds a quota's usage."""
-    return bool(_top(path, _STATS))
+    return bool(_quota_path(path, _STATS))
 
 
 def parse_limits(text: bytes) -> HardLimits:
     """Parse the hard limits in a limits znode. Malformed text means no limits; in ZooKeeper it makes writes fail."""
-    values = _values(text)
+    values = _parse_values(text)
     return HardLimits(values.get(b"countHardLimit", _UNLIMITED), values.get(b"byteHardLimit", _UNLIMITED))
 
 
 def soft_limits(tree: Tree, top: bytes) -> tuple[int, int]:
     """Return the (znodes, bytes) above which the quota on `top` only warns; -1 means no limit."""
     node = tree.nodes.get(ROOT + top + _LIMITS)
-    values = _values(data_of(node)) if node and data_bytes_of(node) <= _MAX_SOFT_LIMITS_BYTES else {}
+    values = _parse_values(data_of(node)) if node and data_bytes_of(node) <= _MAX_SOFT_LIMITS_BYTES else {}
     return values.get(b"count", _UNLIMITED), values.get(b"bytes", _UNLIMITED)
 
 
@@ -156,7 +156,7 @@ def namespace_of(top: bytes) -> bytes:
     return top.split(b"/", 2)[1]
 
 
-def _values(text: bytes) -> dict[bytes, int]:
+def _parse_values(text: bytes) -> dict[bytes, int]:
     values: dict[bytes, int] = {}
     for item in re.split(rb"[,;]+", text.rstrip(b",;")) if text else ():
         key, value = (*item.split(b"="), b"")[:2]
@@ -166,12 +166,12 @@ def _values(text: bytes) -> dict[bytes, int]:
     return values
 
 
-def _top(path: bytes, name: bytes) -> bytes:
+def _quota_path(path: bytes, name: bytes) -> bytes:
     """Return /PATH if `path` is /zookeeper/quota/PATH followed by `name`, or else empty bytes."""
     return path[len(ROOT) : -len(name)] if path.startswith(ROOT_SLASH) and path.endswith(name) else b""
 
 
-def _deepest(tree: Tree, path: bytes) -> bytes | None:
+def _deepest_quota(tree: Tree, path: bytes) -> bytes | None:
     """Return the deepest path at or above `path` that has a quota, or None."""
     tops = tree.quota_paths.at_or_above(path)
     return tops[-1] if tops and tops[-1] != _EXEMPT else None
@@ -187,7 +187,7 @@ def usage_of(tree: Tree, top: bytes) -> Usage | None:
 def _write_usage(tree: Tree, top: bytes, usage: Usage) -> None:
     """Write `usage` to a quota's stats znode, without changing its version or mtime and without firing watches."""
     path = ROOT + top + _STATS
-    tree.replace(path, with_data_unnoticed(tree.nodes[path], encode_buffer(b"count=%d,bytes=%d" % usage)))
+    tree.replace(path, with_data_only(tree.nodes[path], encode_buffer(b"count=%d,bytes=%d" % usage)))
 
 
 def _count_subtree(tree: Tree, top: bytes) -> Usage:

@@ -29,7 +29,7 @@ Reply: TypeAlias = tuple[int, bytes]
 SplitReply: TypeAlias = tuple[int, bytes, bytes]
 
 #: The characters that Java's `String.trim` strips.
-BLANKS = bytes(range(0x21))
+WHITESPACE = bytes(range(0x21))
 
 EXISTS, GET_DATA, GET_CHILDREN = int(Op.EXISTS), int(Op.GET_DATA), int(Op.GET_CHILDREN)
 _STAT = slice(-STAT_BYTES, None)
@@ -108,7 +108,7 @@ def get_ephemerals(tree: Tree, session_id: int, prefix: bytes | None, identities
     if session is None:
         return ErrorCode.SESSION_EXPIRED, b""
     wanted = prefix or b""
-    if wanted.strip(BLANKS) in (b"", b"/"):
+    if wanted.strip(WHITESPACE) in (b"", b"/"):
         wanted = b""
     paths = paced(session.ephemerals or (), tree.pulse)
     return ErrorCode.OK, encode_strings(

@@ -32,7 +32,7 @@ _NO_VERSION = -1  # the Stat's version stays -1: the text has its own version li
 _DATA_CHANGED = int(EventType.NODE_DATA_CHANGED)
 
 
-class Asked(NamedTuple):
+class CheckedReconfig(NamedTuple):
     """A checked reconfig request and its sender's encoded identities. `operator` is `BY_TOKEN`, `BY_FILES` or None."""
 
     request: ReconfigRequest
@@ -52,7 +52,7 @@ def decided_reconfig(tree: Tree, session: Session, command: bytes, at: int) -> b
     err, membership, text = reader.int(), reader.buffer() or b"", reader.buffer() or b""
     if err:
         raise Refused(_error_code(err))
-    return _show(tree, tree.time_ms, membership, text)
+    return _publish(tree, tree.time_ms, membership, text)
 
 
 def set_membership(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
@@ -60,7 +60,7 @@ def set_membership(tree: Tree, session_id: int, attach: int, record: bytes) -> N
     reader = Reader(record)
     time_ms, membership, text = reader.long(), reader.buffer() or b"", reader.buffer() or b""
     if membership != tree.membership or not tree.config_version:
-        _show(tree, time_ms, membership, text)
+        _publish(tree, time_ms, membership, text)
 
 
 def clear_membership(tree: Tree) -> None:
@@ -71,7 +71,7 @@ def clear_membership(tree: Tree) -> None:
         _set_config(tree, tree.time_ms, b"")
 
 
-def check_request(tree: Tree, command: bytes, is_pending: bool) -> Asked:
+def check_request(tree: Tree, command: bytes, is_pending: bool) -> CheckedReconfig:
     """Decode a reconfig command and check its preconditions, in ZooKeeper's order (protocol facts 3).
 
     `is_pending` means that an earlier change is still in progress. Raises Refused or JuteError.
@@ -92,7 +92,7 @@ def check_request(tree: Tree, command: bytes, is_pending: bool) -> Asked:
         raise Refused(ErrorCode.RECONFIG_IN_PROGRESS)
     if request.config_id not in (ANY_VERSION, tree.config_version):
         raise Refused(ErrorCode.BAD_VERSION)
-    return Asked(request, identities, operator)
+    return CheckedReconfig(request, identities, operator)
 
 
 def check_rights(tree: Tree, identities: bytes) -> None:
@@ -122,7 +122,7 @@ def _is_next(session: Session, attach: int, sequence: int) -> bool:
     return attach == session.attach and sequence == session.sequence + 1
 
 
-def _show(tree: Tree, time_ms: int, membership: bytes, text: bytes) -> bytes:
+def _publish(tree: Tree, time_ms: int, membership: bytes, text: bytes) -> bytes:
     """Store the membership and write it to /zookeeper/config with the current zxid as version. Return that znode."""
     tree.membership = membership
     tree.config_version = tree.zxid

@@ -48,17 +48,17 @@ def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
     (segments, blocks), oldest = history.log.kept(), history.oldest
 
     def rows() -> Iterator[Row]:
-        room_bytes = limit_bytes
+        remaining_bytes = limit_bytes
         while blocks:
             block = blocks.pop()
-            if room_bytes < 0:
+            if remaining_bytes < 0:
                 yield from _history_begins_after(block, oldest)
                 return
-            room_bytes -= block.size_bytes
+            remaining_bytes -= block.size_bytes
             yield TAIL, block.key, block.data
         for segment in reversed(segments):
-            room_bytes -= segment.size_bytes
-            stored = history.log.read_stored(BLOCKS, segment.key, _WHOLE) if room_bytes >= 0 else None
+            remaining_bytes -= segment.size_bytes
+            stored = history.log.read_stored(BLOCKS, segment.key, _WHOLE) if remaining_bytes >= 0 else None
             directory = stored and history.log.read_stored(DIRECTORIES, segment.key, _WHOLE)
             if not stored or not directory:
                 yield from _history_begins_after(segment, oldest)

@@ -44,7 +44,7 @@ AT_A_PROXY = 255
 
 
 @lru_cache(maxsize=256)
-def shared(number: int) -> int:
+def intern_int(number: int) -> int:
     """Intern an int that many sessions share. This saves memory, as every member and proxy holds every session."""
     return number
 
@@ -60,22 +60,22 @@ class Session:
 
     def __init__(self, id: int, timeout_ms: int, password: bytes, attach: int, sequence: int = 0) -> None:
         self.id = id
-        self.timeout_ms = shared(timeout_ms)
+        self.timeout_ms = intern_int(timeout_ms)
         self.password = password
-        self.attach = shared(attach)
+        self.attach = intern_int(attach)
         self.sequence = sequence
         #: The paths of its ephemerals; None until it has had one, to keep idle sessions small.
         self.ephemerals: set[bytes] | None = None
         #: The total length of those paths.
         self.ephemeral_bytes = 0
 
-    def own(self, path: bytes) -> None:
+    def add_ephemeral(self, path: bytes) -> None:
         if self.ephemerals is None:
             self.ephemerals = set()
         self.ephemerals.add(path)
         self.ephemeral_bytes += len(path)
 
-    def disown(self, path: bytes) -> None:
+    def remove_ephemeral(self, path: bytes) -> None:
         assert self.ephemerals is not None, "what it disowns, it owned"
         self.ephemerals.discard(path)
         self.ephemeral_bytes -= len(path)
@@ -113,7 +113,7 @@ def attach_mark(attach: int) -> int:
 
 def session_password(cell_secret: bytes, session_id: int) -> bytes:
     """Derive a session's password: an HMAC of its id, keyed with the cluster's secret."""
-    mac = _keyed(cell_secret).copy()
+    mac = _keyed_hmac(cell_secret).copy()
     mac.update(LONG.pack(session_id))
     return mac.digest()[:PASSWORD_BYTES]
 
@@ -123,7 +123,7 @@ def _new_password(tree: Tree, session_id: int) -> bytes:
     return zookeeper_password(session_id) if tree.migration else session_password(tree.cell_secret, session_id)
 
 
-def password_if_not_over(tree: Tree, session_id: int) -> bytes | None:
+def password_unless_ended(tree: Tree, session_id: int) -> bytes | None:
     """Return a session's password, or None if it has ended. An id too new for this tree counts as not ended."""
     session = tree.sessions.get(session_id)
     if session is not None:
@@ -133,7 +133,7 @@ def password_if_not_over(tree: Tree, session_id: int) -> bytes | None:
 
 
 @lru_cache(maxsize=1)
-def _keyed(cell_secret: bytes) -> hmac.HMAC:
+def _keyed_hmac(cell_secret: bytes) -> hmac.HMAC:
     """Return a cached HMAC keyed with the secret, for callers to copy: keying one is slower than using it."""
     return hmac.new(cell_secret, digestmod="sha256")
 

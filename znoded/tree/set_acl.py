@@ -34,7 +34,7 @@ def set_acl(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     if request.version not in (-1, aversion_of(node)):
         raise Refused(ErrorCode.BAD_VERSION)
     added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(tree.acls.get(path))
-    freed_bytes = memory.acl_overhead(tree, path, tree.acls.get(path), has_it=True)
+    freed_bytes = memory.acl_overhead(tree, path, tree.acls.get(path), is_set=True)
     overhead_bytes = memory.acl_overhead(tree, path, acl) - freed_bytes
     keyspace.check(tree, added_bytes, overhead_bytes)
     check_overhead(tree, path, 0, added_bytes, 0, overhead_bytes)

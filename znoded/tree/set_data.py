@@ -13,7 +13,7 @@ from znoded.tree.history.block import DATA_CHANGED
 from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import check_path
 from znoded.tree.tenants import writes as tenant_writes
-from znoded.tree.tenants.state import BEHIND_ROOT, ROOT, SETTING_BYTES
+from znoded.tree.tenants.state import AFTER_ROOT, ROOT, SETTING_BYTES
 from znoded.tree.znode import (
     DATA_FIELDS,
     EMPTY_NODE_BYTES,
@@ -52,7 +52,7 @@ def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     if path_bytes < -1 or size < -1:
         raise JuteError("a setData with a negative length")
     path, data = command[at:data_at], command[data_at:version_at]
-    is_reserved = _FIRST_RESERVED <= path < BEHIND_ROOT
+    is_reserved = _FIRST_RESERVED <= path < AFTER_ROOT
     concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
     if concerns_tenants:
         tree.require_role(WRITE, path)
@@ -91,10 +91,10 @@ def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
         if len(node) > tree.largest_bytes:
             tree.largest_bytes = len(node)
         if tree.indexes.credit:
-            tree.indexes.changed(path, 0, added_bytes)
+            tree.indexes.update(path, 0, added_bytes)
     if tree.quotas:
         quota.count(tree, path, 0, added_bytes)
-    if is_reserved and path < quota.BEHIND_ROOT:
+    if is_reserved and path < quota.AFTER_ROOT:
         quota.node_set(tree, path)
     if (added_bytes or is_reserved) and tree.tenants is not None:
         tree.tenants.changed(path, 0, added_bytes)

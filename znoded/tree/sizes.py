@@ -6,12 +6,12 @@ from typing import Any
 
 #: The sort keys for rows. Ties are broken by the other two keys, and then by the path.
 ORDERS = ("bytes", "znodes", "ephemerals")
-ROWS_MOST = 10_000
-DEPTH_MOST = 1_000
+MAX_ROWS = 10_000
+MAX_DEPTH = 1_000
 #: The maximum number of unreadable znodes that a report lists. The rest are only counted.
-DENIED_MOST = 1_000
+MAX_DENIED = 1_000
 #: Each list in a report is cut off at this total length of paths.
-PATHS_BYTES_MOST = 2 * 1024 * 1024
+MAX_PATHS_BYTES = 2 * 1024 * 1024
 
 #: A subtree's three sums, negated and in sort key order, and its path.
 _Row = tuple[int, int, int, bytes]
@@ -27,7 +27,7 @@ class Sizes:
         self._depth = depth
         self._limit = limit
         self._order = (order, *(each for each in ORDERS if each != order))
-        self._places = [ORDERS.index(each) for each in self._order]
+        self._sort_columns = [ORDERS.index(each) for each in self._order]
         #: The stack of subtrees that the walk is in, root first: (sums in the order of `ORDERS`, path).
         self._open: list[tuple[list[int], bytes]] = [([0, 0, 0], root)]
         self._rows: list[_Row] = []
@@ -52,11 +52,11 @@ class Sizes:
     def deny(self, path: bytes) -> None:
         """Record that a znode was unreadable, so that its subtree is missing from the sums."""
         self._denied_count += 1
-        if len(self._denied) < DENIED_MOST:
+        if len(self._denied) < MAX_DENIED:
             self._denied.append(path)
 
     def _close_to(self, level: int) -> None:
-        first, second, third = self._places
+        first, second, third = self._sort_columns
         while len(self._open) > level:
             sums, path = self._open.pop()
             above = self._open[-1][0]
@@ -97,7 +97,7 @@ class Sizes:
 
 
 def _texts(paths: list[bytes]) -> list[str]:
-    texts, left_bytes = [], PATHS_BYTES_MOST
+    texts, left_bytes = [], MAX_PATHS_BYTES
     for path in paths:
         if (left_bytes := left_bytes - len(path)) < 0:
             break

@@ -242,7 +242,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.migration = Migration.decode(meta[b"migration"]) if b"migration" in meta else None
     tree.term = LONG.unpack(meta[b"term"])[0]
     tree.cell_secret = meta[b"cell_secret"]
-    tree.options = tree.options.decided(meta[b"options"], tree.level)
+    tree.options = tree.options.with_encoded(meta[b"options"], tree.level)
     tree.session_numbers = _decode_numbers(meta[b"session_numbers"])
     tree.membership = meta[b"roster"]
     tree.config_version = LONG.unpack(meta[b"config_version"])[0]
@@ -290,7 +290,7 @@ def _find_children_and_owners(tree: Tree) -> None:
             owner = owner_of(node)
             session = tree.sessions.get(owner)
             if session is not None:
-                session.own(path)
+                session.add_ephemeral(path)
             else:
                 tree.kept[path] = owner
     del children[b"/"][b"/"]  # the loop added the root as its own child

@@ -29,7 +29,7 @@ def begin_term(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     start = _read_start(reader)
     if start.level > CURRENT:
         raise Refused(ErrorCode.UNIMPLEMENTED)
-    options = tree.options.decided(start.options, start.level)
+    options = tree.options.with_encoded(start.options, start.level)
     if start.level >= Level.ONE_ENGINE:
         keyspace.set_limit(tree, reader.long())
     if start.level > tree.level:

@@ -317,7 +317,7 @@ class Tree:
         if acl is OPEN_ACL and self.options.acl_entries > 0:
             return None
         try:
-            stored = self.shared_acls.requested(acl, sender, self.options, self.level)
+            stored = self.shared_acls.resolve(acl, sender, self.options, self.level)
             if undo is not None and stored is not None:
                 undo.added_acl_entries += max(0, len(stored) - len(acl or ()))
             if undo is not None and undo.added_acl_entries > MAX_ADDED_ACL_ENTRIES and self.level >= Level.HEALING:
@@ -367,7 +367,7 @@ class Tree:
         self.nodes[path] = self.dirty.nodes[path] = node
         self.largest_bytes = max(self.largest_bytes, len(node))
         if self.indexes.credit:
-            self.indexes.changed(path, before is None, len(node) - len(before) if before else data_bytes_of(node))
+            self.indexes.update(path, before is None, len(node) - len(before) if before else data_bytes_of(node))
 
     def replace_acl(self, path: bytes, acl: Acls | None) -> None:
         """Store a znode's ACL. Pass None for the open ACL or a deleted znode."""
@@ -378,7 +378,7 @@ class Tree:
         added_bytes = acl_bytes - keyspace.acl_bytes(before)
         self.largest_bytes = max(self.largest_bytes, acl_bytes)
         if before is not None:
-            self.overhead_bytes -= memory.acl_overhead(self, path, before, has_it=True)
+            self.overhead_bytes -= memory.acl_overhead(self, path, before, is_set=True)
             self.shared_acls.remove(before)
         if acl is not None:
             self.overhead_bytes += memory.acl_overhead(self, path, acl)
@@ -386,7 +386,7 @@ class Tree:
         self.keyspace_bytes += added_bytes
         self.dirty.put_acl(path, acl)
         if self.indexes.credit:
-            self.indexes.changed(path, 0, 0, added_bytes)
+            self.indexes.update(path, 0, 0, added_bytes)
         if self.tenants is not None:
             self.tenants.count_overhead(path, 0, added_bytes)
 
@@ -420,10 +420,10 @@ class Tree:
         else:
             siblings[path] = None
             self.children_bytes[parent] += name_bytes
-        if parent in self.child_lists.kept:
+        if parent in self.child_lists.cached:
             self.child_lists.added(parent, path)
         if owner in self.sessions:
-            self.sessions[owner].own(path)
+            self.sessions[owner].add_ephemeral(path)
         elif owner:
             self.kept[path] = owner
 
@@ -438,10 +438,10 @@ class Tree:
             del self.children[parent]
             del self.children_bytes[parent]
             self.overhead_bytes -= _PARENT_BYTES + len(parent)
-        if parent in self.child_lists.kept:
+        if parent in self.child_lists.cached:
             self.child_lists.removed(parent, path)
         if owner in self.sessions:
-            self.sessions[owner].disown(path)
+            self.sessions[owner].remove_ephemeral(path)
         elif owner:
             self.kept.pop(path, None)
 

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 # Limits on the work that a short request can cause, since applying it blocks every member.
 #: The limit on the total depth of all paths whose missing parents are created.
-LEVELS_MOST = 2000
+MAX_LEVELS = 2000
 #: The limit on the total size of the znodes that GETs return. A lone GET may exceed it.
 READ_BYTES = 4 * 1024 * 1024
 _EMPTY = encode_buffer(b"")
@@ -79,11 +79,11 @@ def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
                 if op.kind == Kind.GET:
                     tree.require_role(READ, op.path or b"")
                     read_bytes += len(tree.nodes.get(op.path or b"", b""))
-                if levels > LEVELS_MOST:
-                    raise Refused(ErrorCode.QUOTA_EXCEEDED, "txn_levels", LEVELS_MOST)
+                if levels > MAX_LEVELS:
+                    raise Refused(ErrorCode.QUOTA_EXCEEDED, "txn_levels", MAX_LEVELS)
                 if read_bytes > READ_BYTES and results:
                     raise Refused(ErrorCode.QUOTA_EXCEEDED, "txn_read_bytes", READ_BYTES)
-                result = _carry_out(tree, owner, session, op)
+                result = _apply_op(tree, owner, session, op)
                 results.append(result)
     except Refused as refused:
         tree.txn_refusals.append((tree.zxid, refused.args[1:]))
@@ -104,7 +104,7 @@ def _holds(tree: Tree, compare: Compare) -> bool:
             return compare.relation == Relation.NOT_EQUAL
         value = compare.value or b""
         deciding = memoryview(node)[INT.size : -STAT_BYTES][: len(value) + 1]
-        return _stands(bytes(deciding), compare.relation, value)
+        return _compare(bytes(deciding), compare.relation, value)
     if compare.target == Target.VERSION:
         number = NO_VERSION if node is None else version_of(node)
     elif compare.target == Target.CREATE_REVISION:
@@ -113,17 +113,17 @@ def _holds(tree: Tree, compare: Compare) -> bool:
         number = NO_REVISION if node is None else mzxid_of(node)
     else:
         raise JuteError(f"a compare of {compare.target}")
-    return _stands(number, compare.relation, compare.number)
+    return _compare(number, compare.relation, compare.number)
 
 
-def _stands(left: int | bytes, relation: int, right: int | bytes) -> bool:
+def _compare(left: int | bytes, relation: int, right: int | bytes) -> bool:
     """Compare `left` with `right` by a `Relation`. Raises JuteError for an unknown relation."""
     if relation not in _RELATIONS:
         raise JuteError(f"a compare by {relation}")
     return _RELATIONS[relation](left, right)
 
 
-def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -> OpResult:
+def _apply_op(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -> OpResult:
     """Apply one op of a transaction and return its result. Raises Refused or JuteError."""
     path = op.path or b""
     if op.kind == Kind.GET:
@@ -144,8 +144,8 @@ def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -
         raise JuteError(f"an op of kind {op.kind}")
     if op.flags in _EPHEMERAL and owner is None:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    made = _create(tree, owner or session, path, op)
-    return OpResult(made, tree.nodes[made])
+    new_path = _create(tree, owner or session, path, op)
+    return OpResult(new_path, tree.nodes[new_path])
 
 
 def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
@@ -158,8 +158,8 @@ def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
         _create_parents(tree, owner, path, op.acl)
     if op.infix is not None and op.flags in _SEQUENTIAL:
         path = numbered(path, tree.created.get(parent_of(path), 0)) + op.infix
-    made, _ = create_node(tree, owner, path, encode_buffer(op.data), op.acl, op.flags)
-    return made
+    new_path, _ = create_node(tree, owner, path, encode_buffer(op.data), op.acl, op.flags)
+    return new_path
 
 
 def _create_parents(tree: Tree, owner: Session, path: bytes, acl: Acls | None) -> None:

@@ -63,7 +63,7 @@ class Undo:
         tree.tenants = tenants = self._tenants
         for path, before in self.nodes.items():
             node = tree.nodes.get(path)
-            if _place(node) != _place(before):
+            if _owner_or_none(node) != _owner_or_none(before):
                 if node is not None:
                     tree.unlink(path, parent_of(path), owner_of(node))
                 if before is not None:
@@ -73,7 +73,7 @@ class Undo:
             if tenants is not None:
                 tenants.count(path, added_nodes, added_bytes)
             if tree.indexes.credit:
-                tree.indexes.changed(path, added_nodes, added_bytes)
+                tree.indexes.update(path, added_nodes, added_bytes)
             if before is None:
                 tree.nodes.pop(path, None)
             else:
@@ -98,6 +98,6 @@ def _data_bytes(node: bytes | None) -> int:
     return 0 if node is None else data_bytes_of(node)
 
 
-def _place(node: bytes | None) -> int | None:
+def _owner_or_none(node: bytes | None) -> int | None:
     """Return a znode's ephemeral owner, 0 if it is persistent, or None if it does not exist."""
     return None if node is None else owner_of(node)

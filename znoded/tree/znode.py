@@ -131,7 +131,7 @@ def with_data(node: bytes, data: bytes, zxid: int, time_ms: int) -> bytes:
     return data + DATA_FIELDS.pack(czxid, zxid, ctime, time_ms, version, middle, len(data) - 4, tail)
 
 
-def with_data_unnoticed(node: bytes, data: bytes) -> bytes:
+def with_data_only(node: bytes, data: bytes) -> bytes:
     """Return the znode with new data, but unchanged versions, zxids and times. `data` is an encoded buffer."""
     return data + node[-STAT_BYTES:-_DATA_LENGTH_AT] + INT.pack(len(data) - 4) + node[-_NUM_CHILDREN_AT:]
 

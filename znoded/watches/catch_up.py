@@ -92,40 +92,40 @@ def catch_up(
         replayed = _replay(watches, view, max(zxid, received_zxid), persistent_paths, recursive_paths)
 
     missed: dict[Missed, None] = {}
-    told = _Told(replayed)
+    triggered = _Triggered(replayed)
     for path in data:
         node = view.zxids(path)
         if node is None or node.mzxid > zxid:
-            if not told.of_data(path):
+            if not triggered.has_data_watch(path):
                 missed[Missed(NO_ZXID, DELETED if node is None else DATA_CHANGED, path)] = None
         else:
             watches.add_data(path, watcher)
     for path in exist:
         if view.zxids(path) is None:
             watches.add_data(path, watcher)
-        elif not told.of_data(path):
+        elif not triggered.has_data_watch(path):
             missed[Missed(NO_ZXID, CREATED, path)] = None
     for path in child:
         node = view.zxids(path)
         if node is None or node.pzxid > zxid:
-            if not told.of_children(path):
+            if not triggered.has_child_watch(path):
                 missed[Missed(NO_ZXID, DELETED if node is None else CHILDREN_CHANGED, path)] = None
         else:
             watches.add_children(path, watcher)
     return [*missed, *replayed]
 
 
-class _Told:
+class _Triggered:
     """Finds the one-shot watches that the replayed events already trigger in the client, and so need no extra event."""
 
     def __init__(self, replayed: Iterable[Missed]) -> None:
         self._events = {(event.event_type, event.path) for event in replayed}
 
-    def of_data(self, path: bytes) -> bool:
+    def has_data_watch(self, path: bytes) -> bool:
         """Return whether a replayed event triggers a data watch on `path`."""
         return any((event_type, path) in self._events for event_type in (CREATED, DATA_CHANGED, DELETED))
 
-    def of_children(self, path: bytes) -> bool:
+    def has_child_watch(self, path: bytes) -> bool:
         """Return whether a replayed event triggers a child watch on `path`."""
         return (CHILDREN_CHANGED, path) in self._events or (DELETED, path) in self._events
 
@@ -136,7 +136,7 @@ def _replay(
     """Return the events that persistent watches missed after `zxid`: in order from the history, or else synthesized."""
     changes = view.changes_after(zxid, [*persistent, *recursive])
     if changes is None:
-        return _made_up(view, zxid, persistent, recursive)
+        return _synthesize(view, zxid, persistent, recursive)
     exact, tops = set(persistent), PathIndex(recursive)
     missed: list[Missed] = []
     for change_zxid, event_type, path, might_read in changes:
@@ -145,11 +145,11 @@ def _replay(
             if might_read:
                 missed.append(Missed(change_zxid, event_type, path))
             elif might_read is None:
-                return _made_up(view, zxid, persistent, recursive)
+                return _synthesize(view, zxid, persistent, recursive)
     return missed
 
 
-def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list[bytes]) -> list[Missed]:
+def _synthesize(view: TreeView, zxid: int, persistent: list[bytes], recursive: list[bytes]) -> list[Missed]:
     """Derive events from the current tree, without the history, for every watched znode that changed after `zxid`.
 
     A deletion below a recursive watch shows only in the parent's pzxid. Recursive watches get no child events, so the
@@ -158,18 +158,18 @@ def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list
     events: dict[tuple[int, bytes], None] = {}
     for path in persistent:
         node = view.zxids(path)
-        if event_type := _what_became_of(node, zxid, children_count=False):
+        if event_type := _event_since(node, zxid, children_count=False):
             events[event_type, path] = None
         if node is not None and node.pzxid > zxid:
             events[CHILDREN_CHANGED, path] = None
     tops = PathIndex(recursive)
     for top in recursive:
         node = view.zxids(top)
-        if event_type := _what_became_of(node, zxid, children_count=True):
+        if event_type := _event_since(node, zxid, children_count=True):
             events[event_type, top] = None
         if node is not None and tops.at_or_above(top) == [top]:  # a nested watch is covered by the outer scan
             for path in view.changed_below(top, zxid):
-                events[_what_became_of(view.zxids(path), zxid, children_count=True), path] = None
+                events[_event_since(view.zxids(path), zxid, children_count=True), path] = None
     return [
         Missed(NO_ZXID, event_type, path)
         for event_type, path in events
@@ -183,15 +183,15 @@ def _may_have_gone(view: TreeView, path: bytes, zxid: int) -> bool:
     return above is None or above.pzxid > zxid
 
 
-def nearest_ancestors(path: bytes, most: int = 8) -> list[bytes]:
+def nearest_ancestors(path: bytes, limit: int = 8) -> list[bytes]:
     """Return up to `limit` ancestors of `path`, parent first.
 
     A missing znode cannot have been deleted after the `pzxid` of its nearest existing ancestor.
     """
-    return [path.rsplit(b"/", steps)[0] or b"/" for steps in range(1, min(most, path.count(b"/")) + 1)]
+    return [path.rsplit(b"/", steps)[0] or b"/" for steps in range(1, min(limit, path.count(b"/")) + 1)]
 
 
-def _what_became_of(node: NodeZxids | None, zxid: int, *, children_count: bool) -> int:
+def _event_since(node: NodeZxids | None, zxid: int, *, children_count: bool) -> int:
     """Return the event type for a znode's change after `zxid`, or 0. With `children_count`, child changes count too."""
     if node is None:
         return DELETED

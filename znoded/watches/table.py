@@ -26,7 +26,7 @@ _RECURSIVE = 8
 _IN_DATA_TABLE = _DATA | _PERSISTENT | _RECURSIVE
 _IN_CHILD_TABLE = _CHILDREN | _PERSISTENT
 
-_WAYS_OF_TYPE: dict[int, int] = {
+_MODES_OF_TYPE: dict[int, int] = {
     WatcherType.CHILDREN: _CHILDREN,
     WatcherType.DATA: _DATA,
     WatcherType.ANY: _DATA | _CHILDREN | _PERSISTENT | _RECURSIVE,
@@ -58,8 +58,8 @@ class Watches(Generic[W]):
     def __init__(self, pulse: Callable[[], None] = lambda: None) -> None:
         #: Called from loops that can take long, so that a busy member keeps sending heartbeats.
         self.pulse = pulse
-        self._ways: dict[W, dict[bytes, int]] = {}
-        self.watchers: Mapping[W, object] = self._ways
+        self._modes: dict[W, dict[bytes, int]] = {}
+        self.watchers: Mapping[W, object] = self._modes
         self._path_bytes: dict[W, int] = {}
         #: The estimated memory of all watches.
         self.memory_bytes = 0
@@ -91,82 +91,82 @@ class Watches(Generic[W]):
 
     def check(self, watcher_type: int, path: bytes, watcher: W) -> bool:
         """Return whether `watcher` has a watch of this type on exactly `path`. Raises KeyError for an unknown type."""
-        return bool(self._ways.get(watcher, {}).get(path, 0) & _WAYS_OF_TYPE[watcher_type])
+        return bool(self._modes.get(watcher, {}).get(path, 0) & _MODES_OF_TYPE[watcher_type])
 
     def remove(self, watcher_type: int, path: bytes, watcher: W) -> bool:
         """Remove a watch of this type on `path`, and return whether it existed. Raises KeyError for an unknown type."""
         if not self.check(watcher_type, path, watcher):
             return False
-        self._clear(_WAYS_OF_TYPE[watcher_type], path, watcher)
+        self._clear(_MODES_OF_TYPE[watcher_type], path, watcher)
         return True
 
     def drop(self, watcher: W) -> None:
         """Forget all watches of a connection that ended."""
         self.memory_bytes -= self.memory_of(watcher)
         self._path_bytes.pop(watcher, None)
-        for path, ways in self._ways.pop(watcher, {}).items():
+        for path, modes in self._modes.pop(watcher, {}).items():
             self.pulse()
-            self._leave_tables(ways, path, watcher)
+            self._leave_tables(modes, path, watcher)
             if self._counts_by_top is not None:
                 _count(self._counts_by_top, path, -1)
 
-    def _add(self, way: int, path: bytes, watcher: W) -> None:
-        ways_of_path = self._ways.get(watcher)
-        if ways_of_path is None:
-            ways_of_path = self._ways[watcher] = {}
+    def _add(self, mode: int, path: bytes, watcher: W) -> None:
+        modes_by_path = self._modes.get(watcher)
+        if modes_by_path is None:
+            modes_by_path = self._modes[watcher] = {}
             self._path_bytes[watcher] = 0
-        before = ways_of_path.get(path, 0)
+        before = modes_by_path.get(path, 0)
         if not before:
             self._path_bytes[watcher] += len(path)
             self.memory_bytes += WATCH_BYTES + 2 * len(path)
             if self._counts_by_top is not None:
                 _count(self._counts_by_top, path, 1)
-        ways_of_path[path] = before | way
-        if way & _IN_DATA_TABLE and not before & _IN_DATA_TABLE:
-            _hold(self._data, path, watcher)
+        modes_by_path[path] = before | mode
+        if mode & _IN_DATA_TABLE and not before & _IN_DATA_TABLE:
+            _add_watcher(self._data, path, watcher)
             self._data_count += 1
-        if way & _IN_CHILD_TABLE and not before & _IN_CHILD_TABLE:
-            _hold(self._children, path, watcher)
+        if mode & _IN_CHILD_TABLE and not before & _IN_CHILD_TABLE:
+            _add_watcher(self._children, path, watcher)
             self._children_count += 1
-        if way & _RECURSIVE & ~before:
+        if mode & _RECURSIVE & ~before:
             if path not in self._recursive:
                 self._recursive_paths.add(path)
                 self.memory_bytes += RECURSIVE_BYTES + 2 * len(path)
-            _hold(self._recursive, path, watcher)
+            _add_watcher(self._recursive, path, watcher)
 
-    def _clear(self, ways: int, path: bytes, watcher: W) -> None:
+    def _clear(self, modes: int, path: bytes, watcher: W) -> None:
         """Remove the watches of `watcher` on `path` whose modes are in the bit mask `modes`."""
-        ways_of_path = self._ways[watcher]
-        before = ways_of_path[path]
-        after = before & ~ways
+        modes_by_path = self._modes[watcher]
+        before = modes_by_path[path]
+        after = before & ~modes
         if after:
-            ways_of_path[path] = after
+            modes_by_path[path] = after
         else:
-            self._forget_path(path, watcher, ways_of_path)
+            self._forget_path(path, watcher, modes_by_path)
         self._leave_tables(before, path, watcher, after)
 
-    def _forget_path(self, path: bytes, watcher: W, ways_of_path: dict[bytes, int]) -> None:
+    def _forget_path(self, path: bytes, watcher: W, modes_by_path: dict[bytes, int]) -> None:
         """Remove `path` from the watcher's `modes_by_path` and from the usage counts, once its last watch is gone."""
         self.memory_bytes -= WATCH_BYTES + 2 * len(path)
         if self._counts_by_top is not None:
             _count(self._counts_by_top, path, -1)
-        if len(ways_of_path) > 1:
-            del ways_of_path[path]
+        if len(modes_by_path) > 1:
+            del modes_by_path[path]
             self._path_bytes[watcher] -= len(path)
         else:
-            del self._ways[watcher]
+            del self._modes[watcher]
             del self._path_bytes[watcher]
 
     def _leave_tables(self, before: int, path: bytes, watcher: W, after: int = 0) -> None:
         """Remove `watcher` from the tables that its watch modes `before` needed, and its modes `after` do not."""
         if before & _IN_DATA_TABLE and not after & _IN_DATA_TABLE:
-            _release(self._data, path, watcher)
+            _remove_watcher(self._data, path, watcher)
             self._data_count -= 1
         if before & _IN_CHILD_TABLE and not after & _IN_CHILD_TABLE:
-            _release(self._children, path, watcher)
+            _remove_watcher(self._children, path, watcher)
             self._children_count -= 1
         if before & _RECURSIVE & ~after:
-            _release(self._recursive, path, watcher)
+            _remove_watcher(self._recursive, path, watcher)
             if path not in self._recursive:
                 self._recursive_paths.discard(path)
                 self.memory_bytes -= RECURSIVE_BYTES + 2 * len(path)
@@ -179,16 +179,16 @@ class Watches(Generic[W]):
         A creation or deletion is two events: the node's own, then NODE_CHILDREN_CHANGED of its parent.
         """
         if event_type == _CHILDREN_CHANGED:
-            return list(self._meet(_CHILDREN, path))
+            return list(self._trigger(_CHILDREN, path))
         if path not in self._data and path not in self._children and not self._recursive:
             return []
-        told = self._meet(_DATA, path)
+        targets = self._trigger(_DATA, path)
         if self._recursive:
-            self._meet_above(path, told)
+            self._collect_recursive(path, targets)
         if event_type == _DELETED:
             # A watcher with both a data watch and a child watch is notified only once.
-            told |= self._meet(_CHILDREN, path)
-        return list(told)
+            targets |= self._trigger(_CHILDREN, path)
+        return list(targets)
 
     def fire_groups(self, event_type: int, path: bytes, lasting: Lasting[W]) -> list[tuple[W, ...]]:
         """Fire an event's watches, and return the watchers in groups that may overlap. Faster than `fire` in bulk.
@@ -196,64 +196,64 @@ class Watches(Generic[W]):
         `lasting` caches the groups, so events that match the same persistent watches share a tuple and do no work per
         watcher. It starts empty, and is valid until a watch is added or removed.
         """
-        met = []
+        matches = []
         if event_type != _CHILDREN_CHANGED:
-            met = [(_RECURSIVE, self._recursive, above) for above in self._recursive_paths.at_or_above(path)]
+            matches = [(_RECURSIVE, self._recursive, above) for above in self._recursive_paths.at_or_above(path)]
             if path in self._data:
-                met.append((_DATA, self._data, path))
+                matches.append((_DATA, self._data, path))
         if event_type in (_CHILDREN_CHANGED, _DELETED) and path in self._children:
-            met.append((_CHILDREN, self._children, path))
+            matches.append((_CHILDREN, self._children, path))
         groups = []
-        for way, table, watched in met:
-            group = lasting.get((way, watched))
+        for mode, table, watched in matches:
+            group = lasting.get((mode, watched))
             if group is None:
-                first = () if way == _RECURSIVE else tuple(self._meet(way, watched))
-                group = lasting[way, watched] = tuple(_watchers(table, watched))
+                first = () if mode == _RECURSIVE else tuple(self._trigger(mode, watched))
+                group = lasting[mode, watched] = tuple(_watchers(table, watched))
                 if len(first) > len(group):
                     group = first
             groups.append(group)
         return groups
 
-    def _meet(self, one_shot: int, path: bytes) -> dict[W, None]:
+    def _trigger(self, one_shot: int, path: bytes) -> dict[W, None]:
         """Return the data or child watchers of `path`, as `one_shot` selects, and remove their one-shot watches.
 
         There may be very many watchers, so they are removed in bulk rather than one at a time by `_clear`.
         """
         table, in_table = (self._data, _IN_DATA_TABLE) if one_shot == _DATA else (self._children, _IN_CHILD_TABLE)
-        told: dict[W, None] = dict.fromkeys(_watchers(table, path))
+        targets: dict[W, None] = dict.fromkeys(_watchers(table, path))
         staying: dict[W, None] = {}
-        for watcher in told:
-            ways_of_path = self._ways[watcher]
-            after = ways_of_path[path] & ~one_shot
+        for watcher in targets:
+            modes_by_path = self._modes[watcher]
+            after = modes_by_path[path] & ~one_shot
             if after:
-                ways_of_path[path] = after
+                modes_by_path[path] = after
             else:
-                self._forget_path(path, watcher, ways_of_path)
+                self._forget_path(path, watcher, modes_by_path)
             if after & in_table:
                 staying[watcher] = None
-        if len(staying) < len(told):
-            _keep(table, path, staying)
+        if len(staying) < len(targets):
+            _set_watchers(table, path, staying)
             if one_shot == _DATA:
-                self._data_count -= len(told) - len(staying)
+                self._data_count -= len(targets) - len(staying)
             else:
-                self._children_count -= len(told) - len(staying)
-        return told
+                self._children_count -= len(targets) - len(staying)
+        return targets
 
-    def _meet_above(self, path: bytes, told: dict[W, None]) -> None:
+    def _collect_recursive(self, path: bytes, targets: dict[W, None]) -> None:
         """Add the recursive watchers of all ancestors of `path` to `targets`, nearest ancestor first."""
         for ancestor in reversed(self._recursive_paths.at_or_above(path)):
             if ancestor != path:
-                told.update(dict.fromkeys(_watchers(self._recursive, ancestor)))
+                targets.update(dict.fromkeys(_watchers(self._recursive, ancestor)))
 
     # ---- counts and lists
 
     def count_of(self, watcher: W) -> int:
         """Return the number of paths that `watcher` watches, in any mode."""
-        return len(self._ways.get(watcher, ()))
+        return len(self._modes.get(watcher, ()))
 
     def usage_with(self, paths: Iterable[bytes], watcher: W) -> tuple[set[bytes], int, int]:
         """Return the `paths` that are new to `watcher`, and its path count and path bytes if it watched them too."""
-        watched, size_bytes = self._ways.get(watcher, ()), self._path_bytes.get(watcher, 0)
+        watched, size_bytes = self._modes.get(watcher, ()), self._path_bytes.get(watcher, 0)
         added: set[bytes] = set()
         for path in paths:
             if path not in watched and path not in added:
@@ -265,7 +265,7 @@ class Watches(Generic[W]):
         """Return the number of (path, watcher) pairs at and below the top-level znode named `top`."""
         if self._counts_by_top is None:
             self._counts_by_top = {}
-            for paths in self._ways.values():
+            for paths in self._modes.values():
                 self.pulse()
                 for path in paths:
                     _count(self._counts_by_top, path, 1)
@@ -296,16 +296,16 @@ class Watches(Generic[W]):
 
     def all(self) -> Iterator[tuple[W, bytes, bool, bool]]:
         """Yield (watcher, path, is persistent, is recursive) for every watched path of every watcher."""
-        for watcher, ways_of_path in self._ways.items():
+        for watcher, modes_by_path in self._modes.items():
             self.pulse()
-            for path, ways in ways_of_path.items():
-                yield watcher, path, ways >= _PERSISTENT, ways >= _RECURSIVE
+            for path, modes in modes_by_path.items():
+                yield watcher, path, modes >= _PERSISTENT, modes >= _RECURSIVE
 
     def data_paths_by_watcher(self) -> Iterator[tuple[W, Iterator[bytes]]]:
         """Yield each watcher that has data, persistent or recursive watches, with the paths of those watches."""
-        for watcher, ways_of_path in self._ways.items():
-            if any(ways & _IN_DATA_TABLE for ways in ways_of_path.values()):
-                yield watcher, (path for path, ways in ways_of_path.items() if ways & _IN_DATA_TABLE)
+        for watcher, modes_by_path in self._modes.items():
+            if any(modes & _IN_DATA_TABLE for modes in modes_by_path.values()):
+                yield watcher, (path for path, modes in modes_by_path.items() if modes & _IN_DATA_TABLE)
 
     def data_watchers_by_path(self) -> Iterator[tuple[bytes, tuple[W, ...]]]:
         """Yield each path that has data, persistent or recursive watches, with its watchers."""
@@ -326,7 +326,7 @@ def _watchers(table: _Table, path: bytes) -> Iterable[Any]:
     return held if type(held) is dict else (held,)
 
 
-def _hold(table: _Table, path: bytes, watcher: Hashable) -> None:
+def _add_watcher(table: _Table, path: bytes, watcher: Hashable) -> None:
     held = table.setdefault(path, watcher)
     if type(held) is dict:
         held[watcher] = None
@@ -334,7 +334,7 @@ def _hold(table: _Table, path: bytes, watcher: Hashable) -> None:
         table[path] = {held: None, watcher: None}
 
 
-def _release(table: _Table, path: bytes, watcher: Hashable) -> None:
+def _remove_watcher(table: _Table, path: bytes, watcher: Hashable) -> None:
     held = table[path]
     if type(held) is not dict:
         del table[path]
@@ -344,7 +344,7 @@ def _release(table: _Table, path: bytes, watcher: Hashable) -> None:
         (table[path],) = held
 
 
-def _keep(table: _Table, path: bytes, staying: dict[Any, None]) -> None:
+def _set_watchers(table: _Table, path: bytes, staying: dict[Any, None]) -> None:
     """Replace the watchers of `path` with `staying`, or delete the entry if that is empty."""
     if len(staying) > 1:
         table[path] = staying

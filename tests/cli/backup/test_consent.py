@@ -12,11 +12,11 @@ from tests.cli.running import Znoded
 from tests.tree.world import TreeHarness
 from tests.zab_raft.damage import flip_text
 from tests.zab_raft.members import JournalMember
-from znoded.cli.backup.other_members import Sign
+from znoded.cli.backup.other_members import ProbeResult
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.backup.znodes import BackupTree
 from znoded.member.offline_tree import read_copy
-from znoded.tree.proposals import new_roster
+from znoded.tree.proposals import new_membership
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Member
 from znoded.zab_raft.replica.recovery import rejoin
@@ -36,7 +36,7 @@ def original(tmp_path_factory):
     for path in (b"/kept", b"/damaged", b"/later", b"/last"):
         client.create(path)
     writer = JournalMember(data).start()
-    for command in (new_roster(0, MEMBERS.encode(), MEMBERS.text.encode()), *world.log):
+    for command in (new_membership(0, MEMBERS.encode(), MEMBERS.text.encode()), *world.log):
         writer.write(command)
     writer.stop()
     (data / "state/data.mdb").unlink()  # the journal's checkpoint, which is not a tree
@@ -57,8 +57,8 @@ def running(monkeypatch):
         monkeypatch.setattr(f"znoded.{module}.probe", lambda _path: None)
     numbers = set()
     monkeypatch.setattr(
-        "znoded.cli.backup.other_members.look_for",
-        lambda member: Sign(member, True, "") if member.number in numbers else None,
+        "znoded.cli.backup.other_members.probe_member",
+        lambda member: ProbeResult(member, True, "") if member.number in numbers else None,
     )
     return numbers
 

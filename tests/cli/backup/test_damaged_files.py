@@ -18,7 +18,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.zab_raft.damage import flip_byte, flip_stored_value, flip_text, is_noted, lose_log_tail
-from znoded.cli.backup.other_members import Sign
+from znoded.cli.backup.other_members import ProbeResult
 from znoded.member.offline_tree import read_stopped
 from znoded.zab_raft.errors import FileDamaged
 from znoded.zab_raft.replica.recovery import rejoin, repair
@@ -59,7 +59,7 @@ def no_probes(monkeypatch):
     """No damage here makes LMDB crash, and other tests may have the ports of the stopped members by now."""
     for module in "cli.backup.usable_data", "member.offline_tree", "zab_raft.replica.recovery.quorum_loss":
         monkeypatch.setattr(f"znoded.{module}.probe", lambda _path: None)
-    monkeypatch.setattr("znoded.cli.backup.recover.signs_of", lambda _members: [])
+    monkeypatch.setattr("znoded.cli.backup.recover.probe_members", lambda _members: [])
 
 
 def znodes(path):
@@ -175,7 +175,10 @@ def test_members_are_given_up_only_if_all_are_named_and_none_answers(originals, 
         assert znoded("recover", data, *options).status == 1
     with monkeypatch.context() as patch:
         for mode in "leader", "follower":
-            patch.setattr("znoded.cli.backup.recover.signs_of", lambda others, mode=mode: [Sign(others[1], True, mode)])
+            patch.setattr(
+                "znoded.cli.backup.recover.probe_members",
+                lambda others, mode=mode: [ProbeResult(others[1], True, mode)],
+            )
             refused = znoded("recover", data, "--give-up", "2,3")
             assert (refused.status, "member 3" in refused.err, mode in refused.err) == (1, True, True)
             assert ("znoded status" in refused.err) == (mode == "follower")

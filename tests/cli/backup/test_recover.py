@@ -21,7 +21,7 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_for_text, wait_for_value
 from tests.tree.tables import Checkpoint
 from tests.tree.world import TreeHarness
-from znoded.cli.backup.other_members import look_for, signs_of
+from znoded.cli.backup.other_members import probe_member, probe_members
 from znoded.command import main
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.options import TreeOptions
@@ -185,7 +185,7 @@ def words_server(answer: bytes) -> tuple[socket.socket, str]:
 def test_a_member_is_found_by_what_it_tells_clients_when_its_peers_cannot_reach_it() -> None:
     server, address = words_server(b"Zookeeper version: 3.9.5\nZxid: 0x5\nMode: leader\nNode count: 5\n")
     with server:
-        sign = look_for(Member(2, closed_address(), address))
+        sign = probe_member(Member(2, closed_address(), address))
     assert sign is not None
     assert sign.mode == "leader"
     assert not sign.peer_answers
@@ -195,12 +195,12 @@ def test_a_member_is_found_by_what_it_tells_clients_when_its_peers_cannot_reach_
 def test_what_listens_for_clients_and_says_nothing_may_be_a_balancer() -> None:
     server, address = words_server(b"HTTP/1.1 400 Bad Request\r\n\r\n")
     with server:
-        assert look_for(Member(2, closed_address(), address)) is None
+        assert probe_member(Member(2, closed_address(), address)) is None
 
 
 def test_a_member_that_is_gone_gives_no_sign() -> None:
-    assert look_for(Member(2, closed_address(), closed_address())) is None
-    assert look_for(Member(2, closed_address(), "")) is None
+    assert probe_member(Member(2, closed_address(), closed_address())) is None
+    assert probe_member(Member(2, closed_address(), "")) is None
 
 
 def closed_address() -> str:
@@ -269,7 +269,7 @@ def test_every_member_is_looked_for_and_either_address_is_enough(monkeypatch: py
             raise TimeoutError
         return answers[address.port]
 
-    monkeypatch.setattr("znoded.cli.backup.other_members.ask_word", ask_word)
+    monkeypatch.setattr("znoded.cli.backup.other_members.send_word", ask_word)
     members = [Member(n, f"127.0.0.1:1{n}", f"127.0.0.1:2{n}" * (n != 6)) for n in range(2, 8)]
-    found = [(each.member.number, each.peer_answers, each.mode) for each in signs_of(members)]
+    found = [(each.member.number, each.peer_answers, each.mode) for each in probe_members(members)]
     assert found == [(3, True, ""), (4, False, "follower"), (5, False, "observer"), (6, True, "")]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.in_memory import Clock
-from znoded.cli.backup.file_sets import meta_if_whole
+from znoded.cli.backup.file_sets import meta_if_intact
 from znoded.cli.backup.replacement import Replacement
 from znoded.zab_raft.errors import DirectoryError, DirectoryLocked
 from znoded.zab_raft.membership import standing
@@ -49,7 +49,7 @@ def test_an_interrupted_exchange_lets_no_server_start_and_is_finished(tmp_path):
             each.write_text("old")
         with suppress(OSError, DirectoryError):
             places = exchange(data, syncs)
-        meta = meta_if_whole(str(data))
+        meta = meta_if_intact(str(data))
         outcomes.add([old, None, new].index(meta))
         assert meta != old or [each.read_text() for each in files] == ["old"] * 2
         if meta != new:

@@ -10,9 +10,9 @@ from tests.cli.running import Znoded
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.cluster import address_checks
-from znoded.cli.cluster.address_checks import Published, fitted_lines, probed, published_at_hosts
+from znoded.cli.cluster.address_checks import Published, adjust_server_lines, probe_addresses, published_at_hosts
 from znoded.cli.connection.zk_client import Connection
-from znoded.common.word_client import ask_word
+from znoded.common.word_client import send_word
 from znoded.zab_raft.membership.server_lines import parse_operator_line
 
 PORTS = {
@@ -32,9 +32,9 @@ def only_loopback(monkeypatch):
     def ask(address, *rest):
         if address.host != "127.0.0.1":
             raise socket.gaierror
-        return ask_word(address, *rest)
+        return send_word(address, *rest)
 
-    monkeypatch.setattr(address_checks, "ask_word", ask)
+    monkeypatch.setattr(address_checks, "send_word", ask)
 
 
 def cluster(ports, *ends):
@@ -75,7 +75,7 @@ def test_an_ordinary_cluster_has_no_warning(published):
 def test_a_warning_has_the_lines_that_mend_it(published, fault, mended):
     ((_, message),) = published.warnings()
     assert fault in message
-    lines = fitted_lines(published, shlex.split(message.partition("members add")[2]), [])
+    lines = adjust_server_lines(published, shlex.split(message.partition("members add")[2]), [])
     published.members.update({each.number: each for each in map(parse_operator_line, lines)})
     assert (published.addresses, published.warnings()) == (mended, [])
 
@@ -84,13 +84,15 @@ def test_a_forwarded_port_is_not_closed(capsys):
     with socket.socket() as forwarder:
         forwarder.bind(("127.0.0.1", 0))
         end = f";127.0.0.1:{forwarder.getsockname()[1]}"
-        assert probed(cluster("plain down", end, end)).closed == [1]
+        assert probe_addresses(cluster("plain down", end, end)).closed == [1]
         with pytest.raises(click.ClickException, match=r"is closed.*--force"):
-            fitted_lines(cluster("plain", ""), [f"server.1=m1:2888{end}"], [])
-        assert fitted_lines(cluster("plain", ";2181"), [f"server.1=m1:2888{end}"], []) == [f"server.1=m1:2888{end}"]
+            adjust_server_lines(cluster("plain", ""), [f"server.1=m1:2888{end}"], [])
+        assert adjust_server_lines(cluster("plain", ";2181"), [f"server.1=m1:2888{end}"], []) == [
+            f"server.1=m1:2888{end}"
+        ]
         assert "is closed" in capsys.readouterr().err
         forwarder.listen()
-        assert probed(cluster("plain", end)).closed == []
+        assert probe_addresses(cluster("plain", end)).closed == []
 
 
 @pytest.mark.parametrize(
@@ -108,22 +110,22 @@ def test_a_forwarded_port_is_not_closed(capsys):
     ],
 )
 def test_a_line_is_fitted_to_the_other_members(end, line, clients):
-    lines = fitted_lines(cluster("tls tls", end, end), [line], [])
+    lines = adjust_server_lines(cluster("tls tls", end, end), [line], [])
     assert {each.number: each.client for each in map(parse_operator_line, lines)} == clients
 
 
 def test_a_new_voter_follows_members_that_publish_only_their_plain_ports():
-    (line,) = fitted_lines(cluster("both both", ";2181", ";2181"), ["server.3=m3:2888"], [])
+    (line,) = adjust_server_lines(cluster("both both", ";2181", ";2181"), ["server.3=m3:2888"], [])
     assert parse_operator_line(line).client == "m3:2181"
 
 
 def test_a_first_address_of_the_wrong_kind_is_refused():
     with pytest.raises(click.ClickException, match="takes no TLS clients"):
-        fitted_lines(cluster("both both", "", ""), ["server.1=m1:2888;2181", "server.2=m2:2888;2281"], [])
+        adjust_server_lines(cluster("both both", "", ""), ["server.1=m1:2888;2181", "server.2=m2:2888;2281"], [])
 
 
 def test_a_first_list_that_suits_one_kind_of_client_gets_a_warning(capsys):
-    assert fitted_lines(cluster("both", ""), ["server.1=m1:2888;2181"], []) == ["server.1=m1:2888;2181"]
+    assert adjust_server_lines(cluster("both", ""), ["server.1=m1:2888;2181"], []) == ["server.1=m1:2888;2181"]
     assert "takes no TLS clients" in capsys.readouterr().err
 
 
@@ -138,8 +140,8 @@ def test_the_kinds_of_a_real_members_ports(tmp_path, is_unified):
         znoded, add = Znoded(server.address), ("members", "add", "--force", "--data-dir", server.data_dir)
         wait_until(lambda: znoded(*add, f"server.1={peer};{server.address}").status == 0)
         without_admin = Connection(server.address)
-        without_admin.ask_cluster_id()
-        assert bool(probed(published_at_hosts(without_admin)).warnings()) != is_unified
+        without_admin.query_cluster_id()
+        assert bool(probe_addresses(published_at_hosts(without_admin)).warnings()) != is_unified
         assert ("takes no TLS clients" in znoded.ok("status")) != is_unified
         znoded.ok(*add, f"server.1={peer};{server.admin_port}")
         assert f"{server.admin_port} of member 1 takes no" in znoded.ok("status")

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from znoded.cli.cluster.rebalance_plan import SCORE_MOST, Load, Plan, excess, shares
+from znoded.cli.cluster.rebalance_plan import MAX_SCORE, Load, Plan, excess, shares
 
 
 class Client:
@@ -37,7 +37,7 @@ def run(seed, members, groups, spares_ephemerals=False):
         if not (step := plan.next_step({number: Load(len(each), each) for number, each in at.items()})):
             return [len(each) for each in at.values()], made, plan
         assert len(step) <= 20
-        plan.moved(step, {name: clients[name].reconnect() for name in step})
+        plan.record_step(step, {name: clients[name].reconnect() for name in step})
     raise AssertionError("it does not end")
 
 
@@ -68,7 +68,7 @@ def test_excess(counts, expected):
 def test_after_a_rolling_restart_the_counts_become_even():
     runs = [run(seed, 3, [(21, 1, ALL, "nothing"), (9, 2, ALL, "nothing")]) for seed in SEEDS]
     assert {tuple(counts) for counts, _, _ in runs} == {(10, 10, 10)}
-    assert max(each.closes for _, clients, _ in runs for each in clients) <= SCORE_MOST
+    assert max(each.closes for _, clients, _ in runs for each in clients) <= MAX_SCORE
     assert sum(plan.closed_count for _, _, plan in runs) / len(runs) < 30
 
 
@@ -138,7 +138,7 @@ def test_sessions_take_turns_in_the_order_of_what_they_hold(spares, back, expect
     holds = {"l": "locks", "e": "ephemerals", "a": "nothing", "b": "nothing"}
     while step := plan.next_step({1: Load(90 - len(closed), holds), 2: Load(0, {})}):
         closed += "".join(step)
-        plan.moved(step, dict.fromkeys(step, back))
+        plan.record_step(step, dict.fromkeys(step, back))
     assert (closed, plan.closed_count, plan.bounced_count) == (expected, len(closed), len(closed) * (back == 1))
     assert plan.unreached == {2} - {back}
 
@@ -147,17 +147,17 @@ def test_sessions_take_turns_in_the_order_of_what_they_hold(spares, back, expect
 def test_it_gives_up_after_ten_vain_closes_for_each_other_member_and_three_steps(counts, step_size, steps):
     plan, made = Plan(0.1, step_size, spares_ephemerals=False), 0
     for more in 3, 2, 1:
-        plan.moved(plan.next_step(loads(counts[0] + more, *counts[1:])), {})
+        plan.record_step(plan.next_step(loads(counts[0] + more, *counts[1:])), {})
     while step := plan.next_step(loads(*counts, prefix=f"{made}-")):
-        plan.moved(step, {})
+        plan.record_step(step, {})
         made += 1
     assert (made, plan.closed_count, plan.unreached) == (steps, 0, set())
 
 
 def test_without_an_unreached_member_only_the_sessions_that_came_back_stay_excluded():
     plan = Plan(0.1, 5, spares_ephemerals=False)
-    for _ in range(SCORE_MOST):
-        plan.moved({"moves": 1, "returns": 1}, {"moves": None, "returns": 1})
+    for _ in range(MAX_SCORE):
+        plan.record_step({"moves": 1, "returns": 1}, {"moves": None, "returns": 1})
     step = plan.next_step(
         {1: Load(17, dict.fromkeys(("returns", "moves"), "nothing")), 2: Load(10, {}), 3: Load(3, {})}
     )

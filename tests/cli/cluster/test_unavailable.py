@@ -14,8 +14,8 @@ ROW = {"name": "member 3", "member": 3, "error": None, "client_addresses": [], "
 LEADERLESS = {"mode": "follower", "problem": "not serving: no leader", "not_serving": "no leader"}
 DOWN = {"problem": "not connected"}
 REFUSING = {"problem": f"not connected: {HANDSHAKE_FAILS}: different secrets"}
-SILENT = {"problem": "client port: no answer", "is_unasked": True}
-EXPIRED = {"problem": "client port: your client certificate has expired", "is_unasked": True}
+SILENT = {"problem": "client port: no answer", "is_unreachable": True}
+EXPIRED = {"problem": "client port: your client certificate has expired", "is_unreachable": True}
 CUT_OFF = {"problem": "client port: it is not serving: no quorum"}
 
 
@@ -32,7 +32,7 @@ def test_a_member_without_a_membership_gives_its_own_reason(listed):
 )
 def test_voters_that_answer_a_member_are_not_lost(others, is_lost):
     members = [MemberView(number, None, **each) for number, each in enumerate((LEADERLESS, *others))]
-    assert why_unavailable(ClusterView(members, term=2, asked=0)).startswith("no quorum") == is_lost
+    assert why_unavailable(ClusterView(members, term=2, queried=0)).startswith("no quorum") == is_lost
 
 
 @pytest.mark.parametrize(

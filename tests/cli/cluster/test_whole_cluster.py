@@ -14,7 +14,7 @@ from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.admin.client_addresses import MAX_SESSIONS
 from znoded.cli.connection.admin_client import admin_client
-from znoded.status.survey_messages import ANSWER_BYTES, QUESTION_BYTES
+from znoded.status.survey_messages import ANSWER_BYTES, MAX_QUERY_BYTES
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +68,7 @@ def test_the_address_of_every_client(servers, znoded):
 
 def test_a_page_of_sessions_fits_into_one_survey():
     longest = f"[{':'.join(['ffff'] * 8)}]:65535"
-    assert len(json.dumps(bytes(8 * MAX_SESSIONS).hex())) <= QUESTION_BYTES
+    assert len(json.dumps(bytes(8 * MAX_SESSIONS).hex())) <= MAX_QUERY_BYTES
     assert len(json.dumps(dict.fromkeys(range(MAX_SESSIONS), longest))) <= ANSWER_BYTES
 
 

@@ -133,7 +133,7 @@ def test_an_address_that_changes_its_cluster_gets_no_login(production, trial, wa
 def test_only_a_waiting_command_follows_a_cluster_that_was_replaced_as_a_whole(production, trial, capsys):
     with Tap(production.port) as port:
         connection, writer = Connection(port.address), Connection(port.address)
-        assert connection.ask_cluster_id() == writer.ask_cluster_id()
+        assert connection.query_cluster_id() == writer.query_cluster_id()
         port.target = trial.port
         with connection.open(waits=True) as client:
             assert client.get("/name")[0] == b"trial"
@@ -146,7 +146,7 @@ def test_the_login_of_a_profile_follows_only_the_profile_to_a_new_cluster(produc
     with Tap(production.port) as own, Tap(production.port) as tunnel:
         (profile := tmp_path / "p.toml").write_text(f"hosts = '{own.address}'\nauth = 'digest:ann:secret'")
         connection = connection_of({"profile": str(profile), "hosts": tunnel.address})
-        connection.ask_cluster_id()
+        connection.query_cluster_id()
         tunnel.target = trial.port
         with pytest.raises(click.ClickException, match="different clusters"), connection.open(waits=True):
             pass

@@ -14,7 +14,7 @@ from cryptography.x509 import load_pem_x509_certificate
 from tests.cli.running import Znoded
 from znoded.cli.connection.tls_settings import Store, TlsSettings
 from znoded.cli.server.cluster_directory import read_cluster
-from znoded.config.values import places_of
+from znoded.config.values import bind_addresses
 
 
 @pytest.fixture(scope="module")
@@ -26,8 +26,8 @@ def directory(tmp_path_factory):
 
 def test_listeners_are_parsed_as_the_server_does():
     listen = ["unix:/run/2181", "tcp:21810:backlog=2181", "[::1]:1", "tcp:2:interface=zk2181", "", 5]
-    assert places_of(listen) == [(21810, ""), (1, "::1"), (2, "zk2181")]
-    assert places_of(":3") == [(3, "")]
+    assert bind_addresses(listen) == [(21810, ""), (1, "::1"), (2, "zk2181")]
+    assert bind_addresses(":3") == [(3, "")]
 
 
 def test_only_a_missing_file_is_left_to_the_servers(directory):

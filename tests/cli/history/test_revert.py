@@ -415,8 +415,10 @@ class TestHistoryLimit:
     @pytest.mark.parametrize(("count", "is_kept"), [(10, True), (25, False)])
     def test_with_an_unknown_limit_the_history_decides_afterwards(self, znoded, client, count, is_kept):
         self.fill(client, count)
-        ask = history_limit.HistoryLimit._ask
-        with patch.object(history_limit.HistoryLimit, "_ask", lambda *each: ask(*each) | {"history_limit_bytes": None}):
+        ask = history_limit.HistoryLimit._fetch_status
+        with patch.object(
+            history_limit.HistoryLimit, "_fetch_status", lambda *each: ask(*each) | {"history_limit_bytes": None}
+        ):
             message = znoded("rm", "-r", "/a").err
         assert message.startswith("it may not be possible to undo this")
         assert ("znoded revert" in message, "after all" in message) == (is_kept, not is_kept)

@@ -72,7 +72,7 @@ def sim(monkeypatch):
 def job(monkeypatch, sim):
     job = Job(sim)
     connection = SimpleNamespace(hosts="a", open=job.open)
-    monkeypatch.setattr(holder, "by_hosts", lambda _: connection)
+    monkeypatch.setattr(holder, "prefer_hosts", lambda _: connection)
     monkeypatch.setattr(holder, "subprocess", SimpleNamespace(Popen=job.popen))
     monkeypatch.setattr(holder, "select", SimpleNamespace(poll=job.poll, POLLIN=select.POLLIN))
     monkeypatch.setattr(holder_process, "run_holder", job.run_holder)
@@ -97,7 +97,7 @@ def test_the_lock_is_held_until_the_background_processes_end(sim, job, end):
     assert job.orders()[-1][:2] == (signal.SIGINT, True)
     job.report(Report.IN_BACKGROUND, 5)
     job.caller.detach.assert_called_once_with(5)
-    assert job.caller.step_aside.called
+    assert job.caller.leave_group.called
     assert any("__WRIT__" in each for each in sim.children(LOCK)), "Curator's readers wait for it"
     sim.sleep(13)
     assert (job.is_free(), job.is_killed) == (False, False)

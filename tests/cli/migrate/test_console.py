@@ -56,7 +56,7 @@ def test_a_run_goes_on_when_its_output_fails(resume, capsys):
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "w", encoding="utf-8") as broken, redirect_stdout(broken):
-        resume(lambda terminal: (terminal.say("<lost>"), terminal.warn("<after>")))
+        resume(lambda terminal: (terminal.echo("<lost>"), terminal.warn("<after>")))
     assert marks(capsys.readouterr().err) == ["after"]
 
 

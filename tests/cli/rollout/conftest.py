@@ -12,6 +12,6 @@ def scripted(tmp_path, monkeypatch):
     cluster = Cluster(tmp_path)
     monkeypatch.setattr(survey, "connection_of", cluster.connection_of)
     monkeypatch.setattr(survey, "connect", cluster.connect)
-    monkeypatch.setattr(survey, "ask_server", lambda dial, _host, _question: dial())
+    monkeypatch.setattr(survey, "query_server", lambda dial, _host, _question: dial())
     monkeypatch.setattr(survey, "in_background", at_once)
     return cluster

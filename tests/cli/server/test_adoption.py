@@ -8,7 +8,7 @@ import pytest
 
 from tests.cli.server.directory import edit
 from tests.config.messages import mentions
-from znoded.cli.server.adoption import adopted, listed_servers, read_configs
+from znoded.cli.server.adoption import derive_cluster_file, listed_servers, read_configs
 from znoded.cli.server.pki import Pki, write_file
 
 PKI = Pki(Path())
@@ -29,7 +29,7 @@ def without_settings(in_cluster_directory):
 
 
 def description():
-    return tomllib.loads(adopted(PKI))
+    return tomllib.loads(derive_cluster_file(PKI))
 
 
 def test_unedited_bundles_need_no_settings(capsys):
@@ -105,4 +105,4 @@ def test_a_bundle_that_cannot_be_adopted_is_named():
     ]:
         Path(SECOND).write_text(text)
         with pytest.raises(click.ClickException, match=named):
-            adopted(PKI)
+            derive_cluster_file(PKI)

@@ -246,6 +246,6 @@ def test_an_installed_package_has_the_templates_among_its_files(quick_path, monk
     paths = [metadata.PackagePath(each) for each in ("other/unit", "share/conf/unit")]
     paths[1].dist = metadata.Distribution.at(quick_path / "znoded.dist-info")
     monkeypatch.setattr(metadata, "files", {"znoded": paths}.get)
-    assert bundles.packaged("unit") == "text"
+    assert bundles.read_template("unit") == "text"
     with pytest.raises(click.ClickException, match="conf/gone"):
-        bundles.packaged("gone")
+        bundles.read_template("gone")

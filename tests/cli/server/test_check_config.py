@@ -117,7 +117,7 @@ def test_a_full_disk_passes_and_a_read_only_one_does_not(check, monkeypatch, err
 def test_a_backup_directory_that_hangs_does_not_hold_up_the_start(check, monkeypatch):
     ended = threading.Event()
     monkeypatch.setattr(machine_checks, "BACKUP_TIMEOUT_S", 0.01)
-    monkeypatch.setattr(machine_checks, "_why_not_directory", lambda path: path == "/nfs" and ended.wait())
+    monkeypatch.setattr(machine_checks, "_why_unwritable", lambda path: path == "/nfs" and ended.wait())
     status, said = check("backup.destination = '/nfs'", "--strict")
     ended.set()
     assert (status, "/nfs does not answer" in said) == (0, True)

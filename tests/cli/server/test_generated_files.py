@@ -9,7 +9,7 @@ import pytest
 from tests.cli.server.directory import contents
 from tests.config.messages import mentions
 from tests.support.server_process import ROOT
-from znoded.cli.server.bundles import installer, packaged
+from znoded.cli.server.bundles import installer, read_template
 from znoded.cli.server.generated_files import GeneratedFiles, update_installer
 
 RELEASE_0_6 = "3efb299d"
@@ -116,7 +116,7 @@ def test_the_unedited_files_of_0_6_are_replaced(quick_path):
         assert update(quick_path, name, "new") == [name]
     old = released("install-bundle.sh").replace("@NAME@", "member-7")
     (path := quick_path / "member-7/install.sh").parent.mkdir()
-    for stored, expected in (old + EDIT, old + EDIT), (old, installer("member-7", packaged)):
+    for stored, expected in (old + EDIT, old + EDIT), (old, installer("member-7", read_template)):
         path.write_text(stored)
         update_installer(path.parent)
         assert path.read_text() == expected

@@ -85,7 +85,7 @@ class Run:
     def __init__(self, seed, hosts, client):
         self.random, self.client, self.znoded = Random(seed), client, Znoded(hosts)
         self.connection = Connection(hosts, auth="digest:bob:pw")
-        self.connection.ask_cluster_id()
+        self.connection.query_cluster_id()
         self.history = self.connection.admin_if_found() if self.connection.is_znoded else None
         self.tree, self.states = {"/": Node(b"", OPEN)}, []
 

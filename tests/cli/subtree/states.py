@@ -3,7 +3,7 @@
 from tests.cli.scene import acl, short
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.conditional_writes import Action
-from znoded.cli.subtree.plan import BLANK_STAT
+from znoded.cli.subtree.plan import EMPTY_STAT
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.tree.acl import digest_id
 
@@ -15,7 +15,7 @@ CONTAINER, TTL_MS = 0, 60_000
 
 def node(value="", entries="all", *, kind=None, counter=0, children=0, **stat):
     fields = {"czxid": 7, "ctime": 70, "cversion": 2 * max(counter, children) - children, "num_children": children}
-    return Znode("", BLANK_STAT._replace(**fields | stat), value.encode(), acl(entries), kind)
+    return Znode("", EMPTY_STAT._replace(**fields | stat), value.encode(), acl(entries), kind)
 
 
 EPHEMERAL = node(ephemeral_owner=99)

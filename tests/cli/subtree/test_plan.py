@@ -14,7 +14,7 @@ def difference(then, now, skip_denied=False):
 
 
 def plan(then, now, root="/", above="all"):
-    (found := difference(then, now)).keep_counters({}, 100)
+    (found := difference(then, now)).plan_counters({}, 100)
     return Plan(found, AS_ANN, root, None, node("", above)._replace(path="/"))
 
 
@@ -91,7 +91,7 @@ def test_a_counter_passes_every_number_that_was_given_out():
         (None, None, "n-0000000004", 0, None),
     ]:
         found = difference({"/q": old, f"/q/{child}": "" if child else None}, {"/q": now})
-        found.keep_counters({"/q": highest}, 20)
+        found.plan_counters({"/q": highest}, 20)
         assert found.counters == ({"/q": expected} if expected else {}), (old, now, child)
 
 
@@ -176,7 +176,7 @@ def test_deleted_only_creates_what_is_missing_and_names_what_differs():
     left = "/a/acl /a/hidden /a/owner /a/value"
     assert changes(found) == {"created": "/a/kept/x/y /a/q/job", "acls": "/a/half", "left": left}
     assert (found.guarded, sorted(found.replaced)) == (["/a/half"], ["/a/half", "/a/kept/x/y", "/a/q", "/a/q/job"])
-    found.keep_counters({}, 100)
+    found.plan_counters({}, 100)
     assert found.counters == {"/a/q": (3, 9)}
 
 

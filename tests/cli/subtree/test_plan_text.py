@@ -13,7 +13,7 @@ from znoded.cli.subtree.plan import Difference, Plan
 
 
 def difference(then, now):
-    (found := Difference(state(then), state(now), skip_denied=False)).keep_counters({}, 100)
+    (found := Difference(state(then), state(now), skip_denied=False)).plan_counters({}, 100)
     return found
 
 

@@ -89,7 +89,7 @@ def limit_of(limit_bytes, oldest=None, is_proxy=False):
 
 def test_a_change_needs_room_beside_one_segment_and_one_block():
     for limit_bytes, room_bytes in (None, 768 * KIB), (2 * MIB, 1664 * KIB), (64 * MIB, 63 * MIB - 128 * KIB):
-        assert [limit_of(limit_bytes).has_room(room_bytes + more) for more in (0, 1)] == [True, False]
+        assert [limit_of(limit_bytes).can_hold(room_bytes + more) for more in (0, 1)] == [True, False]
     assert [limit_of(MIB).is_exceeded(MIB + more) for more in (0, 1)] == [False, True]
     sizes = MIB, 9 * MIB
     warnings = [
@@ -160,7 +160,7 @@ def record(path):
 
 def test_each_write_records_its_znode_before_and_after(monkeypatch):
     def size(then, now):
-        (difference := Difference(state(then), state(now), skip_denied=False)).keep_counters({}, 9)
+        (difference := Difference(state(then), state(now), skip_denied=False)).plan_counters({}, 9)
         tree, plan = LiveTree(Connection("h:1/chroot"), None), Plan(difference, AS_ANN, "/")
         return change_size.revert_bytes(tree, plan, difference.then, difference.now)
 

@@ -34,7 +34,7 @@ def undone(before, after, now, *, old=None, root="/", skip_denied=True, **fields
 
 
 def steps(*arguments, **options):
-    (found := undone(*arguments, **options)).keep_counters({}, 100)
+    (found := undone(*arguments, **options)).plan_counters({}, 100)
     return writes(Plan(found, AS_ANN, "/")) + [f"leave {path}" for path in sorted(found.left)]
 
 
@@ -112,7 +112,7 @@ def test_a_refilled_parent_gets_its_counter_and_only_written_znodes_are_guarded(
     after = {"/s/acl": node("", "ann"), "/s/new": new(), "/s/value": "2"}
     old = before | {"/q": node(counter=9), "/s": node(counter=5)}
     found = undone(before, after, after | {"/q": new("theirs", counter=2), "/r": "", "/s": new()}, old=old)
-    found.keep_counters({}, 100)
+    found.plan_counters({}, 100)
     assert (found.counters, sorted(found.replaced)) == ({"/q": (3, 9)}, ["/q", "/q/job", "/r/job"])
     assert (sorted(found.guarded), found.is_move) == (list(after), False)
 

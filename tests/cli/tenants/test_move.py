@@ -34,7 +34,7 @@ def is_writable(server):
 def source(memory_network, monkeypatch):
     monkeypatch.setattr(in_memory, "front_end_handlers", handlers_with_moves)
     monkeypatch.setattr("znoded.cli.tenants.move.time", memory_network.clock)
-    monkeypatch.setattr("znoded.tenants.routes.TURN_S", 3600)
+    monkeypatch.setattr("znoded.tenants.routes.TIME_SLICE_S", 3600)
     server = memory_network.start()
     assert at(server, "tenant", "set", "shop").status == at(server, "create", "/shop/a", "value").status == 0
     return server

@@ -15,7 +15,7 @@ from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from znoded.cli.subtree.dump_format import parse_dump
 from znoded.cli.subtree.dump_writer import temporary_dump
 from znoded.cli.subtree.limits import MAX_DEPTH
-from znoded.cli.subtree.plan import BLANK_STAT, Refusal
+from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.znodes import source_directory
 from znoded.cli.znodes.exclusions import Exclusions
@@ -304,7 +304,7 @@ class TestCommand(Chrooted):
 
     def test_a_temporary_dump_prunes_nothing(self, znoded, client):
         client.create("/a/other/child", makepath=True)
-        dump = Path(temporary_dump("undo", "/a", [(Znode("/a/saved", BLANK_STAT, b"1"), False)]))
+        dump = Path(temporary_dump("undo", "/a", [(Znode("/a/saved", EMPTY_STAT, b"1"), False)]))
         assert znoded.json("apply", "/a", dump, "--prune")["leave"] == [{"path": "/a", "reason": "a partial dump"}]
         assert set(state(client, "/a")) == {"", "/other", "/other/child", "/saved"}
 

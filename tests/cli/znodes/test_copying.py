@@ -68,7 +68,7 @@ def test_counters_are_kept_up_to_a_limit_or_given_up_when_asked(scene, monkeypat
     assert scene.run("cp", "-r", "/a", "/b", "--max-sequence-steps", 3).err == ["/b 4"]
     scene.run("cp", "/a/near", "/leaf")
     assert [scene.counter(path) for path in ("/b", "/b/near", "/leaf")] == [1, 3, 3]
-    monkeypatch.setattr(copying, "SEQUENCE_STEPS_MOST", 3)
+    monkeypatch.setattr(copying, "MAX_SEQUENCE_STEPS", 3)
     assert scene.refusal("mv", "/a", "/c") == ["/a 7"]
     scene.run("mv", "/a", "/c", "--allow-sequence-reuse")
     scene.run("mv", "/b", "/d")

@@ -39,7 +39,7 @@ def test_the_server_a_client_and_the_history_give_the_same(server, monkeypatch, 
         patch.setattr(Server, "admin_urls", lambda _: iter(()))  # as with ZooKeeper
         walked = hosts(*arguments)
     assert both(*arguments, "--at", server.revision) == walked
-    monkeypatch.delattr(du, "_walked")
+    monkeypatch.delattr(du, "_walk_sizes")
     assert both(*arguments) == hosts(*arguments) == walked
     assert walked.status == (ANN[1] not in options)
 
@@ -95,7 +95,7 @@ def test_progress_is_skipped_and_a_broken_or_refused_count_is_named(server):
 def test_what_is_not_listed_is_counted(server, monkeypatch):
     monkeypatch.setattr(du, "TERMINAL_ROWS", 1)
     znoded = Znoded(admin_port=server.admin_port)
-    assert facts(znoded("du", "/app", *ANN, terminal=True).err) == [f"2 {du.ROWS_MOST}"]
+    assert facts(znoded("du", "/app", *ANN, terminal=True).err) == [f"2 {du.MAX_ROWS}"]
     assert znoded.json("du", "/app", *ANN, terminal=True)["omitted"] == 0
     server.rewrite("/znode/sizes", lambda report: report | {"denied_count": 4})
     assert facts(znoded("du", "/app").err) == ["/app/secret", "/app 3"]

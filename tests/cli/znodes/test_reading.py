@@ -99,7 +99,7 @@ def test_a_walk_passes_a_znode_that_vanishes_or_is_closed_before_its_listing(sce
 
 
 def test_a_hint_has_limits_and_names_only_a_readable_znode(scene, monkeypatch):
-    monkeypatch.setattr(tree_reader, "MAX_SLIPS", 2)
+    monkeypatch.setattr(tree_reader, "MAX_TYPOS", 2)
     monkeypatch.setattr(tree_reader, "PAGE_CHILDREN", 2)
     scene.put({"/one/two/three": "", "/hidden": ("", "bob")})
     for typed, hint in ("/One/two/Three", " /one/two/three"), ("/One/Two/Three", ""), ("/Hidden", ""):

@@ -39,7 +39,7 @@ def test_entries_are_in_the_order_of_a_walk_and_links_are_grouped_by_file(tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("limit", "enough"), [("MAX_ZNODES", 7), ("MAX_BYTES", 16), ("VALUE_BYTES_MOST", 5), ("MAX_REPEATED_ZNODES", 2)]
+    ("limit", "enough"), [("MAX_ZNODES", 7), ("MAX_BYTES", 16), ("MAX_VALUE_BYTES", 5), ("MAX_REPEATED_ZNODES", 2)]
 )
 def test_each_limit_counts_what_links_repeat(tmp_path, monkeypatch, limit, enough):
     link(write_files(tmp_path, {"d/a": b"123", "d/b": b"12345"}), {"again": "d"})

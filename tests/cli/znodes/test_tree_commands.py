@@ -108,7 +108,7 @@ def test_a_standalone_server_has_a_status_and_refuses_a_drill(server):
 
 
 def test_status_warns_of_backpressure_and_still_succeeds(server, monkeypatch):
-    znoded, figures_of = Znoded(server.address), cluster_view.figures_of
+    znoded, figures_of = Znoded(server.address), cluster_view.fetch_metrics
     assert znoded.json("status")["backpressure"] is False
 
     def behind(*arguments):
@@ -117,7 +117,7 @@ def test_status_warns_of_backpressure_and_still_succeeds(server, monkeypatch):
         return figures | changed
 
     monkeypatch.setattr(Server, "admin_urls", lambda _: iter(()))
-    monkeypatch.setattr(cluster_view, "figures_of", behind)
+    monkeypatch.setattr(cluster_view, "fetch_metrics", behind)
     assert f"a checkpoint is behind at {server.address} (100.0 MB of 134.2 MB)" in znoded.ok("status")
     assert znoded.json("status")["backpressure"] is True
 

@@ -21,7 +21,7 @@ from znoded.jute.ops import Op
 
 @pytest.mark.parametrize("command", ["create", "set"])
 def test_a_value_has_exactly_one_source(scene, tmp_path, monkeypatch, command):
-    monkeypatch.setattr(writing, "VALUE_BYTES_MOST", 5)
+    monkeypatch.setattr(writing, "MAX_VALUE_BYTES", 5)
     (file := tmp_path / "value").write_bytes(b"file\n")
     for source, value in ("é", "é".encode()), ("", b""), ("-", b"in"), (f"-f{file}", b"file\n"), ("--null", None):
         scene.put({"/a": "old"}) if command == "set" else scene.delete("/a")
@@ -136,7 +136,7 @@ class TestEdit:
         assert not list(scene.server.network.directory.glob("znoded-edit-*"))
 
     def test_it_keeps_what_it_does_not_write(self, scene, run, monkeypatch):
-        monkeypatch.setattr(edit, "VALUE_BYTES_MOST", 3)
+        monkeypatch.setattr(edit, "MAX_VALUE_BYTES", 3)
         scene.server.before(Op.MULTI, lambda: scene.put({"/a": "theirs"}))
         scene.server.before(Op.MULTI, KeyboardInterrupt, skip=1)
         for text, status, *expected in (

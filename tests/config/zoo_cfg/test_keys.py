@@ -75,7 +75,7 @@ def test_every_setting_that_znoded_reads_has_a_row():
         with case.written():
             read |= zoo_cfg.read(PATH, {}, {}).handled
     assert unnumbered(read) - unnumbered(tried) == set()
-    patterns = *keys.NO_EFFECT, *(each.pattern for each in keys.LACKING)
+    patterns = *keys.NO_EFFECT, *(each.pattern for each in keys.UNSUPPORTED)
     assert [each for each in patterns if not any(re.fullmatch(each, name) for name in tried)] == []
 
 

@@ -9,7 +9,7 @@ from tests.interop.programs import Conversation
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
-from znoded.cli.cluster.address_checks import probed, published_at_hosts
+from znoded.cli.cluster.address_checks import probe_addresses, published_at_hosts
 from znoded.cli.connection.zk_client import Connection
 
 
@@ -32,8 +32,8 @@ def test_curator_keeps_its_lock_after_the_mend(parts, tmp_path, tmp_path_factory
             assert f"member 2 has no client address, {closed} of member 3 is closed" in warning
             assert warning in znoded.ok("status", "--strict", terminal=True)
             without_admin = Connection(first.address)
-            without_admin.ask_cluster_id()
-            assert probed(published_at_hosts(without_admin)).warnings() == [("addresses", warning)]
+            without_admin.query_cluster_id()
+            assert probe_addresses(published_at_hosts(without_admin)).warnings() == [("addresses", warning)]
 
             znoded.ok(*shlex.split(warning.partition(": znoded ")[2]), *token)
             assert warnings() == []

@@ -6,7 +6,7 @@ from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import Clock
 
 from tests.support.inline_reactor import result_of
-from znoded.migrate.checks.old_ports import Sight
+from znoded.migrate.checks.old_ports import PortScan
 from znoded.migrate.checks.survey import Survey
 from znoded.migrate.live.link import Stage
 from znoded.tree.migration.commands import note
@@ -27,13 +27,13 @@ class Member:
     def __init__(self, cluster, number, follower):
         self.cluster, self.tree, self.leads, self.follower = cluster, cluster.tree, not cluster.members, follower
         self.number, self.config, self.membership = number, SimpleNamespace(member=number), cluster
-        self.admission, self.sessions, self.notes, self.sight, self.proposed = [], {}, [], Sight(), []
+        self.admission, self.sessions, self.notes, self.sight, self.proposed = [], {}, [], PortScan(), []
         self.survey = Survey(self, self, self, notes=self.notes, reactor=cluster.clock, follower=follower, ports=self)
 
     def monotonic_ms(self):
         return NOW_MS
 
-    async def look(self):
+    async def scan(self):
         return self.sight
 
     def propose(self, commands):
@@ -48,7 +48,7 @@ class Members:
     def __init__(self):
         self.clock, self.tree, self.members, self.moved, self.asked = Clock(), Tree(), {}, {}, []
         self.tree.migration = Migration(Phase.FOLLOWING, is_up=True)
-        self.link = SimpleNamespace(stage=Stage.UP, backlog=17, snapshot_bytes=4321, ask_owner=self._ask_owner)
+        self.link = SimpleNamespace(stage=Stage.UP, backlog=17, snapshot_bytes=4321, check_moved=self._ask_owner)
         rehearsal = SimpleNamespace(report=lambda: {"notes": []})
         for raft_id, number in enumerate((101, 102, 103), 1):
             follower = SimpleNamespace(link=self.link, address="zk:2888", problem="slow", rehearsal=rehearsal)
@@ -70,13 +70,13 @@ class Members:
         session = self.tree.sessions[session_id] = Session(session_id, 8000, b"", attach, sequence)
         for member in self._all:
             member.sessions[session_id] = SimpleNamespace(
-                session_id=session_id, address=address, attach=attach, timeout_ms=8000, heard_ms=NOW_MS - silent_ms
+                session_id=session_id, address=address, attach=attach, timeout_ms=8000, contact_ms=NOW_MS - silent_ms
             )
         return session
 
     def survey(self, takes_s=0.0):
         """The result of a survey by a member that does not lead."""
-        surveyed, start_s = ensureDeferred(self.asker.survey.look()), self.clock.seconds()
+        surveyed, start_s = ensureDeferred(self.asker.survey.run()), self.clock.seconds()
         self.clock.advance(0)
         while not surveyed.called and self.clock.getDelayedCalls():
             self.clock.advance(0.25)

@@ -13,7 +13,7 @@ from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import ConnectRequest
-from znoded.migrate.checks.behaviour import Behaviour, mismatches, try_port
+from znoded.migrate.checks.behaviour import Behaviour, mismatches, probe_behaviour
 from znoded.migrate.checks.named import Check
 
 ADDRESS, SIZE, DEFAULT_SIZE, MAX_SIZE = "old1:2181", 5000, 0xFFFFF, (14 << 20) - 8192
@@ -33,7 +33,7 @@ class Port:
     connections: int = 0
     sessions: set = field(default_factory=set)
 
-    async def answer_to(self, request, address, is_tls):
+    async def query(self, request, address, is_tls):
         assert (address, is_tls) == (ADDRESS, self.is_tls)
         self.connections += 1
         if self.connections in self.faults:
@@ -68,7 +68,7 @@ def test_a_port_shows_only_what_it_does_for_certain():
         (Port(True, faults={1: b""}), Behaviour(requires_certificate=True)),
         (Port(True, faults=dict.fromkeys(always)), Behaviour()),
     ]:
-        assert result_of(try_port(port, ADDRESS, port.is_tls, config)) == expected, port
+        assert result_of(probe_behaviour(port, ADDRESS, port.is_tls, config)) == expected, port
 
 
 def test_each_rule_of_access_has_to_be_the_same_at_both_sides(pem_files):

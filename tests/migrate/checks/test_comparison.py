@@ -22,7 +22,7 @@ from znoded.migrate.checks import tree_walk
 from znoded.migrate.checks.comparison import Comparison
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.tree_walk import WINDOW_REQUESTS
-from znoded.migrate.errors import shown
+from znoded.migrate.errors import quote_path
 from znoded.migrate.live.control import DIGEST_CHECK_S
 from znoded.migrate.live.conversation import TICK_MS
 from znoded.migrate.live.packets import Kind
@@ -180,7 +180,7 @@ def test_a_walk_that_runs_out_of_time_has_read_the_parents_and_says_what_is_left
             cell.clock.advance(TICK_MS / 1000)
         return server(data)
 
-    with patch.object(tree_walk, "WALK_MS_MOST", 0):
+    with patch.object(tree_walk, "MAX_WALK_MS", 0):
         problems, notes = verified(cell, answer)
     assert ("1 more creates below '/queue'" in problems, "for which the time ran out" in notes) == (True, True)
 
@@ -261,8 +261,8 @@ def test_a_path_is_hidden_however_it_is_quoted(cell, name):
     anonymous = Viewer(())
 
     def seen(parent, viewer=anonymous):
-        text = f"ZooKeeper's leader lacks {shown(parent + name)[:202]}, and it's \"/etc/file\""
-        return cell.control.shown_to(viewer, {"notes": [text]})["notes"][0], text
+        text = f"ZooKeeper's leader lacks {quote_path(parent + name)[:202]}, and it's \"/etc/file\""
+        return cell.control.mask_paths(viewer, {"notes": [text]})["notes"][0], text
 
     hidden = f"ZooKeeper's leader lacks {HIDDEN}, and it's \"/etc/file\""
     assert seen(b"/secret/")[0] == seen(b"/deleted/")[0] == seen(b"/shared/", None)[0] == hidden

@@ -23,7 +23,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer
 from znoded.migrate.checks.named import Check
-from znoded.migrate.checks.old_ports import UNIDENTIFIED_LOOKS, WATCH_S
+from znoded.migrate.checks.old_ports import UNIDENTIFIED_SCANS, WATCH_S
 from znoded.migrate.live.listener import RETREAT_S
 from znoded.server.cluster_probe import THIS_CLUSTER
 from znoded.tree.migration.state import Phase
@@ -151,7 +151,7 @@ def test_an_old_server_that_comes_back_without_a_link_is_an_alarm_and_blocks_the
     del cluster.answers[CLIENT_PORT]
     assert alarms() == (0, 0)
     cluster.answers[CLIENT_PORT] = b""
-    assert [alarms() for _ in range(UNIDENTIFIED_LOOKS)] == [(0, 0)] * (UNIDENTIFIED_LOOKS - 1) + [(1, 1)]
+    assert [alarms() for _ in range(UNIDENTIFIED_SCANS)] == [(0, 0)] * (UNIDENTIFIED_SCANS - 1) + [(1, 1)]
     assert failed_checks(cluster, cluster.control.finish()) == {"ports-closed"}
     del cluster.answers[CLIENT_PORT]
     cluster.step(cluster.control.finish())

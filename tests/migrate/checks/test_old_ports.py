@@ -12,26 +12,26 @@ from tests.support.naming import Naming
 from znoded.config import Config
 from znoded.config.old_ensemble import OldEnsemble, OldServer, SharedPort
 from znoded.config.schema import MigrateConfig
-from znoded.migrate.checks.old_ports import OldPorts, Sight
-from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE, Finding, Found
+from znoded.migrate.checks.old_ports import OldPorts, PortScan
+from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE, Finding, PortState
 from znoded.migrate.live.old_servers import encode_servers
 from znoded.tree.migration.state import Migration, Phase
 
 SERVERS = tuple(OldServer(number, f"zk{number}:2888", number == 3, (f"zk{number}:2181",)) for number in (1, 2, 3))
 IPS = {"zk1": ["192.0.2.1"], "zk2": ["192.0.2.2", "192.0.2.3"], "alias": ["192.0.2.3"], "front": ["192.0.2.9"]}
-SERVING = Finding(Found.ZOOKEEPER, "serves")
+SERVING = Finding(PortState.ZOOKEEPER, "serves")
 
 
 class Network(dict):
     """A prober that answers from this table, by address."""
 
-    async def look_at(self, address):
-        return self.get(address, Finding(Found.CLOSED))
+    async def identify(self, address):
+        return self.get(address, Finding(PortState.CLOSED))
 
     async def accepts(self, address):
         return address in self
 
-    clients_at = look_at
+    clients_at = identify
 
     def ips_of(self, host):
         return succeed(IPS.get(host, []))
@@ -50,25 +50,25 @@ def test_the_addresses_of_the_file_the_cluster_the_link_and_the_list_are_all_pro
     announced = [OldServer(2, "other:2888"), OldServer(4, "zk4:2888", False, ("zk4:2181",))]
     ensemble = OldEnsemble((OldServer(1, "moved:2888", False, ("moved:2181",)),))
     network = Network(
-        {"moved:2181": SERVING, "zk2:2181": Finding(Found.OTHER, "odd"), "x:1": SERVING._replace(is_tls=True)}
+        {"moved:2181": SERVING, "zk2:2181": Finding(PortState.OTHER, "odd"), "x:1": SERVING._replace(is_tls=True)}
     )
     ports = ports_of(network, ensemble=ensemble, announced=announced, listed=("zk1:2181", "x:1"))
     assert [each.peer for each in ports.servers] == ["moved:2888", "zk2:2888", "zk3:2888", "zk4:2888"]
     assert ports.addresses == ["moved:2181", "zk1:2181", "zk2:2181", "zk3:2181", "zk4:2181", "x:1"]
-    assert result_of(ports.look()) == Sight(
+    assert result_of(ports.scan()) == PortScan(
         open_ports={"moved:2181": "serves", "zk2:2181": "odd", "x:1": "serves"},
         serving={"moved:2181": False, "x:1": True},
         addresses_known=["zk1:2181", "x:1"],
     )
-    assert result_of(ports_of(network, phase=None).look()) == Sight(addresses_needed=1)
+    assert result_of(ports_of(network, phase=None).scan()) == PortScan(addresses_needed=1)
 
 
 def test_a_shared_port_stands_for_all_servers_unless_it_has_an_interface_of_its_own():
     hosts = ("zk1", "zk2", "zk3")
     for interface, known in {"": hosts, "zk3": hosts, "alias": hosts, "front": ["front"], "lost": ["lost"]}.items():
         shared = SharedPort(7, hosts, interface), SharedPort(8, ("zk1",))
-        sight = result_of(ports_of(Network(), ensemble=OldEnsemble((), shared_ports=shared)).look())
-        assert sight == Sight(addresses_needed=4, addresses_known=[*(f"{host}:7" for host in known), "zk1:8"])
+        sight = result_of(ports_of(Network(), ensemble=OldEnsemble((), shared_ports=shared)).scan())
+        assert sight == PortScan(addresses_needed=4, addresses_known=[*(f"{host}:7" for host in known), "zk1:8"])
 
 
 def test_only_the_open_quorum_port_of_a_voter_shows_a_leader():
@@ -83,7 +83,7 @@ def test_each_client_is_named_with_its_own_server():
 
 @pytest.mark.parametrize(("phase", "leads"), [(Phase.OWN, False), *((each, True) for each in (None, *Phase))])
 def test_only_the_leader_raises_the_alarm_and_only_while_the_cluster_orders_writes(phase, leads):
-    network = Network({"zk1:2181": Finding(Found.UNREACHABLE, f"{UNREACHABLE} (off)"), "zk2:2181": SERVING})
+    network = Network({"zk1:2181": Finding(PortState.UNREACHABLE, f"{UNREACHABLE} (off)"), "zk2:2181": SERVING})
     ports, count = ports_of(network, phase, OldEnsemble(SERVERS), leads=leads), int(leads and phase is Phase.OWN)
     with capturedLogs() as events:
         result_of(ports.watch())
@@ -95,7 +95,7 @@ def test_an_unidentified_port_is_an_alarm_after_six_probes_in_a_row():
     network, alarms = Network(), []
     ports = ports_of(network)
     for text in [UNIDENTIFIED] * 5 + [""] + [UNIDENTIFIED] * 7:
-        network["zk1:2181"] = Finding(Found.OTHER, text)
+        network["zk1:2181"] = Finding(PortState.OTHER, text)
         result_of(ports.watch())
         alarms.append(len(ports.alarming))
     assert alarms == [0] * 11 + [1, 1]

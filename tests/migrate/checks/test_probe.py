@@ -27,10 +27,10 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.common.feature_level import build_id
-from znoded.migrate.checks.probe import PROBE_S, UNREACHABLE, Found, Prober
+from znoded.migrate.checks.probe import PROBE_S, UNREACHABLE, PortState, Prober
 from znoded.migrate.live import wiring
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
-from znoded.server.cluster_probe import THIS_CLUSTER, question_for
+from znoded.server.cluster_probe import THIS_CLUSTER, probe_request
 from znoded.status.process import version_text
 from znoded.testing.certificates import make_certificates
 
@@ -65,34 +65,34 @@ def probed(method, *answers):
 @pytest.mark.parametrize(
     ("answers", "found", "text"),
     [
-        ([REFUSED], Found.CLOSED, ""),
-        ([THIS_CLUSTER], Found.CLOSED, ""),
-        ([REFUSED, NO_IPV6], Found.CLOSED, ""),
-        ([DROPPED], Found.UNREACHABLE, "cannot be checked (no answer"),
-        ([REFUSED, DROPPED], Found.UNREACHABLE, "cannot be checked (no answer"),
-        ([NO_IPV6, REFUSED], Found.UNREACHABLE, "cannot be checked"),
-        ([REFUSED, ConnectError(errno.ENETUNREACH)], Found.CLOSED, ""),
-        ([REFUSED, ConnectError(errno.EAFNOSUPPORT)], Found.CLOSED, ""),
-        ([REFUSED, ConnectError(errno.EHOSTUNREACH, "no route")], Found.UNREACHABLE, "no route)"),
-        ([ZOOKEEPER % b"leader", DROPPED], Found.ZOOKEEPER, "leader"),
-        ([FOLLOWER, SILENT], Found.OTHER, "is open"),
-        ([], Found.UNREACHABLE, "cannot be resolved"),
-        ([FOLLOWER], Found.ZOOKEEPER, "is open (ZooKeeper, follower)"),
-        ([THIS_CLUSTER, ZOOKEEPER % b"observer"], Found.ZOOKEEPER, "observer"),
-        ([b"srvr is not executed because it is not in the whitelist.\n"], Found.ZOOKEEPER, "is open"),
-        ([ZOOKEEPER % b"read-only"], Found.OTHER, "read-only"),
-        ([ZOOKEEPER % b"standalone"], Found.OTHER, "standalone"),
-        ([b"This ZooKeeper instance is not currently serving requests\n"], Found.OTHER, "without a quorum"),
-        ([f"Zookeeper version: {version_text()}\nMode: leader\n".encode()], Found.OTHER, "another znoded cluster"),
-        ([f"Zookeeper version: 3.9.5-{build_id('0.6.0')}\nMode: leader\n".encode()], Found.OTHER, "another znoded"),
-        ([SILENT], Found.OTHER, "is open"),
-        ([b""], Found.OTHER, "is open"),
+        ([REFUSED], PortState.CLOSED, ""),
+        ([THIS_CLUSTER], PortState.CLOSED, ""),
+        ([REFUSED, NO_IPV6], PortState.CLOSED, ""),
+        ([DROPPED], PortState.UNREACHABLE, "cannot be checked (no answer"),
+        ([REFUSED, DROPPED], PortState.UNREACHABLE, "cannot be checked (no answer"),
+        ([NO_IPV6, REFUSED], PortState.UNREACHABLE, "cannot be checked"),
+        ([REFUSED, ConnectError(errno.ENETUNREACH)], PortState.CLOSED, ""),
+        ([REFUSED, ConnectError(errno.EAFNOSUPPORT)], PortState.CLOSED, ""),
+        ([REFUSED, ConnectError(errno.EHOSTUNREACH, "no route")], PortState.UNREACHABLE, "no route)"),
+        ([ZOOKEEPER % b"leader", DROPPED], PortState.ZOOKEEPER, "leader"),
+        ([FOLLOWER, SILENT], PortState.OTHER, "is open"),
+        ([], PortState.UNREACHABLE, "cannot be resolved"),
+        ([FOLLOWER], PortState.ZOOKEEPER, "is open (ZooKeeper, follower)"),
+        ([THIS_CLUSTER, ZOOKEEPER % b"observer"], PortState.ZOOKEEPER, "observer"),
+        ([b"srvr is not executed because it is not in the whitelist.\n"], PortState.ZOOKEEPER, "is open"),
+        ([ZOOKEEPER % b"read-only"], PortState.OTHER, "read-only"),
+        ([ZOOKEEPER % b"standalone"], PortState.OTHER, "standalone"),
+        ([b"This ZooKeeper instance is not currently serving requests\n"], PortState.OTHER, "without a quorum"),
+        ([f"Zookeeper version: {version_text()}\nMode: leader\n".encode()], PortState.OTHER, "another znoded cluster"),
+        ([f"Zookeeper version: 3.9.5-{build_id('0.6.0')}\nMode: leader\n".encode()], PortState.OTHER, "another znoded"),
+        ([SILENT], PortState.OTHER, "is open"),
+        ([b""], PortState.OTHER, "is open"),
     ],
 )
 def test_only_a_refusal_or_this_cluster_is_closed(answers, found, text):
-    finding = probed(Prober.look_at, *answers)
-    assert (finding.found, text in finding.text, bool(finding.text)) == (found, True, bool(text))
-    assert finding.text.startswith(UNREACHABLE) == (found is Found.UNREACHABLE)
+    finding = probed(Prober.identify, *answers)
+    assert (finding.state, text in finding.text, bool(finding.text)) == (found, True, bool(text))
+    assert finding.text.startswith(UNREACHABLE) == (found is PortState.UNREACHABLE)
 
 
 class Socket(FakeTransport):
@@ -117,23 +117,23 @@ def test_a_port_that_drops_plain_text_is_asked_with_tls(tmp_path, wants_certific
     server = TLSMemoryBIOFactory(context, False, Factory.forProtocol(Answering), clock)
 
     prober = Prober(clock, partial(wiring.connect, clock, None))
-    result = Deferred.fromCoroutine(prober.look_at("192.0.2.1:2281"))
-    answer = Deferred.fromCoroutine(prober.answer_to(b"srvr", "192.0.2.1:2281", is_tls=True))
+    result = Deferred.fromCoroutine(prober.identify("192.0.2.1:2281"))
+    answer = Deferred.fromCoroutine(prober.query(b"srvr", "192.0.2.1:2281", is_tls=True))
     for _, _, factory, _, _ in clock.tcpClients:  # another is added when the first has ended
         client = partial(factory.buildProtocol, None)
         pump = connectedServerAndClient(partial(server.buildProtocol, None), client, clientTransportFactory=Socket)[2]
         for _ in range(5):
             clock.advance(0)
             pump.flush()
-    assert result.result == (Found.ZOOKEEPER, f"is open ({text})", True)
+    assert result.result == (PortState.ZOOKEEPER, f"is open ({text})", True)
     assert answer.result == (b"" if wants_certificate else FOLLOWER)
 
 
 def test_only_a_server_that_closes_the_connection_has_refused_a_request():
     for answer, expected in ((b"imok", b"imok"), (b"", b""), (SILENT, None), (DROPPED, None), (REFUSED, None)):
-        assert probed(lambda prober, address: prober.answer_to(b"ruok", address, False), answer) == expected
+        assert probed(lambda prober, address: prober.query(b"ruok", address, False), answer) == expected
         assert probed(Prober.accepts, answer) == (answer not in (DROPPED, REFUSED))
-    assert probed(lambda prober, address: prober.answer_to(b"ruok", address, True), b"") is None
+    assert probed(lambda prober, address: prober.query(b"ruok", address, True), b"") is None
 
 
 class Dialled(list):
@@ -158,9 +158,9 @@ class Dialled(list):
 @pytest.mark.parametrize(
     ("method", "request_", "answer", "expected"),
     [
-        (Prober.look_at, question_for("own"), FOLLOWER, (Found.ZOOKEEPER, Naming("follower"), False)),
+        (Prober.identify, probe_request("own"), FOLLOWER, (PortState.ZOOKEEPER, Naming("follower"), False)),
         (Prober.clients_at, b"cons", b" /\xff:1[1](sid=0x1f)", {31: "\ufffd:1"}),
-        (lambda prober, address: prober.answer_to(b"ruok", address, False), b"ruok", b"imok", b"imok"),
+        (lambda prober, address: prober.query(b"ruok", address, False), b"ruok", b"imok", b"imok"),
     ],
     ids=["srvr", "cons", "ruok"],
 )
@@ -182,7 +182,7 @@ def test_a_knock_sends_nothing_and_an_endless_answer_is_cut_off():
     dialled.clock.advance(1.75)
     wire = dialled.accept().transport
     assert (result_of(result), wire.value(), wire.aborted, dialled.clock.getDelayedCalls()) == (True, b"", True, [])
-    Deferred.fromCoroutine(dialled.prober.answer_to(b"cons", "zk:2181", False))
+    Deferred.fromCoroutine(dialled.prober.query(b"cons", "zk:2181", False))
     protocol = dialled.accept()
     for size_bytes, is_cut in ((4 << 20, False), (1, True)):
         protocol.dataReceived(bytes(size_bytes))
@@ -193,12 +193,12 @@ def test_resolving_counts_against_the_time_and_sixteen_addresses_are_tried():
     names = {"slow": Deferred(), "never": Deferred(), "fd00::1": succeed(["found"])}
     dialled = Dialled(resolve=names.get)
     assert result_of(dialled.prober.ips_of("[fd00::1]")) == ["found"]
-    results = [Deferred.fromCoroutine(dialled.prober.look_at(f"{name}:7")) for name in ("slow", "never")]
+    results = [Deferred.fromCoroutine(dialled.prober.identify(f"{name}:7")) for name in ("slow", "never")]
     dialled.clock.advance(1.75)
     names["slow"].callback([f"192.0.2.{number}" for number in range(20)])
     dialled.accept()
     dialled.clock.advance(0.25)
-    assert [result_of(each).found for each in results] == [Found.OTHER, Found.UNREACHABLE]
+    assert [result_of(each).state for each in results] == [PortState.OTHER, PortState.UNREACHABLE]
     assert [(address, each.called) for address, _, each in dialled] == [(f"192.0.2.{n}:7", True) for n in range(16)]
 
 
@@ -233,7 +233,7 @@ def test_every_port_of_a_member_a_worker_and_a_proxy_answers_for_its_own_cluster
     toml += "".join(f'{key} = "{getattr(files, key)}"\n' for key in ("certificate", "private_key", "client_ca"))
     with ServerProcess(tmp_path, toml) as server, ProxyProcess(tmp_path / "proxy", [f"127.0.0.1:{feed}"]) as proxy:
         cluster_id = wait_until(lambda: re.search(r"cluster ([0-9a-f]{32})", proxy.log_path.read_text()))[1]
-        own, other = question_for(cluster_id), question_for("another")
+        own, other = probe_request(cluster_id), probe_request("another")
         # The idle connection makes the parent pass the next one to the worker.
         with socket.create_connection(("127.0.0.1", server.port)):
             for port in (server.port, server.port, secure, secure, proxy.port):

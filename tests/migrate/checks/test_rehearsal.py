@@ -241,7 +241,7 @@ def test_a_member_without_a_report_of_its_settings_fails_the_verification(monkey
 def test_a_member_tells_the_other_founders_whether_it_has_migrate():
     plain = parse({"cluster": {"members": {"1": {"peer": "0.0.0.0:2888"}, "2": {"peer": "two:2888"}}}})
     options = replica_options(replace(plain, migrate=MigrateConfig("zoo.cfg")))
-    assert options.table.answer != replica_options(plain).table.answer
+    assert options.table.response != replica_options(plain).table.response
     assert options.with_own_line("server.1=one:2888:3888").table.migrates
 
 
@@ -252,7 +252,7 @@ def test_a_member_with_migrate_serves_nobody_in_an_empty_cluster_that_was_founde
     tree.raw = member.tree
     tree.begin_term(1)
     member.availability.serving = member.backend.has_leader = True
-    assert member.availability.turns_clients_away
+    assert member.availability.rejects_clients
     assert member.role.readiness().result.startswith("this member has [migrate]")
     tree.session().create(b"/data")  # then [migrate] is for `export --live`
-    assert not member.availability.turns_clients_away
+    assert not member.availability.rejects_clients

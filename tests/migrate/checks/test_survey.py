@@ -7,9 +7,9 @@ import pytest
 
 from tests.migrate.checks.members import Members
 from tests.support.naming import Naming
-from znoded.migrate.checks.old_ports import Sight
-from znoded.migrate.checks.survey import Report, Surveyed
-from znoded.migrate.checks.whereabouts import Strays
+from znoded.migrate.checks.old_ports import PortScan
+from znoded.migrate.checks.session_locator import Strays
+from znoded.migrate.checks.survey import Report, SurveyResult
 from znoded.migrate.live.link import Stage
 from znoded.tree.migration.state import ELSEWHERE, Phase
 
@@ -30,14 +30,14 @@ def test_each_member_reports_its_ports_and_clients_and_the_leader_also_the_link_
     cluster.session(9, "c:4", ELSEWHERE)
     cluster.leader.admission = [connection(5), connection(6, owns_session=False), connection(7, has_ended=True)]
     cluster.third.admission = [connection(each) for each in (4, 6, 7, 8)]
-    cluster.asker.sight, cluster.third.sight = Sight(serving={"x": True}), Sight(serving={"y": False})
+    cluster.asker.sight, cluster.third.sight = PortScan(serving={"x": True}), PortScan(serving={"y": False})
     reports = {
         101: Report(101, True, [5], {"notes": []}, True, "zk:2888", "slow", 17, {"a": [5, 6], "b": [7]}),
         102: Report(102, True, [], {"notes": []}, serving={"x": True}),
         103: Report(103, False, [4, 6, 7, 8], serving={"y": False}),
     }
     surveyed = cluster.survey()
-    assert surveyed == Surveyed(reports, {101, 102, 103}, Strays([9], {9: "c:4"}), ("a server",), ("an address",))
+    assert surveyed == SurveyResult(reports, {101, 102, 103}, Strays([9], {9: "c:4"}), ("a server",), ("an address",))
     assert (surveyed.serving, surveyed.client_hosts) == ({"x": True, "y": False}, {5: "a", 6: "a", 7: "b"})
 
 
@@ -45,7 +45,7 @@ def test_each_member_reports_its_ports_and_clients_and_the_leader_also_the_link_
 def test_sessions_are_surveyed_only_while_following_and_ports_only_during_a_migration(cluster, phase):
     cluster.session(5, "a:1")
     cluster.session(6, "a:2", ELSEWHERE)
-    cluster.leader.admission, cluster.leader.sight = [connection(5)], Sight(serving={"x": True})
+    cluster.leader.admission, cluster.leader.sight = [connection(5)], PortScan(serving={"x": True})
     cluster.tree.migration.phase = phase
     cluster.tree.migration = phase and cluster.tree.migration
     surveyed = cluster.survey()

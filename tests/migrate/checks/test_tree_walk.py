@@ -36,7 +36,7 @@ def begun(server, state=STATE, number=11):
     walk.opened()
     welcome = server(walk.take_output())
     walk.received(welcome[:9])
-    assert (walk.take_output(), walk.is_let_in) == (b"", False)
+    assert (walk.take_output(), walk.has_access) == (b"", False)
     walk.received(welcome[9:])
     return walk
 
@@ -55,7 +55,7 @@ def walked(server, *arguments):
 
 def test_an_equal_tree_is_read_once_after_a_sync_but_for_the_configuration():
     walk = walked(server := OldServer(STATE))
-    assert (walk.problem, walk.zxid, walk.unreadable, walk.unread, walk.is_let_in) == ("", 6, 2, 0, True)
+    assert (walk.problem, walk.zxid, walk.unreadable, walk.unread, walk.has_access) == ("", 6, 2, 0, True)
     assert (walk.their_tree().nodes, walk.their_tree().acls) == (TREE.nodes, TREE.acls)
     reads = [(op, path) for op in (Op.GET_DATA, Op.GET_ACL) for path in TREE.nodes if path != CONFIG]
     assert server.requests[0] == (Op.SYNC, b"/")
@@ -146,7 +146,7 @@ def test_a_walk_that_cannot_go_on_closes_its_session_and_names_the_first_cause()
     ]:
         walk = walked(server, STATE, number)
         walk.end("the connection was closed")
-        assert [walk.problem, walk.is_let_in, walk.behaviour().requires_login] == expected
+        assert [walk.problem, walk.has_access, walk.behaviour().requires_login] == expected
 
 
 @pytest.mark.parametrize("bodies", [[i4(0), i4(0) + bytes(67)], [i4(ErrorCode.NO_NODE)] * 30])

@@ -14,14 +14,14 @@ from tests.tree.world import TreeHarness
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.txns import decode_txn
-from znoded.migrate.errors import MigrationError, shown
+from znoded.migrate.errors import MigrationError, quote_path
 from znoded.migrate.files.convert import stored_node, to_snapshot, to_tree, tree_digest
 from znoded.migrate.files.snapshot import read_snapshot
 from znoded.migrate.files.state import STORED_STAT, ZooKeeperState
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import as_long
 from znoded.tree.tree import Tree
-from znoded.tree.znode import data_of, parsed_stat, with_data_unnoticed
+from znoded.tree.znode import data_of, parsed_stat, with_data_only
 
 ONE, TWO, LIKE_A_TTL = 2 << 56, 3 << 56, as_long(255 << 56 | 77)
 
@@ -83,11 +83,11 @@ def test_an_impossible_path_is_refused_by_name():
     for path in (b"name", b"/zookeeper/", b"//a", b"/a\0", b"/missing/a"):
         with pytest.raises(MigrationError) as raised:
             ZooKeeperState.new().add(path, bytes(64))
-        assert raised.value == Naming(shown(path))
+        assert raised.value == Naming(quote_path(path))
 
 
 def test_a_path_is_shown_escaped_and_up_to_200_bytes():
-    assert [*map(shown, (b"/\xff\n", b"a" * 200, b"a" * 201))] == [
+    assert [*map(quote_path, (b"/\xff\n", b"a" * 200, b"a" * 201))] == [
         "'/\ufffd\\n'",
         f"'{'a' * 200}'",
         f"'{'a' * 200}'...",
@@ -115,20 +115,20 @@ def test_a_count_that_rises_by_more_than_one_shows_a_missing_transaction():
     shift(state, b"/wrapped", creates=-9)
     next_write, skipping = files.set_data(b"/a", b"", 4), files.set_data(b"/a", b"", 5)
     for change in (skipping, files.create(b"/a/b", b"", 9), multi(skipping, next_write)):
-        assert [state.skipping_znode(txn(zxid, change)) for zxid in (5, 6)] == [None, b"/a"]
+        assert [state.find_version_gap(txn(zxid, change)) for zxid in (5, 6)] == [None, b"/a"]
     for change in (
         *(next_write, files.create(b"/a/b", b"", 8), files.create(b"/wrapped/b"), files.delete(b"/a")),
         *(multi(), multi(next_write, skipping), multi(skipping, failed(-101))),
         *(files.set_data(path, b"", 9) for path in (b"/missing", b"/zookeeper")),
     ):
-        assert state.skipping_znode(txn(20, change)) is None, change
+        assert state.find_version_gap(txn(20, change)) is None, change
 
 
 def test_only_the_counts_of_the_system_subtree_may_skip():
     paths = b"/zookeeper/stats", b"/zookeeper2", b"/zookeeper2/a"
     state = state_after(*map(files.create, paths))
-    assert [state.skipping_znode(txn(20, files.set_data(path, b"", 2))) for path in paths] == [None, *paths[1:]]
-    assert [state.skipping_znode(txn(20, files.set_data(path, b"", 1))) for path in paths] == [None] * 3
+    assert [state.find_version_gap(txn(20, files.set_data(path, b"", 2))) for path in paths] == [None, *paths[1:]]
+    assert [state.find_version_gap(txn(20, files.set_data(path, b"", 1))) for path in paths] == [None] * 3
 
 
 def test_a_tree_keeps_owners_and_kinds_and_gives_out_no_session_id_again():
@@ -176,7 +176,7 @@ def test_neither_side_gets_the_addresses_of_the_other():
         {CONFIG: SECRET_ACL},
         set(Tree().nodes),
     )
-    tree.nodes[CONFIG] = with_data_unnoticed(tree.nodes[CONFIG], encode_buffer(b"server.1=new"))
+    tree.nodes[CONFIG] = with_data_only(tree.nodes[CONFIG], encode_buffer(b"server.1=new"))
     assert b"server.1" not in b"".join(to_snapshot(tree, 9))
     assert read_snapshot(to_snapshot(tree, 9))[1].end_zxid == 9
 

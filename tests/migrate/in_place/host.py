@@ -43,7 +43,7 @@ class Console:
 
     def __init__(self):
         self.said, self.warned, self.verdicts, self.questions, self.answers = [], [], [], [], []
-        self.say, self.warn, self.show_verdict = self.said.append, self.warned.append, self.verdicts.append
+        self.echo, self.warn, self.show_verdict = self.said.append, self.warned.append, self.verdicts.append
 
     def count(self, text):
         return sum(text in line for line in self.said)
@@ -108,8 +108,8 @@ class Host:
         patch(os, "kill", self._kill)
         patch(os, "fsync", lambda file: self.synced.append(os.fstat(file).st_ino))
         patch(ports, "listen_at", lambda *_: BytesIO())
-        patch(rendezvous, "ask", self._ask)
-        patch(rendezvous, "answering", self._answering)
+        patch(rendezvous, "query", self._ask)
+        patch(rendezvous, "serve_status", self._answering)
         patch(socket, "create_connection", self._connect_to_zookeeper)
 
     def configure(self, text):
@@ -294,7 +294,7 @@ class Host:
         self.asked_in.add((self.phase, self.board.turn))
         server = int(host.rpartition(".")[2])
         is_there = server in self.others and port == self.offers[server].peer_port - 1
-        return rendezvous.Answer(self.offers[server], **self.others[server]) if is_there else None
+        return rendezvous.Status(self.offers[server], **self.others[server]) if is_there else None
 
     @contextmanager
     def _answering(self, interface, port, answer):

@@ -134,7 +134,7 @@ def test_an_edited_file_without_its_plan_is_refused(run, tmp_path, option):
 @pytest.mark.usefixtures("run")
 def test_a_member_of_the_release_that_began_the_migration_is_not_taken_for_zookeeper(tmp_path):
     plan = make_plan(str(tmp_path / "zoo.cfg"), free_ports(port_count(1))[0], None, None, None)
-    assert [Probe(each).own(False)[1] for each in (plan, replace(plan, release="3.8.0"))] == ["leader", ""]
+    assert [Probe(each).local_state(False)[1] for each in (plan, replace(plan, release="3.8.0"))] == ["leader", ""]
 
 
 @pytest.mark.parametrize(("caller", "owner", "user"), [(0, 54321, 54321), (0, 0, None), (1000, 54321, None)])

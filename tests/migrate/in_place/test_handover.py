@@ -46,7 +46,7 @@ class Member(Migrating):
         status, self.body = self.admin.json(f"/migration/in-place/{route}", method="POST", user=SUPER)
         return status
 
-    def look(self):
+    def read_state(self):
         assert self.post("look") == 200
         return self.body["cluster"]
 
@@ -64,13 +64,13 @@ def test_a_look_shows_the_phase_and_the_board(member):
     for wrong in ("zz", "00"):
         assert (member.post(f"board?board={wrong}"), "'field': 'board'" in str(member.body)) == (400, True)
     assert member.post(f"board?board={BOARD}") == 200
-    assert member.look() == {"phase": "following", "zxid": member.tree.zxid, "is_linked": True, "board": BOARD}
+    assert member.read_state() == {"phase": "following", "zxid": member.tree.zxid, "is_linked": True, "board": BOARD}
     member.migration.is_holding = True
-    assert member.look()["phase"] == "switching"
+    assert member.read_state()["phase"] == "switching"
     member.migration.phase, member.migration.is_up = Phase.FROZEN, False
-    assert (member.look()["phase"], member.look()["is_linked"]) == ("frozen", False)
+    assert (member.read_state()["phase"], member.read_state()["is_linked"]) == ("frozen", False)
     member.tree.migration, empty = None, Board().encode().hex()
-    assert member.look() == {"phase": "none", "zxid": member.tree.zxid, "is_linked": False, "board": empty}
+    assert member.read_state() == {"phase": "none", "zxid": member.tree.zxid, "is_linked": False, "board": empty}
     assert member.post(f"board?board={BOARD}") == 409
 
 
@@ -83,7 +83,7 @@ def test_the_board_needs_a_serving_member_its_feature_level_and_a_log(member, mo
     ]:
         with monkeypatch.context() as patch:
             patch.setattr(owner, name, value)
-            assert (bool(member.look()), member.post(f"board?board={BOARD}")) == expected
+            assert (bool(member.read_state()), member.post(f"board?board={BOARD}")) == expected
 
 
 def test_a_look_in_a_cluster_waits_five_seconds_for_the_leader(member):
@@ -91,7 +91,7 @@ def test_a_look_in_a_cluster_waits_five_seconds_for_the_leader(member):
     rounds, seen = [], []
     member.replica.standalone, member.replica.confirm_reads = False, rounds.append
     for delay_s, is_confirmed in [(4.9, True), (0, False), (5.1, True)]:
-        Deferred.fromCoroutine(member.boards.look()).addBoth(seen.append)
+        Deferred.fromCoroutine(member.boards.read_state()).addBoth(seen.append)
         member.clock.advance(delay_s)
         rounds.pop()(is_confirmed)
     assert [each and each.phase for each in seen] == ["following", None, None]

@@ -78,7 +78,7 @@ def test_a_member_that_another_run_stops_is_no_failure(detached):
     assert detached.run(start_command=None) == []
     locks[0].close()
     detached.start_detached()
-    detached.after(1, lambda: detached.end_member() or detached.work_dir.put_away(detached.plan))
+    detached.after(1, lambda: detached.end_member() or detached.work_dir.archive(detached.plan))
     assert detached.run(start_command=None) == []
 
 

@@ -17,18 +17,18 @@ from tests.support.server_process import free_port
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import peers, ports, rendezvous
 from znoded.migrate.in_place.peers import Peers, round_trips_s
-from znoded.migrate.in_place.rendezvous import Answer, Offer
+from znoded.migrate.in_place.rendezvous import Offer, Status
 
 OFFER = Offer(5, 7805, {"3": "a:2883:3883", "5": "b:2885:3885"}, ("", 2181), ("::1", 2281))
 
 
 def test_a_command_answers_with_its_present_state_while_it_runs():
-    port, answers = free_port(), [Answer(OFFER, "leader", True, False), Answer(OFFER, "", False, True)]
-    with rendezvous.answering("127.0.0.1", port, iter(answers).__next__):
-        assert [rendezvous.ask(host, port) for host in ("127.0.0.1", "[127.0.0.1]")] == answers
-        with pytest.raises(MigrationError, match=str(port)), rendezvous.answering("127.0.0.1", port, list):
+    port, answers = free_port(), [Status(OFFER, "leader", True, False), Status(OFFER, "", False, True)]
+    with rendezvous.serve_status("127.0.0.1", port, iter(answers).__next__):
+        assert [rendezvous.query(host, port) for host in ("127.0.0.1", "[127.0.0.1]")] == answers
+        with pytest.raises(MigrationError, match=str(port)), rendezvous.serve_status("127.0.0.1", port, list):
             pass
-    assert rendezvous.ask("127.0.0.1", port) is None
+    assert rendezvous.query("127.0.0.1", port) is None
 
 
 def test_only_a_well_formed_answer_counts(monkeypatch):
@@ -36,10 +36,10 @@ def test_only_a_well_formed_answer_counts(monkeypatch):
         connection = BytesIO(line if isinstance(line, bytes) else json.dumps(line).encode())
         connection.makefile = lambda _mode: connection
         monkeypatch.setattr(socket, "create_connection", lambda *_: connection)
-        return rendezvous.ask("127.0.0.1", 7804)
+        return rendezvous.query("127.0.0.1", 7804)
 
     of_0_4 = {"offer": asdict(OFFER), "mode": "leader", "has_verified": True}
-    assert ask(of_0_4) == Answer(OFFER, "leader", True, False)
+    assert ask(of_0_4) == Status(OFFER, "leader", True, False)
     faults = {"server": "5"}, {"peer_port": None}, {"lines": {"5": "b"}}, {"plain": [2181, ""]}, {"secure": 7}
     wrong = [of_0_4 | {"offer": asdict(OFFER) | each} for each in faults]
     for line in (*wrong, b"", b"SSH-2.0", b"7", b"{}", b"[" * 5000, of_0_4 | {"mode": "x" * 70_000}):
@@ -49,20 +49,20 @@ def test_only_a_well_formed_answer_counts(monkeypatch):
 def test_a_machine_is_found_at_any_of_its_ports_and_later_only_at_that_one(host, monkeypatch):
     own = replace(host.offers[5], peer_port=7829)
     offers = {7804: host.offers[8], 7816: replace(own, lines=own.lines | {"8": "127.0.0.8:1:2"}), 7828: own}
-    answers = {("127.0.0.5", port): Answer(offer, "", False, False) for port, offer in offers.items()}
-    monkeypatch.setattr(rendezvous, "ask", lambda *address: answers.get(address))
-    assert Peers(host.plan, {}).ask(5).offer == Peers(host.plan, {5: own}).ask(5).offer == own
-    assert Peers(host.plan, host.offers).ask(5) is None
+    answers = {("127.0.0.5", port): Status(offer, "", False, False) for port, offer in offers.items()}
+    monkeypatch.setattr(rendezvous, "query", lambda *address: answers.get(address))
+    assert Peers(host.plan, {}).query(5).offer == Peers(host.plan, {5: own}).query(5).offer == own
+    assert Peers(host.plan, host.offers).query(5) is None
     answers["127.0.0.1", 7828] = answers.pop(("127.0.0.5", 7828))
     wildcard = replace(host.plan.offer, lines=own.lines | {"5": "0.0.0.0:2885:3885"})
-    assert Peers(replace(host.plan, offer=wildcard), {}).ask(5).offer == own
+    assert Peers(replace(host.plan, offer=wildcard), {}).query(5).offer == own
 
 
 def test_of_machines_that_claim_a_restart_the_lowest_keeps_its_claim(host):
     middle = Peers(replace(host.plan, offer=host.offers[5]), {})
     for rivals, keeps in [([3, 8], False), ([3], False), ([8], True), ([], True)]:
         # A rival is seen only after the own claim: otherwise both could miss each other.
-        middle.ask = lambda n, rivals=rivals: Answer(OFFER, "", True, middle.claims_restart and n in rivals)
+        middle.query = lambda n, rivals=rivals: Status(OFFER, "", True, middle.claims_restart and n in rivals)
         assert (middle.claim_restart(), middle.claims_restart) == (rivals, keeps)
     host.others.clear()
     assert Peers(host.plan, {}).claim_restart() == []

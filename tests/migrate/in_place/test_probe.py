@@ -19,9 +19,12 @@ def test_zookeeper_is_shown_its_own_certificate_only_where_it_has_no_plain_port(
     own = str(pki.issue("own").pem)
     table = {"client": {"tls": {"listen": ["127.0.0.1:2281"], "certificate": own, "client_ca": str(clients.ca)}}}
     both = replace(host.plan, table=table, offer=replace(host.plan.offer, secure=("", 2281)))
-    assert [Probe(both).own(each) for each in (False, True)] == [(Listens.PUBLIC, "follower"), (Listens.NOWHERE, "")]
+    assert [Probe(both).local_state(each) for each in (False, True)] == [
+        (Listens.PUBLIC, "follower"),
+        (Listens.NOWHERE, ""),
+    ]
     secure, host.zookeeper = Probe(replace(both, offer=replace(both.offer, plain=None))), Listens.PRIVATE
-    assert secure.own(False) == (Listens.PRIVATE, "follower")
+    assert secure.local_state(False) == (Listens.PRIVATE, "follower")
 
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=pki.ca)
     context.load_cert_chain(own)
@@ -39,4 +42,4 @@ def test_zookeeper_is_shown_its_own_certificate_only_where_it_has_no_plain_port(
     monkeypatch.setattr(socket, "create_connection", lambda _address, timeout_s: near.settimeout(timeout_s) or near)
     with ThreadPoolExecutor() as pool, near:
         pool.submit(serve)
-        assert (secure.public, secure.at(secure.public)) == ("127.0.0.1:2281", "observer")
+        assert (secure.public, secure.mode_at(secure.public)) == ("127.0.0.1:2281", "observer")

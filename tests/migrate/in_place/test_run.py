@@ -14,7 +14,7 @@ from znoded.migrate.checks.named import CHECKS
 from znoded.migrate.errors import RequestFailed
 from znoded.migrate.in_place import interface
 from znoded.migrate.in_place.failure import FENCED_TEXT
-from znoded.migrate.in_place.rendezvous import Answer
+from znoded.migrate.in_place.rendezvous import Status
 from znoded.migrate.in_place.steps import FREEZE_KEY, Freeze, Listens, Stage
 from znoded.migrate.in_place.work_dir import Mark
 from znoded.tree.migration.state import Board
@@ -50,7 +50,7 @@ def test_nothing_starts_before_every_machine_has_answered(host):
     del host.others[8]
     assert host.interrupted(2) == []
     assert [bool(host.console.count(each)) for each in ("server.5", "server.8", "--first-port")] == [False, True, True]
-    assert (host.answer(), len(host.console.warned)) == (Answer(host.plan.offer, "follower", False, False), 1)
+    assert (host.answer(), len(host.console.warned)) == (Status(host.plan.offer, "follower", False, False), 1)
     host.after(1, lambda: host.work_dir.record(Mark.UNDO))
     assert "--undo" in host.fails()
     assert (host.run(is_undo=True), host.work_dir.path.exists()) == ([], False)

@@ -13,7 +13,7 @@ from znoded.migrate.in_place.steps import (
     Listens,
     Machine,
     Stage,
-    is_under_way,
+    is_freeze_active,
     is_urgent,
     next_step,
 )
@@ -308,10 +308,10 @@ def test_a_thaw_clears_the_board_and_ends_the_undo_with_its_export_fenced():
 def test_steps_are_urgent_in_a_freeze_and_after_a_failure():
     well, failed = (Machine(3, MODES, Listens.PUBLIC, failures=count) for count in (0, 1))
     frozen = [Cluster("frozen", ZXID, False, Board(stages={FREEZE: each})) for each in range(5)]
-    assert [is_under_way(each) for each in frozen] == [True, True, False, False, False]
+    assert [is_freeze_active(each) for each in frozen] == [True, True, False, False, False]
     assert all(is_urgent(well, each) for each in frozen)
     for cluster in (None, Cluster("own", ZXID, False, Board())):
-        assert (is_under_way(cluster), is_urgent(well, cluster), is_urgent(failed, cluster)) == (False, False, True)
+        assert (is_freeze_active(cluster), is_urgent(well, cluster), is_urgent(failed, cluster)) == (False, False, True)
 
 
 def test_an_observer_is_waited_for_like_a_voter():

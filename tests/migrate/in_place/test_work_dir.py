@@ -85,7 +85,7 @@ def test_a_damaged_or_foreign_file_is_not_taken_for_a_missing_one(host):
 
 
 def test_an_undo_leaves_the_members_files_in_the_renamed_work_directory(host):
-    target = host.agreed().work_dir.put_away(host.plan)
+    target = host.agreed().work_dir.archive(host.plan)
     assert ((target / "znoded.toml").is_file(), (target / "data").is_dir()) == (True, True)
 
 
@@ -94,7 +94,7 @@ def test_an_undo_puts_away_the_members_files_outside_the_work_directory(host, ha
     plan = host.plan = host.new_plan(config=f"{host.home}/etc/m.toml", log_dir=f"{host.home}/disk")
     host.agreed() if has_met else host.work_dir.path.mkdir()
     host.synced.clear()
-    target = host.work_dir.put_away(plan)
+    target = host.work_dir.archive(plan)
     assert (list(host.home.glob("etc/*")), len(list(target.glob("saved/m.toml*")))) == ([], 2 * has_met)
     assert [each.name for each in host.home.glob("disk/*")] == [f"znoded-log{target.suffix}"] * has_met
     assert host.has_synced(host.home)

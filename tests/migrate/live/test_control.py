@@ -22,7 +22,7 @@ from znoded.jute.ops import Op
 from znoded.migrate.checks.behaviour import Behaviour
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.old_ports import WATCH_S
-from znoded.migrate.checks.probe import Finding, Found, Prober
+from znoded.migrate.checks.probe import Finding, PortState, Prober
 from znoded.migrate.live import control, link
 from znoded.migrate.live.control import DIGEST_CHECK_S, Control, OutcomeUnknown, StepRefused
 from znoded.migrate.live.routes import Migration
@@ -161,7 +161,7 @@ def test_a_freeze_waits_for_lock_delays_and_needs_a_tree_that_can_be_exported(ow
         patch.setattr(control, "why_not_exportable", lambda _tree: "a move is under way")
         assert refusal(own, own.control.freeze()) == "a move is under way"
     own.tree.level, kept = level, dict.fromkeys([b"/x", b"/y"])
-    monkeypatch.setattr("znoded.tree.lock_delay.Delays.over", lambda *_: [])
+    monkeypatch.setattr("znoded.tree.lock_delay.Delays.expired", lambda *_: [])
     own.tree.kept.update(kept)
     error = outcome_after(own, own.control.freeze(), MAX_DELAY_MS / 1000 + 20)
     assert (type(error), " 2 " in str(error), own.replica.collected) == (StepRefused, True, [])
@@ -206,7 +206,7 @@ def test_the_metrics_count_links_lag_and_alarms(cell, monkeypatch):
     cell.open.add(CLIENT_PORT)
     cell.clock.pump([WATCH_S / 2] * 16)
     for number in range(7):
-        monkeypatch.setattr(link, "PROPOSED_BYTES", 1_000 * (number < 3))
+        monkeypatch.setattr(link, "MAX_PROPOSED_BYTES", 1_000 * (number < 3))
         cell.inform(files.create(b"/%d" % number))
     expected = {"phaseown": 1, "link_up": 1, "links": 2, "stray_writes": 3, "lag_txns": 4, "old_ports_open": 1}
     assert [each.unit for each in cell.control.metrics()] == [*[""] * 5, "writes", "ports", "txns", "links"]
@@ -274,8 +274,8 @@ def test_a_discard_reports_success_only_if_the_tree_was_dropped(cell):
 
 def test_a_verification_has_what_the_old_ports_show_and_the_cutover_remembers_it(cell, monkeypatch):
     class OldPort(Prober):
-        async def look_at(self, _address):
-            return Finding(Found.ZOOKEEPER, "is open", is_tls=True)
+        async def identify(self, _address):
+            return Finding(PortState.ZOOKEEPER, "is open", is_tls=True)
 
         async def clients_at(self, _address):
             return {OLD: "10.0.0.9:50000"}
@@ -284,7 +284,7 @@ def test_a_verification_has_what_the_old_ports_show_and_the_cutover_remembers_it
         assert (address, is_tls) == (CLIENT_PORT, True)
         return Behaviour(requires_login=True, words={"srvr": False})
 
-    monkeypatch.setattr(control, "try_port", try_port)
+    monkeypatch.setattr(control, "probe_behaviour", try_port)
     cell.client()
     cell.inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
     cell.replica.membership = SimpleNamespace(members={7: SimpleNamespace(number=107)})

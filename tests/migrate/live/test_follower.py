@@ -173,7 +173,7 @@ def test_a_session_is_reported_once_for_each_time_that_it_is_heard(cell):
     live = cell.member.sessions.get(client.session_id)
     began_ms = cell.member.state.monotonic_ms()
     for elapsed_ms, heard_ms in [(10, 5), (20, 9), (30, 20)]:
-        cell.member.state.monotonic_ms, live.heard_ms = partial(int, began_ms + elapsed_ms), began_ms + heard_ms
+        cell.member.state.monotonic_ms, live.contact_ms = partial(int, began_ms + elapsed_ms), began_ms + heard_ms
         cell.run(cell.member.config.session_timeout_min_ms // 3 + 100)
         reported.append([bool(each.data) for each in cell.packets()])
     assert reported == [[True], [False], [True]]
@@ -182,7 +182,7 @@ def test_a_session_is_reported_once_for_each_time_that_it_is_heard(cell):
 def test_the_size_of_requests_is_lowered_after_one_above_twice_the_proven_size(levels_of):
     follower = Migrating(replace(ENSEMBLE, max_buffer_bytes=9_000_000)).follower
     for size_bytes, limit_bytes in [(2 * MAX_BUFFER_BYTES, 9_000_000), (2 * MAX_BUFFER_BYTES + 1, MAX_BUFFER_BYTES)]:
-        follower.doubt_max_buffer(size_bytes)
+        follower.lower_max_buffer(size_bytes)
         assert follower.ensemble.max_buffer_bytes == limit_bytes
     assert levels_of(f"of {size_bytes} ", f"above {limit_bytes} ") == ["error"]
 

@@ -132,8 +132,8 @@ def test_a_session_that_zookeeper_has_at_another_server_loses_its_connection(cel
 def test_pings_report_only_sessions_that_were_heard_at_the_cell(cell):
     cell.inform(OLD_SESSION, cxid=0)
     silent, heard = cell.client(), cell.client()
-    cell.member.sessions.get(silent.session_id).heard_ms = -1
-    cell.member.sessions.get(OLD).heard_ms = cell.member.state.monotonic_ms()
+    cell.member.sessions.get(silent.session_id).contact_ms = -1
+    cell.member.sessions.get(OLD).contact_ms = cell.member.state.monotonic_ms()
     heard.send(ping())
     cell.say(Kind.PING, 7)
     assert [(packet.zxid, packet.data) for packet in cell.packets()] == [
@@ -148,7 +148,7 @@ def test_sessions_are_reported_unasked_within_a_third_of_the_shortest_timeout(ce
 
 
 def test_a_txn_that_fits_no_frame_between_members_stays_out_of_the_log(cell, monkeypatch):
-    monkeypatch.setattr(link, "COMMAND_BYTES_MOST", 1_000)
+    monkeypatch.setattr(link, "MAX_LINK_COMMAND_BYTES", 1_000)
     cell.inform(files.create(b"/large", bytes(1_000)))
     assert (b"/large" in cell.tree.nodes, "which a cluster cannot log" in cell.follower.problem) == (False, True)
 
@@ -174,7 +174,7 @@ def test_a_silent_leader_costs_the_clients_their_connections_within_half_their_t
     cell.run(3_000)
     assert not client.is_closed
     cell.run(100)
-    assert (client.is_closed, cell.member.availability.turns_clients_away) == (True, True)
+    assert (client.is_closed, cell.member.availability.rejects_clients) == (True, True)
     assert "silent for 3000 ms" in cell.follower.problem
 
 
@@ -232,7 +232,7 @@ def test_a_gap_ends_the_link(cell):
 def test_a_cell_that_cannot_keep_up_ends_the_link(monkeypatch):
     monkeypatch.setattr(link, "BACKLOG_BYTES_LIMIT", 10_000)
     cell = Migrating().snap()
-    monkeypatch.setattr(link, "PROPOSED_BYTES", 0)
+    monkeypatch.setattr(link, "MAX_PROPOSED_BYTES", 0)
     cell.inform(files.create(b"/a", bytes(20_000)))
     assert "behind ZooKeeper" in cell.follower.problem
 
@@ -281,7 +281,7 @@ def test_a_snapshot_that_lacks_a_committed_write_is_a_divergence(cell, lost, lat
     cell.snap()
     assert (cell.migration.phase, cell.tree.nodes) == (Phase.DIVERGED, nodes)
     assert b"lost committed writes" in cell.migration.reason
-    assert cell.member.availability.turns_clients_away
+    assert cell.member.availability.rejects_clients
 
 
 @pytest.mark.parametrize("is_let_in", [True, False])

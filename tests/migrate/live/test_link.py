@@ -23,7 +23,7 @@ from znoded.migrate.live.packets import Kind, encode_packet, encode_sasl
 from znoded.migrate.live.requests import PLACEHOLDER
 from znoded.migrate.live.resync import Resync
 from znoded.tree.commands import ATTACH, HEAD, Command, encode_command, encode_identities
-from znoded.tree.migration.commands import Asked, legacy_txn, of_link
+from znoded.tree.migration.commands import TxnRequest, legacy_txn, link_command
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.migration.txns import add_session
 from znoded.tree.options import TreeOptions
@@ -57,7 +57,7 @@ class Ends:
         self.proposed += commands
         return self.is_writable
 
-    def take_heard(self):
+    def take_active_sessions(self):
         return [(SESSION, 9_000), (24, 8_000)]
 
     def offload(self, job, then):
@@ -95,12 +95,12 @@ class Ends:
 
 
 def foreign(txn):
-    return legacy_txn(LINK, 0, 0, 0, Asked(), txn)
+    return legacy_txn(LINK, 0, 0, 0, TxnRequest(), txn)
 
 
 def linking(commands, epoch, zxid=0, strays=0, servers=ENSEMBLE.servers):
-    up = of_link(Command.LINK_UP, LINK, i8(epoch) + i8(zxid) + i8(strays) + string(encode_servers(servers)))
-    return [of_link(Command.LINK, LINK, generation=GENERATION), *commands, up]
+    up = link_command(Command.LINK_UP, LINK, i8(epoch) + i8(zxid) + i8(strays) + string(encode_servers(servers)))
+    return [link_command(Command.LINK, LINK, generation=GENERATION), *commands, up]
 
 
 def test_a_sync_logs_each_committed_txn_once_and_no_mere_proposal():
@@ -114,7 +114,7 @@ def test_a_sync_logs_each_committed_txn_once_and_no_mere_proposal():
     for kind, n in [(Kind.COMMIT, 0), (Kind.COMMIT, 1), (Kind.COMMITANDACTIVATE, 2), (Kind.COMMIT, 3)]:
         ends.say(kind, LAST + n)
     ends.say(Kind.INFORMANDACTIVATE, LAST + 3, i8(11) + txns[3])
-    ends.link.ask_owner(SESSION, print)
+    ends.link.check_moved(SESSION, print)
     assert (ends.forward(7), ends.say(Kind.PING), ends.link.backlog) == (b"", b"", 3)
     config = b"server.11=leader:1:2\nserver.12=leader:1:2"
     assert ends.say(Kind.NEWLEADER, data=config) == ends.say(Kind.UPTODATE) == encode_packet(Kind.ACK, 8 << 32)
@@ -195,7 +195,7 @@ def test_txns_that_come_while_a_snapshot_is_compared_follow_its_pieces():
         txn = ends.inform()
         assert (ends.proposed, ends.link.snapshot_bytes) == ([], len(SNAPSHOT))
         ends.compared(Resync(LAST, [b"one", b"two"], stray_writes=17))
-        pieces = [of_link(Command.LINK_LOAD, LINK, each) for each in (b"one", b"two")]
+        pieces = [link_command(Command.LINK_LOAD, LINK, each) for each in (b"one", b"two")]
         assert ends.proposed == [*linking(pieces, epoch, zxid, 17), foreign(txn)]
 
 
@@ -221,7 +221,11 @@ def test_a_write_goes_out_with_its_logins_and_is_answered_once_by_its_own_txn():
     ends.forward(11, Op.SYNC, string(b"/" * 500))
     assert ends.link.largest_unanswered_bytes == HEAD.size + len(logins + DELETE)
     other, own, again = (ends.inform(session=session, cxid=-8) for session in (24, SESSION, SESSION))
-    assert ends.proposed == [foreign(other), legacy_txn(LINK, SESSION, 31, 32, Asked(Op.DELETE), own), foreign(again)]
+    assert ends.proposed == [
+        foreign(other),
+        legacy_txn(LINK, SESSION, 31, 32, TxnRequest(Op.DELETE), own),
+        foreign(again),
+    ]
     ends.inform(cxid=-10)
     assert ends.link.largest_unanswered_bytes == 0
 
@@ -237,7 +241,7 @@ def test_sessions_are_claimed_after_a_freeze_and_when_their_client_comes():
         ends.say(Kind.REVALIDATE, data=i8(SESSION) + bytes([is_valid]))
     for cxid, error in [(-8, 0), (-9, ErrorCode.SESSION_EXPIRED)]:
         txn = ends.inform(cxid=cxid)
-        assert ends.proposed[-1] == legacy_txn(LINK, SESSION, 31, 32, Asked(ATTACH, error, True, i4(7_000)), txn)
+        assert ends.proposed[-1] == legacy_txn(LINK, SESSION, 31, 32, TxnRequest(ATTACH, error, True, i4(7_000)), txn)
 
 
 def test_sessions_are_kept_alive_at_zookeeper_until_the_cutover():
@@ -248,10 +252,10 @@ def test_sessions_are_kept_alive_at_zookeeper_until_the_cutover():
 
 
 def test_questions_for_the_owner_of_a_session_are_limited_and_answered_by_their_own_txns(monkeypatch):
-    monkeypatch.setattr(link, "OWNER_QUESTIONS_LIMIT", 2)
+    monkeypatch.setattr(link, "MAX_OWNER_QUERIES", 2)
     ends, answers, cxid, moved = Ends().sync(), [], -(1 << 31), failed(ErrorCode.SESSION_MOVED)
     for session in (41, 42, 43):
-        ends.link.ask_owner(session, answers.append)
+        ends.link.check_moved(session, answers.append)
     requests = (i8(session) + i4(cxid) + i4(Op.MULTI) + PLACEHOLDER for session in (41, 42))
     assert ends.link.take_output() == b"".join(encode_packet(Kind.REQUEST, -1, each, i4(0)) for each in requests)
     for txn in [
@@ -313,11 +317,11 @@ def test_only_so_many_bytes_wait_for_zookeeper(monkeypatch):
 def test_the_log_gets_what_it_has_room_for_and_the_rest_is_limited_beyond_a_snapshot(monkeypatch):
     size = len(foreign(Ends().sync().inform()))
     monkeypatch.setattr(link, "BACKLOG_BYTES_LIMIT", 3 * size)
-    monkeypatch.setattr(link, "COMMAND_BYTES_MOST", 2 * size)
+    monkeypatch.setattr(link, "MAX_LINK_COMMAND_BYTES", 2 * size)
     ends = Ends().sync(Kind.SNAP)
     ends.compared(Resync(LAST, [bytes(2 * size - HEAD.size - 8)]))
     for room, backlog in [(0, 5), (1, 4), (2 * size, 3), (2 * size + 1, 2), (0, 5)]:
-        ends.outstanding_bytes = link.PROPOSED_BYTES
+        ends.outstanding_bytes = link.MAX_PROPOSED_BYTES
         for _ in range(5 - ends.link.backlog):
             ends.inform()
         ends.outstanding_bytes -= room
@@ -372,10 +376,10 @@ def test_a_snapshot_is_compared_with_a_copy_of_the_tree_which_may_be_ahead_only_
 
 
 def test_a_batch_ends_with_the_command_that_fills_it_and_a_command_has_a_limit(monkeypatch):
-    monkeypatch.setattr(link, "PROPOSED_BYTES", 500)
-    monkeypatch.setattr(link, "COMMAND_BYTES_MOST", 1_000)
+    monkeypatch.setattr(link, "MAX_PROPOSED_BYTES", 500)
+    monkeypatch.setattr(link, "MAX_LINK_COMMAND_BYTES", 1_000)
     ends = Ends().sync(Kind.SNAP)
     ends.compared(Resync(LAST, [bytes(500), bytes(1_000)]))
     assert (len(ends.proposed), ends.link.has_ended) == (2, False)
     ends.link.applied()
-    assert (len(ends.proposed), f" {link.CELL_COMMAND_BYTES_MOST} bytes" in ends.link.problem) == (2, True)
+    assert (len(ends.proposed), f" {link.MAX_CLUSTER_COMMAND_BYTES} bytes" in ends.link.problem) == (2, True)

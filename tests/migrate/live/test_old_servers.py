@@ -7,9 +7,9 @@ from znoded.migrate.live.old_servers import (
     config_text,
     decode_servers,
     encode_servers,
-    merged,
+    merge_servers,
+    parse_servers,
     retreat_targets,
-    servers_in,
 )
 
 A, B, C = (
@@ -20,16 +20,16 @@ A, B, C = (
 
 
 def test_client_addresses_are_only_added_up_to_a_limit():
-    both = merged([C, B], [OldServer(5, "x:1", False, ("x:2", "b:1")), A])
+    both = merge_servers([C, B], [OldServer(5, "x:1", False, ("x:2", "b:1")), A])
     assert decode_servers(encode_servers(both)) == both == [A, OldServer(5, "b:3888", True, ("b:1", "x:2")), C]
-    many = merged(OldServer(number, "a:1", False, tuple(map(str, range(20)))) for number in range(300))
+    many = merge_servers(OldServer(number, "a:1", False, tuple(map(str, range(20)))) for number in range(300))
     assert (len(many), len(many[0].clients)) == (255, 16)
 
 
 def test_curator_is_shown_lines_that_zookeeper_parses():
     text = b"server.3=a:2888:3888:participant;a:1\nserver.5=b:3888:3889:observer;b:1\nversion=1f"
     assert config_text([A, B, C], 31) == text
-    assert servers_in(b"server.9=\xff\n" + text) == [OldServer(3, "a:2888", False, ("a:1",)), B]
+    assert parse_servers(b"server.9=\xff\n" + text) == [OldServer(3, "a:2888", False, ("a:1",)), B]
 
 
 def test_a_retreat_names_each_serving_address_once_and_keeps_the_kind_of_connection():

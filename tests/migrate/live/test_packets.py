@@ -77,7 +77,7 @@ def test_no_packets_make_a_link_raise(is_up, sent):
     cell.snap() if is_up else cell.greet()
     cell.link.dataReceived(encoded(sent))
     cell.run()
-    assert cell.member.availability.turns_clients_away != cell.migration.is_up
+    assert cell.member.availability.rejects_clients != cell.migration.is_up
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_another_protocol_and_an_absurd_length_are_refused_at_once(data):
 
 
 def test_a_snapshot_has_a_limit(monkeypatch):
-    monkeypatch.setattr(packets, "SNAPSHOT_BYTES_MOST", 100)
+    monkeypatch.setattr(packets, "MAX_SNAPSHOT_BYTES", 100)
     with pytest.raises(ProtocolError, match="more than 100 bytes"):
         PacketReader().feed(encode_packet(Kind.SNAP, 0) + snapshot([bytes(200)]))
 
@@ -120,4 +120,4 @@ def test_a_snapshot_is_counted_while_it_arrives_and_its_sessions_have_a_limit():
     reader, head, dump = PacketReader(), encode_packet(Kind.SNAP, 0), snapshot([b"value"])
     assert (reader.feed(head + dump[:-14]), reader.snapshot_bytes) == ([], len(dump) - 14)
     with pytest.raises(ProtocolError):
-        PacketReader().feed(head + encode_int(packets.BUFFER_BYTES_MOST // 12 + 1))
+        PacketReader().feed(head + encode_int(packets.MAX_FIELD_BYTES // 12 + 1))

@@ -9,7 +9,7 @@ from znoded.jute.multi import MULTI_END
 from znoded.jute.ops import Op
 from znoded.migrate.live.requests import Abilities, to_request
 from znoded.tree.commands import ATTACH, Command
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 
 CURRENT, OF_3_4 = Abilities(500), Abilities(500, has_extended_types=False)
 MAX_TTL_MS = (1 << 40) - 1
@@ -52,20 +52,20 @@ PLAIN = [
 
 
 def placeholder(op, error=0, detail=b""):
-    return Op.MULTI, multi(CHECK), Asked(op, error, True, detail)
+    return Op.MULTI, multi(CHECK), TxnRequest(op, error, True, detail)
 
 
 def test_a_valid_write_is_passed_on_without_trailing_bytes():
     for op, record in [*PLAIN, *EXTENDED, *with_acl(second_entry(b"auth", None))]:
-        assert to_request(op, record + b"!", CURRENT) == (op, record, Asked(op))
+        assert to_request(op, record + b"!", CURRENT) == (op, record, TxnRequest(op))
     for op, record in PLAIN:
-        assert to_request(op, record, OF_3_4) == (op, record, Asked(op))
+        assert to_request(op, record, OF_3_4) == (op, record, TxnRequest(op))
 
 
 def test_create2_becomes_create_and_still_gets_its_stat():
-    assert to_request(Op.CREATE2, create(1), CURRENT) == (Op.CREATE, create(1), Asked(Op.CREATE2))
+    assert to_request(Op.CREATE2, create(1), CURRENT) == (Op.CREATE, create(1), TxnRequest(Op.CREATE2))
     given, sent = (multi(CHECK, (Op.CREATE, create(2)), (op, create(1))) for op in (Op.CREATE2, Op.CREATE))
-    assert to_request(Op.MULTI, given, CURRENT) == (Op.MULTI, sent, Asked(Op.MULTI, detail=b"\0\0\1"))
+    assert to_request(Op.MULTI, given, CURRENT) == (Op.MULTI, sent, TxnRequest(Op.MULTI, detail=b"\0\0\1"))
 
 
 def test_an_invalid_write_is_refused_alone_and_in_a_multi():

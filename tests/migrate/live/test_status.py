@@ -9,8 +9,8 @@ from znoded.access.viewer import Viewer
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE
-from znoded.migrate.checks.survey import Report, Surveyed
-from znoded.migrate.checks.whereabouts import Strays
+from znoded.migrate.checks.session_locator import Strays
+from znoded.migrate.checks.survey import Report, SurveyResult
 from znoded.migrate.live.status import GUESSABLE, HIDDEN, problems_of, status_of, without_hidden_paths
 from znoded.tree.acl import SUPER
 from znoded.tree.migration.state import Migration, Phase
@@ -27,7 +27,7 @@ def situation(phase=Phase.FOLLOWING, leader=(), other=(), strays=(), silent=(), 
         add_session(tree, session, 9_000)
     fields = {101: dict(other), 102: {"leads": True, **dict(leader)}}
     reports = {number: Report(number, **{"is_configured": True} | each) for number, each in fields.items()}
-    return tree, Surveyed(reports, {*reports, *silent}, Strays(list(strays)), list(servers), ["spare:1"])
+    return tree, SurveyResult(reports, {*reports, *silent}, Strays(list(strays)), list(servers), ["spare:1"])
 
 
 def status(*phase, waived=(), **facts):

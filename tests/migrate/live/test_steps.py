@@ -197,7 +197,7 @@ def test_a_following_member_does_not_import_zookeepers_directory(tmp_path):
 
 def test_the_native_api_reads_and_says_why_it_does_not_write(cell):
     backend = api_backend(cell.parts)
-    cell.step(backend.fresh())
+    cell.step(backend.read_barrier())
     with pytest.raises(ApiError) as refused:
         cell.step(backend.write(TxnRequest(0, (), (), ()), ()))
     assert "until the cutover" in refused.value.body["message"]

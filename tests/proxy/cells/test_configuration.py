@@ -12,7 +12,7 @@ from tests.support.pki import Pki
 from znoded.config import ConfigError, parse
 from znoded.config.cell_tables import RouteConfig
 from znoded.config.several_cells import cell_config
-from znoded.net.tls.printed_names import attributes_of, readings
+from znoded.net.tls.printed_names import attributes_of, parse_names
 from znoded.proxy.cells.routes import Routes, Target
 
 ROOT = Path(__file__).parents[3]
@@ -91,7 +91,7 @@ def test_the_first_route_that_matches_counts(port, server_name, subject, expecte
         RouteConfig(port=3, certificate=r"CN=Doe\, J.", tenant="fixed"),
     ]
     caller = SimpleNamespace(
-        port=port, server_name=server_name, subject=attributes_of(readings(subject)[0]) if subject else []
+        port=port, server_name=server_name, subject=attributes_of(parse_names(subject)[0]) if subject else []
     )
     assert Routes(routes).target(caller) == expected
 
@@ -110,7 +110,7 @@ def test_the_examples_of_the_page_are_usable(tmp_path):
 
 
 def test_a_route_names_attributes_as_openssl_prints_them():
-    (name,) = readings("1.2.840.113549.1.9.1=#16056140622e63,O=Müller")
+    (name,) = parse_names("1.2.840.113549.1.9.1=#16056140622e63,O=Müller")
     caller = SimpleNamespace(port=1, server_name="", subject=attributes_of(name))
     texts = "emailAddress=a@b.c", r"O=M\C3\BCller", "emailAddress=x@b.c", "O=#zz"
     cells = [Routes([RouteConfig(certificate=text, cell="a")]).target(caller).cell for text in texts]

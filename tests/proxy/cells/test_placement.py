@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.proxy.cells.placement import Placements, Unplaced
-from znoded.tree.moves.state import TenantState, Whereabouts
+from znoded.proxy.cells.placement import Placements, RoutingError
+from znoded.tree.moves.state import TenantState, TenantStatus
 
 
 class FakeCell:
@@ -15,15 +15,15 @@ class FakeCell:
         self.name, self.said = name, said
         self.state = SimpleNamespace(tree=SimpleNamespace(tenants=SimpleNamespace(by_name={b"t": None})))
 
-    def whereabouts(self, _tenant):
+    def locate(self, _tenant):
         state, generation = self.said.split()
-        return Whereabouts(TenantState[state.upper()], int(generation))
+        return TenantStatus(TenantState[state.upper()], int(generation))
 
 
 def placed(placements):
     try:
         home = placements.reachable_home(b"t")
-    except Unplaced as unplaced:
+    except RoutingError as unplaced:
         return unplaced.reason
     return home and home.name
 

@@ -12,7 +12,7 @@ from znoded.daemon.member import assemble_member
 from znoded.proxy.workers.child import Child
 from znoded.proxy.workers.messages import Heartbeat, SurveyAnswer
 from znoded.status.survey_messages import MESSAGE_BYTES, decode
-from znoded.status.worker_report import QUESTIONS, Lists, Watcher
+from znoded.status.worker_report import QUERIES, Lists, Watcher
 
 
 class Worker(Child):
@@ -37,7 +37,7 @@ class Worker(Child):
     def answer(self, *paths):
         ask = self.asked.pop(0)
         self._received(SurveyAnswer(0, ask.number, self.report(), Lists([], [Watcher(1, list(paths))], [], 0)))
-        return json.loads(ask.question)
+        return json.loads(ask.query)
 
 
 class Parent:
@@ -73,14 +73,14 @@ def test_answers_of_any_size_are_whole_and_fresh_without_a_pause_and_are_not_kep
 
 
 def test_a_flood_of_all_words_shares_rounds_one_at_a_time_and_none_is_refused(parent):
-    parent.ask(*list(QUESTIONS) * 100)
+    parent.ask(*list(QUERIES) * 100)
     questions = []
     while parent.one.asked:
         assert len(parent.one.asked) == 1
         questions.append(parent.one.answer(b"/a"))
         parent.two.answer()
     assert questions == ["mntr", "mntr", "cons", "wchc", "wchs", "srst", "crst"]
-    assert parent.seen == [[b"/a"]] * 100 * len(QUESTIONS)
+    assert parent.seen == [[b"/a"]] * 100 * len(QUERIES)
 
 
 @pytest.mark.parametrize(("word", "timeout_s"), [(b"srvr", 0.5), (b"dump", 2), (b"wchp", 2)])

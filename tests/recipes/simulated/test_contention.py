@@ -17,14 +17,14 @@ PLANTED = {
         "the session outlasts",
     ),
     "confirmation-counts-from-its-reply": (
-        "common.tenure.Tenure.heard",
-        lambda self, _sent_s, now_s, real=Tenure.heard: real(self, now_s, now_s),
+        "common.tenure.Tenure.confirm",
+        lambda self, _sent_s, now_s, real=Tenure.confirm: real(self, now_s, now_s),
         "the session outlasts",
     ),
     "lost-lease-skips-the-delay": ("recipes.lock_delay.parse_delay_ms", lambda _text: 0, "lock-delay"),
     "server-skips-the-delay": ("tree.lock_delay.delay_ms", lambda *_: 0, "lock-delay"),
     "unanswered-create-is-not-removed": ("recipes.removal.own", lambda *_: [], "every waiter|no znode is left"),
-    "waiter-misses-the-release": ("recipes.watching.Watching.happened", lambda *_: None, "every waiter"),
+    "waiter-misses-the-release": ("recipes.watching.Watching.on_event", lambda *_: None, "every waiter"),
     "own-session-stays-open": ("recipes.connection.Connection.close", lambda *_, **__: None, "no session is left"),
     "guard-lets-everybody-in": ("fencing.InProcessGuard.holding", lambda *_: nullcontext(), "accepted|old token"),
 }

@@ -18,8 +18,8 @@ from znoded.jute.ops import Op
 from znoded.recipes import AcquireTimeout, FencedLock, FencedReadLock, Standing, names
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import WINDOW, Dispatcher, Reply
-from znoded.recipes.listings import LONG, Listings
-from znoded.recipes.wakeups import AT_A_TIME, Wakeups
+from znoded.recipes.listings import LONG_QUEUE, Listings
+from znoded.recipes.wakeups import MAX_WAKING, Wakeups
 from znoded.recipes.workers import Workers
 
 
@@ -89,10 +89,10 @@ def test_waiters_share_listings_and_a_release_wakes_only_the_next(sim, app, clie
 
 def test_a_listing_that_is_under_way_is_not_shared_and_delays_the_next(sim, app, client, other):
     listings = per_client(client, Listings)
-    first = listings.ask(LOCK)
+    first = listings.fetch(LOCK)
     app.run_to_reply(Op.GET_CHILDREN)
     other.create(f"{LOCK}/new")
-    later = [listings.ask(path) for path in (LOCK, LOCK, "/locks")]
+    later = [listings.fetch(path) for path in (LOCK, LOCK, "/locks")]
     sim.settle()
     assert len(app.requests) == 2
     app.mend()
@@ -103,7 +103,7 @@ def test_a_listing_that_is_under_way_is_not_shared_and_delays_the_next(sim, app,
 
 def test_only_the_new_names_of_a_long_queue_are_parsed(client, other, monkeypatch):
     with other.transaction() as transaction:
-        for _ in range(LONG):
+        for _ in range(LONG_QUEUE):
             transaction.create(f"{LOCK}/other__rlock__", sequence=True)
     assert FencedLock(client, LOCK).try_acquire() is None
     parsed, parse = [], names.parse
@@ -113,8 +113,8 @@ def test_only_the_new_names_of_a_long_queue_are_parsed(client, other, monkeypatc
 
 
 def test_waiters_wake_a_few_at_a_time_and_in_order():
-    wakeups, events = Wakeups(None), [threading.Event() for _ in range(AT_A_TIME + 4)]
-    blocks = [wakeups.taking_part(each) for each in events]
+    wakeups, events = Wakeups(None), [threading.Event() for _ in range(MAX_WAKING + 4)]
+    blocks = [wakeups.registered(each) for each in events]
     for block, event in zip(blocks, events, strict=True):
         block.__enter__()
         wakeups.wake(event)
@@ -123,16 +123,16 @@ def test_waiters_wake_a_few_at_a_time_and_in_order():
     def awake():
         return [number for number, event in enumerate(events) if event.is_set()]
 
-    assert awake() == [*range(AT_A_TIME)]
+    assert awake() == [*range(MAX_WAKING)]
     wakeups.woke(events[0])
-    assert awake() == [*range(1, AT_A_TIME + 1)]
-    for leaving in (AT_A_TIME + 1, 1):
+    assert awake() == [*range(1, MAX_WAKING + 1)]
+    for leaving in (MAX_WAKING + 1, 1):
         blocks[leaving].__exit__(None, None, None)
         wakeups.wake(events[leaving])
-    assert awake() == [*range(2, AT_A_TIME + 1), AT_A_TIME + 2]
+    assert awake() == [*range(2, MAX_WAKING + 1), MAX_WAKING + 2]
     for number in awake():
         wakeups.woke(events[number])
-    assert awake() == [AT_A_TIME + 3]
+    assert awake() == [MAX_WAKING + 3]
 
 
 @pytest.mark.parametrize(("callback_s", "most_threads"), [(0, 2), (0.5, 7)])

@@ -14,7 +14,7 @@ from tests.tree.past import range_at, value_at
 from tests.tree.world import CHANGED, CREATED, DELETED, TreeHarness
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
-from znoded.server.delivery.set_watches import TreeAsSeen
+from znoded.server.delivery.set_watches import ClientTreeView
 from znoded.tree.acl import SUPER
 from znoded.tree.history import history as history_module
 from znoded.tree.history.history import History
@@ -189,13 +189,13 @@ def test_a_watch_is_told_what_there_is_now_when_the_disk_does_not_answer(away: t
 
 def test_only_nodes_that_changed_are_looked_at_when_the_history_is_too_short(monkeypatch: pytest.MonkeyPatch) -> None:
     looked_at = []
-    zxids = TreeAsSeen.zxids
+    zxids = ClientTreeView.zxids
 
-    def zxids_of(view: TreeAsSeen, path: bytes) -> NodeZxids | None:
+    def zxids_of(view: ClientTreeView, path: bytes) -> NodeZxids | None:
         looked_at.append(path)
         return zxids(view, path)
 
-    monkeypatch.setattr(TreeAsSeen, "zxids", zxids_of)
+    monkeypatch.setattr(ClientTreeView, "zxids", zxids_of)
     server = ServerHarness()
     client = server.client()
     paths = (b"/a", b"/a/b", b"/a/b/set", b"/a/b/same", b"/a/c", b"/a/c/gone", b"/a/d")

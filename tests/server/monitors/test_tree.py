@@ -36,7 +36,7 @@ class Scene:
 
     def warnings(self):
         with capturedLogs() as events:
-            self.monitor.look()
+            self.monitor.check()
         return [formatEvent(event) for event in events]
 
     def values(self):
@@ -86,7 +86,7 @@ def test_each_write_that_a_hard_quota_refuses_counts_once(scene):
 
 
 def test_many_quotas_take_several_looks_and_the_exceeded_ones_keep_their_series(scene, monkeypatch):
-    monkeypatch.setattr(tree_monitor, "QUOTAS_PER_LOOK", 2)
+    monkeypatch.setattr(tree_monitor, "QUOTAS_PER_CHECK", 2)
     monkeypatch.setattr(tree_monitor, "MAX_NAMESPACES", 1)
     for path, limits in {b"/z": b"count=0", b"/a": b"nonsense", b"/b": b"count=0" + b"," * 300}.items():
         scene.quota(path, limits)

@@ -46,7 +46,7 @@ class Run:
     def __init__(self, seed: int, is_gated: bool) -> None:
         self.choose = random.Random(seed)
         self.server = GatedHarness(**KEYS) if is_gated else ServerHarness(**KEYS)
-        self.server.member.pipeline.kept_bytes_limit = self.choose.choice((300, 5_000, 1 << 20))
+        self.server.member.pipeline.max_buffer_bytes = self.choose.choice((300, 5_000, 1 << 20))
         self.client = self.server.client()
         self.client.send(create(1, b"/a"))
         self.server.replica.commit()

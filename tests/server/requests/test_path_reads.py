@@ -39,7 +39,7 @@ def test_a_read_behind_a_write_gets_the_same_answer_and_watch(has_tenant, user):
         client.send(write, *reads)
         server.settle()
         replies = [reply_of(frame) for frame in client.frames()[bool(write) :]]
-        watches = server.member.watches._ways[client.connection]
+        watches = server.member.watches._modes[client.connection]
         outcomes.append(([(reply.error, reply.body) for reply in replies], watches))
     assert outcomes[0] == outcomes[1]
     assert len(replies) == len(reads)
@@ -55,4 +55,4 @@ def test_a_cached_list_is_refused_as_soon_as_its_acl_changes():
         server.write(request(1, Op.SET_ACL, string(b"/open"), *acl, i4(-1)))
         client.send(get_children(2, b"/open"))
         assert client.replies() == [(2, error)]
-        assert b"/open" in server.member.tree.child_lists.kept
+        assert b"/open" in server.member.tree.child_lists.cached

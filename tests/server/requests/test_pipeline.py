@@ -389,10 +389,10 @@ def test_a_client_that_is_slow_to_take_an_answer_is_heard(server: ServerHarness,
     client.send(get_data(3, b"/big"))
     live = client.connection.live
     assert live is not None
-    live.heard_ms = 0
+    live.contact_ms = 0
     assert client.transport.producerState == "producing"
     client.send(ping(), get_data(4, b"/big"))
-    assert live.heard_ms > 0
+    assert live.contact_ms > 0
     client.transport.unblock()
     assert client.replies() == [(3, 0), (-2, 0), (4, 0)]
 

@@ -12,7 +12,7 @@ from znoded.server.requests.read_coalescing import (
     BURST_END_S,
     BURST_WINDOW_S,
     ENOUGH_CONNECTIONS,
-    REST_S,
+    SLEEP_S,
     ReadCoalescer,
     Received,
 )
@@ -40,8 +40,8 @@ class Surroundings:
         """What was received is served first in any case."""
         self._events.clear()
         self._coalescer.serve(received)
-        assert self._events in ([received], [received, REST_S])
-        return REST_S in self._events
+        assert self._events in ([received], [received, SLEEP_S])
+        return SLEEP_S in self._events
 
 
 @pytest.fixture

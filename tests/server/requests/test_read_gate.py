@@ -40,7 +40,7 @@ def test_a_connection_that_paused_and_goes_on_while_it_waits_is_answered(server:
     """What waits at the gate stays there: held twice, it was asked for again and again, and never answered."""
     client.send(get_data(1, b"/"))
     client.connection.stop_reading()
-    client.connection.go_on()
+    client.connection.resume_reading()
     client.send(get_data(2, b"/"))
     for _ in range(2):
         server.confirm()
@@ -84,7 +84,7 @@ def test_nothing_is_kept_for_a_connection_that_has_ended(server: GatedHarness, c
     server.replica.commit()
     assert client.connection.has_ended
     client.send(b"j" * 1_000_000)
-    assert not client.connection.kept
+    assert not client.connection.buffered
 
 
 def just_answered(server: GatedHarness, count: int) -> list[Client]:

@@ -23,7 +23,7 @@ class Follower(FollowerHarness):
             self.clock.advance(STEP_MS / 1000)
             for client in pinging:
                 live = client.connection.live
-                if not client.is_closed and self.member.state.monotonic_ms() - live.heard_ms >= live.timeout_ms // 3:
+                if not client.is_closed and self.member.state.monotonic_ms() - live.contact_ms >= live.timeout_ms // 3:
                     client.send(ping())
 
     def take_reported(self):

@@ -42,9 +42,9 @@ class Process:
         self.clock, self.paused_ms = Clock(), 0
         self.told, self.reads, self.heartbeat_reads, self.connections = [], [], [], []
         flags = {"standalone": False, "leads": False, "reaches_leader": True, "writable": True, "term": 7} | backend
-        self.backend = SimpleNamespace(tell_leader=self.told.append, **flags)
+        self.backend = SimpleNamespace(send_to_leader=self.told.append, **flags)
         self.availability = SimpleNamespace(
-            serving=True, has_storm=False, is_draining=False, turns_clients_away=False, ends_sessions=True
+            serving=True, has_storm=False, is_draining=False, rejects_clients=False, ends_sessions=True
         )
         self.sessions = SessionTracker(tick_ms, START_MS, lambda: self.backend.leads)
         self.tree = SimpleNamespace(level=Level.ONE_ENGINE, zxid=900)

@@ -94,7 +94,7 @@ def test_a_session_of_the_http_api_is_reported_at_once_and_with_its_address(proc
     assert process.reports() == [{26}, [(26, 105, "192.0.2.8")]]
     process.wait(3_000)
     process.backend.term += 1
-    api.heard(other, live)
+    api.touch(other, live)
     assert process.reports() == [{6, 26}, [(26, 105, "192.0.2.8")]]
     assert [set(process.sessions.due(START_MS + at_ms, 9)) for at_ms in (7_000, 7_250)] == [set(), {live, other}]
 

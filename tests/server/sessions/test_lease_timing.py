@@ -47,7 +47,7 @@ def test_a_lease_ends_at_the_same_time_for_old_and_new_clients(process, paused_m
     process.paused_ms = paused_ms
     process.leases.enforce()
     assert [not old.has_ended, process.leases.covers(4_000), process.leases.admit(new, live)] == [holds] * 3
-    assert process.sessions.heard == ({2} if holds else set())
+    assert process.sessions.unreported == ({2} if holds else set())
 
 
 def test_a_new_process_has_one_lease_from_its_first_report_to_get_it_confirmed(process):
@@ -145,7 +145,7 @@ def test_the_leader_adds_no_lease_to_the_timeout_after_a_last_report(process, me
     process.connect(1)
     getattr(process.leases, method)()
     for report in process.told:
-        leader.reported(report, 1_000)
+        leader.receive_report(report, 1_000)
     assert (leader.has_due(due_ms - 1), leader.has_due(due_ms)) == (False, True)
 
 

@@ -86,7 +86,7 @@ def test_a_process_that_was_paused_answers_only_within_the_lease(server, paused_
     client = server.client(4_000)
     server.wait(1_000)
     server.paused_ms = paused_ms
-    client.connection.live.heard_ms = server.member.state.monotonic_ms()
+    client.connection.live.contact_ms = server.member.state.monotonic_ms()
     client.connection.dataReceived(ping())
     assert (client.replies(), client.is_closed) == (replies, not replies)
 
@@ -120,7 +120,7 @@ LATE_SIGNS = {
     "half a frame": lambda server, client: client.send(ping()[:5]),
     "a resume": resume_and_leave,
     "an attach elsewhere": attach_elsewhere,
-    "a keep-alive": lambda server, client: server.member.unconnected.heard(client.connection.live),
+    "a keep-alive": lambda server, client: server.member.unconnected.touch(client.connection.live),
     "a report for a former leader": lambda server, client: server.replica.bus.deliver(
         3, FrameKind.TELL, report_of([client.session_id], 1, 0)
     ),
@@ -185,9 +185,9 @@ def test_a_handshake_is_a_confirmed_report_of_its_own(server, commit_ms, is_clos
 def test_a_member_whose_reports_are_not_confirmed_takes_no_clients_until_one_is(server):
     server.stop_confirming()
     server.wait(3_500)
-    assert not server.member.availability.turns_clients_away
+    assert not server.member.availability.rejects_clients
     server.wait(1_500)
-    assert server.member.availability.turns_clients_away
+    assert server.member.availability.rejects_clients
     server.wait(20_000)
     assert len(server.replica.asked) == MAX_OUTSTANDING
     server.confirm()
@@ -199,9 +199,9 @@ def test_slow_disks_extend_the_time_for_a_confirmation_but_not_for_ever(server):
     server.replica.disk_slack_ms = 7_500
     server.stop_confirming()
     server.wait(11_000)
-    assert not server.member.availability.turns_clients_away
+    assert not server.member.availability.rejects_clients
     server.wait(1_500)
-    assert server.member.availability.turns_clients_away
+    assert server.member.availability.rejects_clients
 
 
 def test_a_session_is_reported_once_for_what_was_heard_even_if_its_connection_is_gone(server):
@@ -228,7 +228,7 @@ def test_what_is_not_confirmed_is_reported_again_before_any_read_is(server, way_
     pinging.send(ping())
     server.wait(275)
     server.replica.asked[0](True)
-    server.member.unconnected.heard(unconnected)
+    server.member.unconnected.touch(unconnected)
     reading.send(exists(1, b"/"))
     server.take_reported()
     server.replica.leads = False

@@ -50,23 +50,23 @@ def test_a_timeout_counts_from_the_last_answer_that_a_server_may_have_given(
 ):
     sessions = SessionTracker(2000, 0, cut_off_ms=4000)
     sessions.add(1, timeout_ms, 0, 0)
-    sessions.reported(report_of([1], 77, 500_000), 0)
-    sessions.reported(report_of([], 77, 500_000 + last_sent_ms), last_arrived_ms)
-    sessions.reported(report_of([], 78, 900_000), 5000)
+    sessions.receive_report(report_of([1], 77, 500_000), 0)
+    sessions.receive_report(report_of([], 77, 500_000 + last_sent_ms), last_arrived_ms)
+    sessions.receive_report(report_of([], 78, 900_000), 5000)
     assert next(now_ms for now_ms in range(5000, 60_000, 250) if ended(sessions, now_ms)) == end_ms
 
 
 def test_a_report_of_an_older_release_is_a_sign_of_life():
     sessions = tracker()
     sessions.add(1, 2500, 0, 0)
-    sessions.reported((1).to_bytes(8), 2000)
+    sessions.receive_report((1).to_bytes(8), 2000)
     assert (ended(sessions, 4999), ended(sessions, 5000)) == ([], [1])
 
 
 def test_a_touch_moves_the_end() -> None:
     sessions = tracker()
     live = sessions.add(1, 2500, 0, 0)
-    live.heard_ms = 2000
+    live.contact_ms = 2000
     assert ended(sessions, 3000) == []
     assert ended(sessions, 4999) == []
     assert ended(sessions, 5000) == [1]
@@ -131,7 +131,7 @@ def test_a_member_that_does_not_end_sessions_forgets_those_that_ended() -> None:
     for session_id in range(10):
         sessions.add(session_id, 1500, 0, 0)
         sessions.remove(session_id)
-    sessions.pass_over()
+    sessions.suspend_expiry()
     sessions.add(10, 1500, 60_000, 0)
     assert not sessions._buckets
     assert not sessions._overdue
@@ -140,7 +140,7 @@ def test_a_member_that_does_not_end_sessions_forgets_those_that_ended() -> None:
 def test_a_member_that_begins_to_end_sessions_has_them_all() -> None:
     sessions = tracker()
     sessions.add(1, 1500, 0, 0)
-    sessions.pass_over()
+    sessions.suspend_expiry()
     sessions.add(2, 2500, 30_000, 0)
     sessions.restart_clock(60_500)
     assert ended(sessions, 62_000) == []
@@ -174,14 +174,14 @@ def test_each_session_ends_at_the_first_step_after_its_timeout_whatever_happens_
             case "touch":
                 sessions.touch(live, now_ms)
             case "report":
-                sessions.reported((99).to_bytes(8) + session_id.to_bytes(8), now_ms)
+                sessions.receive_report((99).to_bytes(8) + session_id.to_bytes(8), now_ms)
             case "renew":
                 sessions.renew(live, timeout_ms, now_ms)
             case "remove":
-                assert (sessions.remove(session_id), session_id in sessions.heard) == (live, False)
+                assert (sessions.remove(session_id), session_id in sessions.unreported) == (live, False)
                 del since_ms[session_id]
             case "follow":
-                sessions.pass_over()
+                sessions.suspend_expiry()
             case "reopen":
                 sessions.reopen(sessions.due(now_ms, 2))
         if action in ("add", "touch", "report", "renew"):
@@ -207,8 +207,8 @@ def test_a_sign_of_life_after_half_the_timeout_gains_a_followers_connection_no_t
         sessions.touch(live, now_ms) if sign == "touch" else sessions.renew(live, 9_000, now_ms)
         is_reported = sign == "touch" or connected == "former"
         is_late = is_reported and connected and not leads and now_ms > 3_000
-        assert (live.heard_ms, live.late_ms) == ((1_000, now_ms) if is_late else (now_ms, 0)), case
-        assert sessions.heard == ({5} if is_reported else set()), case
+        assert (live.contact_ms, live.late_ms) == ((1_000, now_ms) if is_late else (now_ms, 0)), case
+        assert sessions.unreported == ({5} if is_reported else set()), case
 
 
 @pytest.mark.parametrize(("confirmed_ms", "end_ms"), [(51_000, 60_250), (40_000, 56_250)])
@@ -224,8 +224,8 @@ def test_a_new_leader_waits_for_the_lease_of_a_process_that_it_has_not_heard(con
 def test_a_reporters_clock_is_compared_only_with_itself(later_ms, end_ms):
     sessions = SessionTracker(2_000, 0, cut_off_ms=4_000)
     sessions.add(1, 6_000, 49_000, 0)
-    sessions.reported(report_of([1], 77, 700), 50_000)
-    sessions.reported(report_of([], 77, 700 + later_ms), 53_000)
+    sessions.receive_report(report_of([1], 77, 700), 50_000)
+    sessions.receive_report(report_of([], 77, 700 + later_ms), 53_000)
     sessions.restart_clock(50_100)
     assert (ended(sessions, end_ms - 1), ended(sessions, end_ms)) == ([], [1])
 
@@ -250,8 +250,8 @@ def test_a_silent_session_outlasts_four_outages_under_each_leader():
 def test_a_session_is_not_looked_at_before_its_timeout():
     sessions = tracker()
     live = sessions.add(1, 9_000, 0, 77)
-    assert (live.attach, live.attach_asked, live.closing) == (77, 77, False)
-    sessions.pass_over()
+    assert (live.attach, live.proposed_attach, live.closing) == (77, 77, False)
+    sessions.suspend_expiry()
     assert ended(sessions, 1_000) == []
-    live.heard_ms = None
+    live.contact_ms = None
     assert ended(sessions, 9_999) == []

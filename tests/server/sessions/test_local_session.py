@@ -137,9 +137,9 @@ def test_it_is_kept_alive(server: LocalHarness) -> None:
     (connection,) = server.member.admission
     live = connection.live
     assert live is not None
-    live.heard_ms = 0
+    live.contact_ms = 0
     server.pass_time(500)
-    assert live.heard_ms > 0
+    assert live.contact_ms > 0
 
 
 def test_more_than_the_member_takes_waits_and_is_written_in_order() -> None:
@@ -156,7 +156,7 @@ def test_more_than_the_member_takes_waits_and_is_written_in_order() -> None:
 
 
 def test_only_so_much_may_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(local_session, "WAITING_WRITES", 2)
+    monkeypatch.setattr(local_session, "MAX_WAITING_WRITES", 2)
     server = LocalHarness()
     for _ in range(2):
         server.write(put(b"/a"))
@@ -184,7 +184,7 @@ def test_a_member_that_stops_closes_it(server: LocalHarness) -> None:
 
 
 def test_the_bytes_that_wait_are_limited_and_freed_by_each_timeout(monkeypatch):
-    monkeypatch.setattr(local_session, "WAITING_BYTES", 100)
+    monkeypatch.setattr(local_session, "MAX_WAITING_BYTES", 100)
     server = LocalHarness()
     server.member.availability.serving = False
     server.session.start()

@@ -35,7 +35,7 @@ class Member(Process):
     def ask(self, *timeouts_ms):
         connections = [Connection(self) for _ in timeouts_ms]
         for connection, timeout_ms in zip(connections, timeouts_ms, strict=True):
-            self.queue.ask(connection, timeout_ms)
+            self.queue.request(connection, timeout_ms)
         return connections
 
 
@@ -72,7 +72,7 @@ def test_only_sessions_that_are_on_their_way_take_up_room_in_the_log(member, mon
         ("has_ended", [2], [0, 0]),
         ("client_has_closed", [2], [1, 0]),
         ("is_draining", [], [1, 1]),
-        ("turns_clients_away", [], [1, 1]),
+        ("rejects_clients", [], [1, 1]),
     ],
 )
 def test_no_session_is_opened_that_could_not_be_used(member, monkeypatch, flag, opened, aborted):

@@ -33,5 +33,5 @@ def test_a_leader_that_was_paused_gives_every_session_a_full_timeout():
     sessions = SessionTracker(1_000, 0)
     live = sessions.add(1, 1_500, 0, 0)
     sessions.restart_clock(50_000)
-    assert (sessions.due(51_500, 10), live.heard_ms) == ([], 0)
+    assert (sessions.due(51_500, 10), live.contact_ms) == ([], 0)
     assert sessions.due(51_625, 10) == [live]

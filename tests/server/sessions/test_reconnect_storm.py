@@ -87,11 +87,11 @@ def test_the_leader_hears_of_correct_passwords_at_once_and_in_one_report(server)
 def test_retries_do_not_keep_alive_a_session_that_a_tenants_move_ends(server):
     ((session_id, _),) = sessions = orphans(server, 1)
     server.member.tree.moves.ending.add(session_id)
-    heard_ms = server.member.sessions.get(session_id).heard_ms
+    heard_ms = server.member.sessions.get(session_id).contact_ms
     server.now_ms += 1000
     (client,) = come_back(server, sessions)
     assert (client.is_closed, client.frames()) == (True, [])
-    assert server.member.sessions.get(session_id).heard_ms == heard_ms
+    assert server.member.sessions.get(session_id).contact_ms == heard_ms
     assert not reports(server)
 
 
@@ -258,7 +258,7 @@ def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(server,
     set_watches = request(-8, Op.SET_WATCHES, i8(server.member.state.zxid), strings(), strings(b"/later"), strings())
     received = [(client.connection, set_watches + ping()) for client in restoring] + [(pinging.connection, ping())]
     with monkeypatch.context() as busy:
-        busy.setattr(scheduler, "_next_turn", lambda: None)
+        busy.setattr(scheduler, "_run_queued", lambda: None)
         scheduler.defer(lambda: None, Op.SET_WATCHES)
         server.member.pipeline.serve(received)
         assert pinging.replies() == [(-2, 0)]
@@ -270,7 +270,7 @@ def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(server,
         run(server, 1)
         assert set().union(*reports(server)) == {client.session_id for client in restoring}
         assert all(client.replies() == [(-2, 0)] * 2 for client in restoring)
-    scheduler._next_turn()
+    scheduler._run_queued()
     run(server, 0.02)
     server.client().send(create(1, b"/later"))
     server.replica.commit()

@@ -46,7 +46,7 @@ def look(server: ServerHarness) -> None:
     """Fire the timer of silent sessions, as if the time since the last look had passed without a pause."""
     clock = server.member._session_clock
     clock.start()
-    clock._look()
+    clock._check()
 
 
 def pass_time(server: ServerHarness, time_ms: int) -> None:
@@ -152,7 +152,7 @@ def test_a_client_is_not_answered_any_more_once_its_session_is_to_end() -> None:
         clock.return_value += 250
         server.clock.advance(STEP_S)
         assert not client.connection.is_reading
-        client.connection.go_on()
+        client.connection.resume_reading()
         assert not client.connection.is_reading, "whatever else it waited for"
         server.replica.commit()
     assert client.transport.aborted

@@ -45,7 +45,7 @@ def test_a_resume_counts_only_with_a_lease_and_a_writable_log_and_waits_also_in_
         member.wait(0)
         waits, counts = has_lease or (has_storm and old_timeout_ms > 3_000), has_lease and is_writable
         assert (bool(connection), len(member.resumes)) == (waits, 1 + waits), case
-        assert (member.reports(), live.heard_ms - START_MS) == (([{5}], 3_000) if counts else ([], 0)), case
+        assert (member.reports(), live.contact_ms - START_MS) == (([{5}], 3_000) if counts else ([], 0)), case
 
 
 def test_a_retry_counts_only_after_an_attach(member):
@@ -110,7 +110,7 @@ def test_a_storm_lasts_while_a_hundred_resumes_wait_and_keeps_their_sessions_for
     member.resume(sessions[-1])
     connections[2].has_ended = True
     member.wait(5_000)
-    assert [live.heard_ms - START_MS for live in sessions[:4]] == [1_750, 2_000, 0, 2_000]
+    assert [live.contact_ms - START_MS for live in sessions[:4]] == [1_750, 2_000, 0, 2_000]
     member.resumes.forget(connections[0])
     member.wait(999)
     assert member.availability.has_storm

@@ -69,5 +69,5 @@ class MigratingMachine(Machine):
         if self.member.availability.serving and not self._is_started:
             self._is_started = True
             self.process.at(0, self.control.start, "control")
-        if self.has_entered and self.member.availability.serving:
+        if self.has_joined and self.member.availability.serving:
             self.simulation.look_at(self)

@@ -173,9 +173,9 @@ class Site:
         self._has_seen_freeze = False
         while True:
             member_runs = self.machine.runs
-            cluster = yield from self._ask(lambda: self.machine.boards.look())
+            cluster = yield from self._ask(lambda: self.machine.boards.read_state())
             self._looked_s = self._world.now_s
-            self._has_seen_freeze |= steps.is_under_way(cluster)
+            self._has_seen_freeze |= steps.is_freeze_active(cluster)
             seen = self._seen(member_runs)
             if cluster and not steps.may_have_left(seen.modes, seen.unattended):
                 stalled_since_s = self._looked_s

@@ -17,7 +17,7 @@ from tests.simulation.simulation import RECOVERY_S
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import Op
 from znoded.migrate.checks.named import Check
-from znoded.migrate.errors import shown
+from znoded.migrate.errors import quote_path
 from znoded.migrate.live.control import Control, OutcomeUnknown, StepRefused
 from znoded.tree.migration.state import Phase
 
@@ -110,7 +110,7 @@ class Operator:
         async def verify(control: Control) -> None:
             verdict = await control.verify()
             for check, text in verdict.problems:
-                is_right = "not compared" in text or f"less creates below {shown(EMPTIED)}" in text
+                is_right = "not compared" in text or f"less creates below {quote_path(EMPTIED)}" in text
                 require(is_right or check not in (Check.DIGEST, Check.OLD_SERVERS), "checks block steps", text)
             if all(f"old server {number} was compared" in verdict.notes for number in NUMBERS):
                 compared.append(True)

@@ -95,8 +95,8 @@ def _thaws_at_once(machine, cluster):
 FAULTS = {
     "a snapshot is taken unseen": (resync, "differences", _no_loss),
     "a silent link is kept": (link.Link, "tick", lambda *_: None),
-    "sessions are not reported": (Follower, "take_heard", lambda self: ()),
-    "held writes are dropped": (apply._Entry, "_release", lambda self: iter(())),
+    "sessions are not reported": (Follower, "take_active_sessions", lambda self: ()),
+    "held writes are dropped": (apply._Entry, "_release_held", lambda self: iter(())),
     "txns of different sessions pass each other": (flows, "_LEGACY_TXN", None),
     "another pzxid is a lost write": (comparison, "differences", _harmless_is_lost),
     "a snapshot lowers the counts": (resync, "_keep_ours", lambda *_: None),
@@ -107,7 +107,7 @@ FAULTS_IN_PLACE = {
     "an edit is remembered": (steps, "next_step", _remembers_the_edit),
     "the commands are not tried": (steps, "next_step", _trusts_the_commands),
     "the fence follows the cutover": (steps, "_cut_over", lambda *_: Step(Action.CUT_OVER, "cutting over")),
-    "a failed undo thaws at once": (steps, "_call_off", _thaws_at_once),
+    "a failed undo thaws at once": (steps, "_cancel_freeze", _thaws_at_once),
     "a failed step is not taken back": (steps, "MAX_FAILURES", 0),
 }
 #: What a run needs to meet a fault. The test makes that certain, so that it need not try many seeds.

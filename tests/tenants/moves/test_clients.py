@@ -92,7 +92,7 @@ def test_the_target_waits_for_a_holder_s_timeout_and_its_lock_delay(source: Memo
     assert ask(neighbour, create(1, b"/other/e", flags=EPHEMERAL), get_data(2, b"/other", True)) == [0, 0]
     source.pass_time(3)
     ask(holder, ping())
-    source.member.sessions.get(holder.session_id).heard_ms = heard_ms = source.member.state.monotonic_ms()
+    source.member.sessions.get(holder.session_id).contact_ms = heard_ms = source.member.state.monotonic_ms()
     move(source, target, before="drain")
     assert source.call("drain", name="t", move_id=source.placement.move_id)["sessions"] == 2
     assert (holder.is_closed, waiter.is_closed, neighbour.is_closed) == (True, True, False)

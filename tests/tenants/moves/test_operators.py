@@ -62,7 +62,7 @@ def test_swapped_addresses_are_named_as_the_mistake(source: MemoryCell, target: 
 
 
 def test_a_znode_that_fits_no_command_is_named(source, target, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mover, "ITEM_BYTES_MOST", 100_000)
+    monkeypatch.setattr(mover, "MAX_ITEM_BYTES", 100_000)
     with pytest.raises(MoveFailed, match="/t/a has 200"):
         move(source, target)
     assert source.placement == NEVER_MOVED

@@ -184,7 +184,7 @@ class Simulation:
                 self.held_until_s = cell.clock.seconds() + TIMEOUT_MS / 1000
 
     def check(self) -> None:
-        views = {cell: cell.tree.moves.whereabouts(b"t") for cell in self.cells}
+        views = {cell: cell.tree.moves.tenant_status(b"t") for cell in self.cells}
         homes = [cell for cell, view in views.items() if view.state in HOMES]
         assert len(homes) <= 1
         for home in homes:

@@ -225,7 +225,7 @@ class History:
         require(not node.raft.conflicts, "state machine safety", f"{member.id} conflicts with {node.raft.conflicts}")
         if node.role is Role.FOLLOWER:
             return
-        require(member.id in node.configuration.deciders, "only voters campaign", f"{node.role} and no voter")
+        require(member.id in node.configuration.all_voters, "only voters campaign", f"{node.role} and no voter")
         if node.role is Role.LEADER:
             before = self.leaders.setdefault(node.term, (member.id, member.process))
             require(
@@ -250,7 +250,7 @@ class History:
         node = member.alive
         if seen.role is not Role.LEADER or seen.term != node.term:
             seen.match = {}
-        require(member.id in node.configuration.deciders, "removed leader steps down", "a removed leader leads")
+        require(member.id in node.configuration.all_voters, "removed leader steps down", "a removed leader leads")
         for peer, progress in node.progress.items():
             require(
                 progress.match_index >= seen.match.get(peer, 0),

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from znoded.zab_raft.core.conf_change import LEAVE_JOINT, ChangeKind, ConfChange, Step, StepKind, changed
+from znoded.zab_raft.core.conf_change import LEAVE_JOINT, ChangeKind, ConfChange, Step, StepKind, after_change
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import InvariantBroken, Reason, Refused
 
@@ -33,7 +33,7 @@ def enter_joint(*steps: Step, auto_leave: bool = True) -> ConfChange:
 
 def refuses(before: Configuration, change: ConfChange) -> bool:
     try:
-        changed(before, change)
+        after_change(before, change)
     except Refused as refused:
         return refused.reason is Reason.BAD_CHANGE
     return False
@@ -46,7 +46,7 @@ def configurations(draw: st.DrawFn) -> Configuration:
     for steps in draw(st.lists(st.lists(STEPS, min_size=1, max_size=3), max_size=4)):
         for change in (ConfChange.of(*steps), LEAVE_JOINT):
             if draw(st.booleans()) and not refuses(configuration, change):
-                configuration = changed(configuration, change)
+                configuration = after_change(configuration, change)
     return configuration
 
 
@@ -57,11 +57,11 @@ def test_a_change_gives_a_sound_configuration_or_is_refused(
     change = ConfChange(kind, tuple(steps), auto_leave)
     if refuses(before, change):
         return
-    after = changed(before, change)
+    after = after_change(before, change)
     after.check()
     assert after.voters
     assert after.highest_id >= before.highest_id
-    assert not after.learners & after.deciders
+    assert not after.learners & after.all_voters
     if kind is ChangeKind.SIMPLE:
         assert len(before.voters ^ after.voters) <= 1
     if kind is ChangeKind.ENTER_JOINT:
@@ -72,12 +72,12 @@ def test_a_change_gives_a_sound_configuration_or_is_refused(
 def test_a_joint_change_ends_where_its_steps_lead_one_by_one(before: Configuration, steps: list[Step]) -> None:
     if before.joint or refuses(before, enter_joint(*steps)):
         return
-    through_joint = changed(changed(before, enter_joint(*steps)), LEAVE_JOINT)
+    through_joint = after_change(after_change(before, enter_joint(*steps)), LEAVE_JOINT)
     one_by_one = before
     for step in steps:
         if refuses(one_by_one, ConfChange.of(step)):
             return  # through a configuration without voters, or with an id that is gone by then
-        one_by_one = changed(one_by_one, ConfChange.of(step))
+        one_by_one = after_change(one_by_one, ConfChange.of(step))
     assert through_joint == one_by_one
 
 
@@ -87,14 +87,14 @@ def test_majorities_before_and_after_a_change_overlap(before: Configuration, ste
     change = ConfChange.of(*steps)
     if refuses(before, change):
         return
-    after = changed(before, change)
+    after = after_change(before, change)
     for first in majorities(before):
         assert all(first & second for second in majorities(after))
 
 
 def majorities(configuration: Configuration) -> list[frozenset[int]]:
     """The sets of voters that decide."""
-    members = sorted(configuration.deciders)
+    members = sorted(configuration.all_voters)
     sets = [frozenset(m for place, m in enumerate(members) if bits >> place & 1) for bits in range(1 << len(members))]
     halves = [half for half in (configuration.voters, configuration.outgoing) if half]
     return [chosen for chosen in sets if all(2 * len(chosen & half) > len(half) for half in halves)]
@@ -119,41 +119,41 @@ def test_bytes_behind_a_change_are_an_error() -> None:
 
 
 def test_a_simple_change_alters_one_voter() -> None:
-    assert changed(THREE, ConfChange.of(add(4))) == Configuration.of([1, 2, 3, 4])
+    assert after_change(THREE, ConfChange.of(add(4))) == Configuration.of([1, 2, 3, 4])
     assert refuses(THREE, ConfChange(ChangeKind.SIMPLE, (add(4), add(5))))
     assert refuses(THREE, ConfChange(ChangeKind.SIMPLE, (add(4), remove(1))))
-    two_learners = changed(THREE, ConfChange(ChangeKind.SIMPLE, (learn(4), learn(5))))
+    two_learners = after_change(THREE, ConfChange(ChangeKind.SIMPLE, (learn(4), learn(5))))
     assert two_learners == Configuration.of([1, 2, 3], [4, 5])
 
 
 def test_a_joint_configuration_is_left_before_the_next_change() -> None:
-    joint = changed(THREE, enter_joint(add(4), add(5)))
+    joint = after_change(THREE, enter_joint(add(4), add(5)))
     assert refuses(joint, ConfChange.of(add(6)))
     assert refuses(joint, enter_joint(add(6)))
     assert refuses(THREE, LEAVE_JOINT)
     assert refuses(joint, ConfChange(ChangeKind.LEAVE_JOINT, (add(6),)))
-    assert changed(joint, LEAVE_JOINT) == Configuration.of([1, 2, 3, 4, 5])
+    assert after_change(joint, LEAVE_JOINT) == Configuration.of([1, 2, 3, 4, 5])
 
 
 def test_a_demoted_voter_is_staged_until_the_joint_configuration_is_left() -> None:
-    joint = changed(THREE, enter_joint(learn(3), add(4)))
+    joint = after_change(THREE, enter_joint(learn(3), add(4)))
     assert joint.learners_next == {3}
     assert not joint.learners
-    after = changed(joint, LEAVE_JOINT)
+    after = after_change(joint, LEAVE_JOINT)
     assert (after.voters, after.learners, after.learners_next) == ({1, 2, 4}, {3}, set())
 
 
 def test_a_voter_becomes_learner_and_voter_again() -> None:
-    demoted = changed(THREE, ConfChange.of(learn(3)))
+    demoted = after_change(THREE, ConfChange.of(learn(3)))
     assert (demoted.voters, demoted.learners) == ({1, 2}, {3})
-    assert changed(demoted, ConfChange.of(add(3))) == THREE
+    assert after_change(demoted, ConfChange.of(add(3))) == THREE
 
 
 def test_a_change_that_is_already_in_force_changes_nothing() -> None:
-    assert changed(THREE, ConfChange.of(add(3))) == THREE
-    assert changed(THREE, ConfChange.of(remove(9))) == THREE
+    assert after_change(THREE, ConfChange.of(add(3))) == THREE
+    assert after_change(THREE, ConfChange.of(remove(9))) == THREE
     learner = Configuration.of([1], [2])
-    assert changed(learner, ConfChange.of(learn(2))) == learner
+    assert after_change(learner, ConfChange.of(learn(2))) == learner
 
 
 def test_there_are_always_voters() -> None:
@@ -164,7 +164,7 @@ def test_there_are_always_voters() -> None:
 
 
 def test_an_id_is_used_once() -> None:
-    without_two = changed(THREE, ConfChange.of(remove(2)))
+    without_two = after_change(THREE, ConfChange.of(remove(2)))
     assert refuses(without_two, ConfChange.of(add(2)))
     assert refuses(without_two, ConfChange.of(learn(2)))
     assert without_two.has_left(2)
@@ -190,5 +190,5 @@ def test_a_configuration_that_cannot_be_is_noticed(wrong: Configuration) -> None
 
 
 def test_a_configuration_says_what_it_is() -> None:
-    joint = changed(Configuration.of([1, 2], [3]), enter_joint(learn(2), add(4)))
+    joint = after_change(Configuration.of([1, 2], [3]), enter_joint(learn(2), add(4)))
     assert str(joint) == "voters=(1 4) outgoing=(1 2) learners=(3) learners_next=(2) auto_leave"

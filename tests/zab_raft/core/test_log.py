@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import InvariantBroken, LostTail
-from znoded.zab_raft.core.log import PORTION_ENTRIES, RaftLog
+from znoded.zab_raft.core.log import CHUNK_ENTRIES, RaftLog
 from znoded.zab_raft.core.messages import Entry, EntryKind, Snapshot, size_bytes
 from znoded.zab_raft.core.stored import EVICTION_ENTRIES, StoredLog
 
@@ -123,7 +123,7 @@ def test_only_durable_entries_are_handed_out() -> None:
 
 def test_committed_entries_come_in_pages_each_once() -> None:
     log = log_of([1] * 5, committed=4)
-    pages = [[entry.index for entry in log.take_committed(most_bytes=70)] for _ in range(4)]
+    pages = [[entry.index for entry in log.take_committed(max_bytes=70)] for _ in range(4)]
     assert pages == [[1, 2], [3, 4], [], []]
 
 
@@ -340,15 +340,15 @@ def test_what_is_applied_is_no_object_for_the_garbage_collector() -> None:
     assert [each for each in kept if isinstance(each, Entry)] == entries_of([1], 3)
 
 
-@pytest.mark.parametrize("fitting", [0, 1, PORTION_ENTRIES - 1, PORTION_ENTRIES, 2 * PORTION_ENTRIES + 1])
+@pytest.mark.parametrize("fitting", [0, 1, CHUNK_ENTRIES - 1, CHUNK_ENTRIES, 2 * CHUNK_ENTRIES + 1])
 def test_a_slice_has_what_fits_and_makes_few_entries_more(fitting: int) -> None:
     """A leader stood still for 200 ms when it made 32,000 applied entries for each message to a member that lags."""
-    entries = [Entry(index, 1, EntryKind.COMMAND, bytes(1_000)) for index in range(1, 10 * PORTION_ENTRIES)]
+    entries = [Entry(index, 1, EntryKind.COMMAND, bytes(1_000)) for index in range(1, 10 * CHUNK_ENTRIES)]
     log = RaftLog(StoredLog(Snapshot(0, 0, THREE), entries), len(entries))
     log.applied_to(log.take_committed(1 << 30)[-1].index)
     with patch.object(log.stored, "slice", wraps=log.stored.slice) as made:
         assert log.slice(1, len(entries) + 1, size_bytes(entries[:fitting])) == entries[: max(fitting, 1)]
-    assert sum(end - first for (first, end), _ in made.call_args_list) <= fitting + PORTION_ENTRIES
+    assert sum(end - first for (first, end), _ in made.call_args_list) <= fitting + CHUNK_ENTRIES
 
 
 def test_a_change_of_the_configuration_is_not_applied_ahead_of_the_disk() -> None:

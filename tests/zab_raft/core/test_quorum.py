@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from znoded.zab_raft.core import quorum
-from znoded.zab_raft.core.quorum import EVERYTHING, VoteResult
+from znoded.zab_raft.core.quorum import MAX_INDEX, VoteResult
 
 VOTERS = st.frozensets(st.integers(1, 9), max_size=9)
 ACKNOWLEDGED = st.dictionaries(st.integers(1, 12), st.integers(0, 20))
@@ -79,6 +79,6 @@ def test_three_voters_commit(acknowledged: dict[int, int], expected: int) -> Non
 
 
 def test_an_empty_half_never_holds_up_the_other() -> None:
-    assert quorum.committed((), {}) == EVERYTHING
+    assert quorum.committed((), {}) == MAX_INDEX
     assert quorum.joint_committed({1}, (), {1: 4}) == 4
     assert quorum.joint_vote({1}, (), {1: True}) is VoteResult.WON

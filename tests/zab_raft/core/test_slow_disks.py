@@ -10,7 +10,7 @@ from tests.zab_raft.core.cell import Cell
 from znoded.zab_raft.core.messages import HardState
 from znoded.zab_raft.core.node import Role
 from znoded.zab_raft.core.options import Options
-from znoded.zab_raft.core.pace import FIRST_LATENCY_ELECTIONS, LATENCIES, MAX_LATENCY_ELECTIONS, Pace
+from znoded.zab_raft.core.pace import FIRST_LATENCY_ELECTIONS, LATENCY_FACTOR, MAX_LATENCY_ELECTIONS, Pace
 
 ELECTION_TICKS = Options().election_ticks
 WRITE_TICKS = 4 * ELECTION_TICKS
@@ -109,7 +109,7 @@ def ticks_until_the_next_try(cell, write_ticks):
 def test_elections_back_off_in_full_from_the_second_slow_vote_until_the_first_fast_one():
     cell = Cell()
     waits = [ticks_until_the_next_try(cell, each) - ELECTION_TICKS for each in (0, WRITE_TICKS, WRITE_TICKS, 0)]
-    assert waits == [0, LATENCIES * FIRST_LATENCY_ELECTIONS * ELECTION_TICKS, LATENCIES * WRITE_TICKS, 0]
+    assert waits == [0, LATENCY_FACTOR * FIRST_LATENCY_ELECTIONS * ELECTION_TICKS, LATENCY_FACTOR * WRITE_TICKS, 0]
 
 
 def test_a_voter_whose_candidate_is_lost_grants_pre_votes_again_after_its_back_off():
@@ -120,7 +120,10 @@ def test_a_voter_whose_candidate_is_lost_grants_pre_votes_again_after_its_back_o
     sync(cell, 2)
     cell.take()
     cell.add(3, cell[2].configuration, hard_state=HardState(term=1))
-    for ticks, role in (LATENCIES * FIRST_LATENCY_ELECTIONS * ELECTION_TICKS - 1, Role.PRE_CANDIDATE), (1, Role.LEADER):
+    for ticks, role in (
+        (LATENCY_FACTOR * FIRST_LATENCY_ELECTIONS * ELECTION_TICKS - 1, Role.PRE_CANDIDATE),
+        (1, Role.LEADER),
+    ):
         cell.tick(2, ticks)
         cell.do(3, lambda node: node.campaign())
         cell.settle(among(2, 3))
@@ -146,7 +149,7 @@ def test_a_leader_that_was_elected_slowly_waits_longer_for_its_first_answers():
     sync(cell, 1)
     cell.deliver()
     cell.deliver()
-    cell.tick(1, LATENCIES * WRITE_TICKS)
+    cell.tick(1, LATENCY_FACTOR * WRITE_TICKS)
     assert cell[1].role is Role.LEADER
     cell.tick(1, ELECTION_TICKS)
     assert cell[1].role is Role.FOLLOWER
@@ -172,7 +175,7 @@ def test_the_pace_is_bounded_and_falls_with_fast_commits():
         pace.tick(0, 1)
     assert not pace.slack_ticks
     pace.tick(1, 1)
-    assert pace.slack_ticks == LATENCIES * MAX_LATENCY_ELECTIONS * ELECTION_TICKS
+    assert pace.slack_ticks == LATENCY_FACTOR * MAX_LATENCY_ELECTIONS * ELECTION_TICKS
     for index in range(2, 12):
         pace.tick(index, index + 1)
     assert not pace.slack_ticks
@@ -227,7 +230,7 @@ def test_a_transferee_that_catches_up_late_still_has_time_to_store_its_vote():
             cell.tick(1, 1)
             cell.settle()
 
-    let_pass(LATENCIES * WRITE_TICKS)
+    let_pass(LATENCY_FACTOR * WRITE_TICKS)
     sync(cell, 2)
     let_pass(WRITE_TICKS)
     assert cell[2].role is Role.CANDIDATE
@@ -242,7 +245,7 @@ def test_a_transfer_keeps_its_time_when_the_measured_latency_falls_and_then_ends
     leadership, pace = cell[1].raft.leadership, cell[1].raft.pace
     pace.vote_stored(WRITE_TICKS)
     cell.do(1, lambda _node: leadership.transfer(2, b"probe"))
-    limit_ticks = cell[1].raft.options.election_ticks + LATENCIES * WRITE_TICKS
+    limit_ticks = cell[1].raft.options.election_ticks + LATENCY_FACTOR * WRITE_TICKS
     for tick in range(limit_ticks):
         assert leadership.transferee == 2
         cell.tick(1, 1)

@@ -25,4 +25,4 @@ def member(number: int, role: Role = Role.VOTER, host: str = "") -> Member:
     return Member(number, f"{host}:2888", f"{host}:2181", role)
 
 
-THREE = Membership.founding([member(3), member(1), member(2)])
+THREE = Membership.initial([member(3), member(1), member(2)])

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.zab_raft.membership.samples import THREE, member
-from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange, Step, StepKind, changed
+from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange, Step, StepKind, after_change
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.inflights import Inflights
 from znoded.zab_raft.core.progress import Progress
@@ -42,7 +42,7 @@ class TestChange:
         membership = THREE.joined_by([member(4), member(5, LEARNER)], [], highest_id=3)
         made = change(membership, VOTERS, b"context")
         assert made == ConfChange(ChangeKind.SIMPLE, (add(4), add(5)), context=b"context")
-        assert changed(VOTERS, made) == Configuration.of([1, 2, 3], [4, 5])
+        assert after_change(VOTERS, made) == Configuration.of([1, 2, 3], [4, 5])
 
     def test_one_voter_less_is_a_simple_change(self) -> None:
         assert change(THREE.joined_by([], [2], 3), VOTERS, b"").kind is ChangeKind.SIMPLE
@@ -50,12 +50,14 @@ class TestChange:
     def test_a_voter_is_replaced_in_a_simple_change(self) -> None:
         made = change(THREE.joined_by([member(2)], [2], 3), VOTERS, b"")
         assert made == ConfChange(ChangeKind.SIMPLE, (remove(2), add(4)))
-        assert changed(VOTERS, made) == Configuration(voters=frozenset((1, 3)), learners=frozenset((4,)), highest_id=4)
+        assert after_change(VOTERS, made) == Configuration(
+            voters=frozenset((1, 3)), learners=frozenset((4,)), highest_id=4
+        )
 
     def test_two_voters_less_are_a_joint_change_that_leaves_by_itself(self) -> None:
         made = change(THREE.joined_by([member(3, LEARNER)], [2], 3), VOTERS, b"")
         assert made == ConfChange(ChangeKind.ENTER_JOINT, (remove(2), add(3)), auto_leave=True)
-        assert changed(VOTERS, made).learners_next == {3}
+        assert after_change(VOTERS, made).learners_next == {3}
 
     def test_learners_that_leave_or_join_are_no_reason_for_a_joint_change(self) -> None:
         before = Configuration.of([1, 2, 3], [4, 5])
@@ -66,10 +68,10 @@ class TestChange:
         moved = THREE.joined_by([member(2, host="elsewhere")], [], 3)
         made = change(moved, VOTERS, b"")
         assert made == ConfChange(ChangeKind.SIMPLE)
-        assert changed(VOTERS, made) == VOTERS
+        assert after_change(VOTERS, made) == VOTERS
 
     def test_a_learner_that_is_to_vote_is_left_to_be_promoted(self) -> None:
-        before = Membership.founding([member(1), member(2, LEARNER)])
+        before = Membership.initial([member(1), member(2, LEARNER)])
         membership = before.joined_by([member(2)], [], 2)
         assert change(membership, before.configuration, b"") == ConfChange(ChangeKind.SIMPLE)
 
@@ -120,12 +122,12 @@ def test_any_row_of_changes_leads_the_core_to_the_membership(rows: list[tuple[se
         if not configuration.voters & wanted.voters:
             continue  # the core refuses to be left without a voter
         membership = wanted
-        configuration = changed(configuration, change(membership, configuration, b""))
+        configuration = after_change(configuration, change(membership, configuration, b""))
         if configuration.joint:
-            configuration = changed(configuration, ConfChange(ChangeKind.LEAVE_JOINT))
+            configuration = after_change(configuration, ConfChange(ChangeKind.LEAVE_JOINT))
         assert configuration.members == membership.members.keys()
         while promoted := promotion(membership, configuration, everybody):
-            configuration = changed(configuration, promoted)
+            configuration = after_change(configuration, promoted)
         assert configuration.voters == membership.voters
 
 
@@ -165,11 +167,11 @@ class TestStatuses:
     )
     def test_the_disk_is_blamed_only_if_the_network_works(self, answers: int, link_fault: str, blocks: str) -> None:
         known = {1: progress(9), 2: progress(8), 3: progress(9)}
-        known[2].check_storing(9, 10)
+        known[2].update_health(9, 10)
         for _ in range(answers):
             known[2].may_retry = True
             known[2].heartbeat_answered()
-        known[2].check_storing(9, 10)
+        known[2].update_health(9, 10)
         found = statuses(THREE, Configuration.of([1, 2, 3]), known, 9, 1, lambda _: True, lambda _: link_fault)
         assert [each.blocks for each in found] == ["", blocks, ""]
 

@@ -19,7 +19,7 @@ def raft_ids(membership: Membership) -> dict[int, int]:
 
 
 def test_founding_members_have_their_numbers_as_raft_ids() -> None:
-    membership = Membership.founding([member(5), member(2, Role.LEARNER)])
+    membership = Membership.initial([member(5), member(2, Role.LEARNER)])
     assert raft_ids(membership) == {5: 5, 2: 2}
     assert membership.configuration == Configuration.of([5], [2])
     assert membership.voters == {5}
@@ -75,7 +75,7 @@ def test_members_are_found_by_number_and_by_id() -> None:
 
 
 def test_the_text_is_sorted_by_number() -> None:
-    membership = Membership.founding([member(10), member(9, Role.LEARNER)])
+    membership = Membership.initial([member(10), member(9, Role.LEARNER)])
     assert membership.text == (
         "server.9=host9:2888:3888:observer;host9:2181\nserver.10=host10:2888:3888:participant;host10:2181\n"
     )
@@ -95,11 +95,11 @@ def test_the_text_is_sorted_by_number() -> None:
 )
 def test_no_two_listeners_have_one_address_and_no_two_members_one_number(other: Member) -> None:
     with pytest.raises(BadServers):
-        Membership.founding([member(1), other])
+        Membership.initial([member(1), other])
 
 
 def test_two_members_on_two_hosts_may_take_clients_on_every_interface() -> None:
-    Membership.founding(
+    Membership.initial(
         [Member(1, "a:2888", "0.0.0.0:2181"), Member(2, "b:2888", "0.0.0.0:2181"), Member(3, "c:2888", "")]
     )
 
@@ -126,7 +126,7 @@ def test_other_bytes_are_refused(membership: Membership, data: st.DataObject) ->
 
 
 def test_an_unknown_role_or_a_text_that_is_none_is_refused() -> None:
-    encoded = Membership.founding([Member(1, "a:1", "")]).encode()
+    encoded = Membership.initial([Member(1, "a:1", "")]).encode()
     role_at = len(encoded) - 4 - 8
     for damaged in (encoded[:role_at] + b"\0\0\0\7" + encoded[role_at + 4 :], encoded.replace(b"a:1", b"\xff:1")):
         with pytest.raises(JuteError):
@@ -146,14 +146,14 @@ def test_no_id_is_used_twice(changes: list[tuple[set[int], set[int]]]) -> None:
 
 
 def test_member_zero_has_a_raft_id_and_keeps_it() -> None:
-    membership = Membership.founding(Member(number, f"shop_zk_{number}:2888", "") for number in (0, 1, 2))
+    membership = Membership.initial(Member(number, f"shop_zk_{number}:2888", "") for number in (0, 1, 2))
     assert membership.configuration.voters == {255, 1, 2}
     grown = membership.joined_by([Member(3, "shop_zk_3:2888", "")], [], membership.configuration.highest_id)
     assert (grown.raft_id(0), grown.raft_id(3)) == (255, 256)
 
 
 def test_each_machine_has_a_loopback_address_of_its_own() -> None:
-    membership = Membership.founding(Member(number, f"zk{number}:2888", "127.0.0.1:12181") for number in (1, 2))
+    membership = Membership.initial(Member(number, f"zk{number}:2888", "127.0.0.1:12181") for number in (1, 2))
     assert len(membership.members) == 2
     with pytest.raises(BadServers, match=r"server\.1 and of server\.2"):
-        Membership.founding(Member(number, f"zk:288{number}", "127.0.0.1:12181") for number in (1, 2))
+        Membership.initial(Member(number, f"zk:288{number}", "127.0.0.1:12181") for number in (1, 2))

@@ -10,7 +10,7 @@ OTHERS = "server.1=a:1:1,server.2=b:1:1"
 
 
 def membership(third):
-    return Membership.founding(parse_members(f"{OTHERS},server.3={third}"))
+    return Membership.initial(parse_members(f"{OTHERS},server.3={third}"))
 
 
 def replaced(before, spec):

@@ -44,7 +44,7 @@ def test_a_member_whose_file_lists_only_itself_is_repaired_by_the_voters_that_jo
     cell = Cell(quick_path).start()
     written = cell.write(1, 2)
     cell[1].kill()
-    cell.membership = Membership.founding([member(1)])
+    cell.membership = Membership.initial([member(1)])
     assert damage(cell[1]).endswith(REPAIRED_AT_NEXT_START)
     cell[1].start()
     cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
@@ -57,7 +57,7 @@ def test_the_only_voter_keeps_its_files_whatever_its_file_lists(quick_path: Path
         recover(lose_majority(cell).directory)
     else:
         change(cell, 3, "2L", "3")
-        cell.run_until(lambda: cell[3].replica.configuration.deciders == {3})
+        cell.run_until(lambda: cell[3].replica.configuration.all_voters == {3})
         cell[3].kill()
     for message in damage(cell[3]), refusal(cell[3]):
         assert "no other voter has the data" in message
@@ -78,7 +78,7 @@ def test_two_voters_go_on_when_the_damaged_one_had_the_longer_log(quick_path: Pa
         cell.run(0.5)
         cell[1].start()
         cell.run(0.01)
-        cell[1].replica._running.elections._stand()
+        cell[1].replica._running.elections._campaign()
         cell.run_until(lambda: cell[1].replica._running.node.role is Role.LEADER)
         cell[2].cut_power()
     cell.run(0.1)
@@ -149,7 +149,7 @@ def test_two_voters_go_on_when_damage_after_an_unfinished_election_hides_the_las
     cell.propose(1, 2)
     cell.run(0.01)
     cell[1].replica._running.node.step(VoteRequest(2, 1, cell[1].replica.term + 1, False, True, 0, 0, 0, 0))
-    cell[1].replica._driver.turn()
+    cell[1].replica._driver.run_once()
     cell.run(0.01)
     cell[1].kill()
     (cell[1].directory / "log" / NOTE_FILE).unlink(missing_ok=True)
@@ -169,7 +169,7 @@ def test_a_third_leader_ends_the_partnership_also_before_the_log_is_applied(quic
     cell[2].start()
     assert read_standing(str(cell[2].directory), None).pair_term
     cell[2].replica._running.node.step(Heartbeat(3, 2, 9, 0, 0))
-    cell[2].replica._driver.turn()
+    cell[2].replica._driver.run_once()
     assert not read_standing(str(cell[2].directory), None).pair_term
 
 

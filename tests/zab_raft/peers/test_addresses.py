@@ -70,12 +70,12 @@ def test_an_empty_member_learns_its_line_unless_the_cluster_exists(loop, start, 
     other = start(4, configured={1: Listing("zk1:1", "server.1=zk1:1:2")}, **options)
     addresses = {2: nowhere(), 3: unaware.address, 4: other.address}
     first = start(1, cell=NO_CLUSTER, configured={number: Listing(each, "") for number, each in addresses.items()})
-    assert loop.result_of(first.peers.ask_own_line()) == line
+    assert loop.result_of(first.peers.fetch_own_line()) == line
 
 
 def test_stopping_ends_the_query(loop, start):
     first = start(1, cell=NO_CLUSTER, configured={2: Listing(nowhere(), "")})
-    asking = first.peers.ask_own_line()
+    asking = first.peers.fetch_own_line()
     first.stop()
     with pytest.raises(CancelledError):
         loop.result_of(asking)

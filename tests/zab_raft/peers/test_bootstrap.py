@@ -9,40 +9,40 @@ from hypothesis import strategies as st
 from znoded.jute.primitives import JuteError
 from znoded.zab_raft.peers.bootstrap import (
     UNUSED,
-    Answer,
-    Blank,
+    Bootstrap,
     Denied,
-    Found,
+    Empty,
     Join,
+    Response,
     Seeded,
     SeedMark,
     Table,
     Wait,
     Welcome,
     decide,
-    decode_answer,
-    encode_answer,
+    decode_response,
+    encode_response,
     seed_in,
 )
 
-SAME = Blank(b"digest")
+SAME = Empty(b"digest")
 TABLE = Table(b"digest", frozenset({1, 2, 3}), {number: f"host{number}:2888" for number in (1, 2, 3, 4)})
 WELCOME = Welcome(bytes(range(16)), 3, True, b"roster", {1: (1, "a:1"), 3: (3, "b:2")})
-LATER = WELCOME._replace(raft_id=4, founding=False)
+LATER = WELCOME._replace(raft_id=4, is_initial=False)
 
 
 @pytest.mark.parametrize(
     ("number", "answers", "decision"),
     [
-        (1, {2: SAME, 3: SAME}, Found()),
-        (1, {2: SAME, 3: SAME, 4: SAME}, Found()),
+        (1, {2: SAME, 3: SAME}, Bootstrap()),
+        (1, {2: SAME, 3: SAME, 4: SAME}, Bootstrap()),
         (1, {}, Wait("member 2, member 3 did not answer: bootstrap needs every voter to be reachable")),
         (1, {2: SAME, 4: SAME}, Wait("member 3 did not answer: bootstrap needs every voter to be reachable")),
         (2, {1: SAME, 3: SAME}, Wait("member 1 has not bootstrapped the cluster yet")),
         (2, {3: SAME}, Wait("member 1 has not bootstrapped the cluster yet")),
         (
             1,
-            {2: SAME, 3: Blank(b"another")},
+            {2: SAME, 3: Empty(b"another")},
             Wait(
                 "cluster.members in the configuration of member 3 differs from this member's; "
                 "all must list the same voters, and reach them"
@@ -62,7 +62,7 @@ LATER = WELCOME._replace(raft_id=4, founding=False)
         ),
     ],
 )
-def test_what_the_answers_mean(number: int, answers: dict[int, Answer], decision: object) -> None:
+def test_what_the_answers_mean(number: int, answers: dict[int, Response], decision: object) -> None:
     assert decide(number, TABLE, answers) == decision
 
 
@@ -70,9 +70,9 @@ def test_what_the_answers_mean(number: int, answers: dict[int, Answer], decision
 def test_members_found_a_cluster_only_if_all_or_none_have_migrate(migrating: set[int]) -> None:
     tables = {number: TABLE._replace(migrates=number in migrating) for number in TABLE.addresses}
     for own, table in tables.items():
-        decision = decide(own, table, {number: each.answer for number, each in tables.items() if number != own})
+        decision = decide(own, table, {number: each.response for number, each in tables.items() if number != own})
         if len(migrating) in (0, len(tables)):
-            assert (decision == Found()) == (own == 1)
+            assert (decision == Bootstrap()) == (own == 1)
         else:
             assert isinstance(decision, Wait)
             assert decision.why.startswith("[migrate] is in the configuration of member")
@@ -80,7 +80,7 @@ def test_members_found_a_cluster_only_if_all_or_none_have_migrate(migrating: set
 
 
 def test_a_cell_of_one_founds_itself() -> None:
-    assert decide(5, Table(b"", frozenset({5}), {5: "a:1"}), {}) == Found()
+    assert decide(5, Table(b"", frozenset({5}), {5: "a:1"}), {}) == Bootstrap()
 
 
 def test_two_cells_are_not_joined() -> None:
@@ -95,7 +95,7 @@ def test_no_two_members_found_a_cell(data: st.DataObject) -> None:
     founders = []
     for number in TABLE.voters:
         heard = data.draw(st.sets(st.sampled_from(sorted(TABLE.addresses.keys() - {number}))))
-        if decide(number, TABLE, dict.fromkeys(heard, SAME)) == Found():
+        if decide(number, TABLE, dict.fromkeys(heard, SAME)) == Bootstrap():
             founders.append(number)
     assert founders in ([], [1])
 
@@ -103,7 +103,7 @@ def test_no_two_members_found_a_cell(data: st.DataObject) -> None:
 ADDRESSES = st.text(max_size=20)
 VOTERS = st.sampled_from([b"", b"v" * 32])
 ANSWERS = st.one_of(
-    st.builds(Blank, st.binary(max_size=32), VOTERS),
+    st.builds(Empty, st.binary(max_size=32), VOTERS),
     st.builds(Denied, st.integers(0, 2**40), st.text(max_size=40)),
     st.builds(
         Welcome,
@@ -120,30 +120,30 @@ ANSWERS = st.one_of(
 
 
 @given(ANSWERS)
-def test_an_answer_comes_back_as_it_was(answer: Answer) -> None:
-    assert decode_answer(encode_answer(answer)) == answer
+def test_an_answer_comes_back_as_it_was(answer: Response) -> None:
+    assert decode_response(encode_response(answer)) == answer
 
 
 @given(ANSWERS, st.data())
-def test_damaged_answers_raise_nothing_but_jute_errors(answer: Answer, data: st.DataObject) -> None:
-    payload = bytearray(encode_answer(answer))
+def test_damaged_answers_raise_nothing_but_jute_errors(answer: Response, data: st.DataObject) -> None:
+    payload = bytearray(encode_response(answer))
     payload[data.draw(st.integers(0, len(payload) - 1))] = data.draw(st.integers(0, 255))
     try:
-        decode_answer(bytes(payload[: data.draw(st.integers(0, len(payload)))]))
+        decode_response(bytes(payload[: data.draw(st.integers(0, len(payload)))]))
     except JuteError:
         pass
 
 
 def test_an_address_without_end_is_refused() -> None:
     with pytest.raises(JuteError, match="an address of 301 bytes"):
-        decode_answer(encode_answer(WELCOME._replace(members={1: (1, "x" * 301)})))
+        decode_response(encode_response(WELCOME._replace(members={1: (1, "x" * 301)})))
 
 
 def test_a_count_that_cannot_be_is_refused_before_anything_is_allocated() -> None:
-    payload = bytearray(encode_answer(WELCOME._replace(members={})))
+    payload = bytearray(encode_response(WELCOME._replace(members={})))
     payload[-10:-6] = b"\xff\xff\xff\xff"
     with pytest.raises(JuteError, match="4294967295 members in 6 bytes"):
-        decode_answer(bytes(payload))
+        decode_response(bytes(payload))
 
 
 def seed(zxid: int, history: bytes = b"a" * 16) -> SeedMark:
@@ -155,8 +155,10 @@ def test_one_member_founds_and_it_has_the_highest_seed(seeds: dict[int, int]) ->
     tables = {number: TABLE._replace(seed=seed(seeds[number]) if number in seeds else None) for number in TABLE.voters}
     founders = []
     for number, table in tables.items():
-        answers = {other: decode_answer(encode_answer(tables[other].answer)) for other in tables if other != number}
-        if isinstance(decide(number, table, answers), Found):
+        answers = {
+            other: decode_response(encode_response(tables[other].response)) for other in tables if other != number
+        }
+        if isinstance(decide(number, table, answers), Bootstrap):
             founders.append(number)
     assert [seeds.get(number) for number in founders] == [max(seeds.values())]
 
@@ -171,7 +173,7 @@ def test_one_member_founds_and_it_has_the_highest_seed(seeds: dict[int, int]) ->
     ],
 )
 def test_a_seed_founds_nothing_unless_all_voters_are_known_to_be_in_no_cell(
-    answers: dict[int, Answer], why: str
+    answers: dict[int, Response], why: str
 ) -> None:
     decision = decide(1, TABLE._replace(seed=seed(9)), answers)
     assert isinstance(decision, Wait)
@@ -180,21 +182,21 @@ def test_a_seed_founds_nothing_unless_all_voters_are_known_to_be_in_no_cell(
 
 def test_seeds_of_different_histories_are_not_ranked() -> None:
     rehearsal = TABLE._replace(seed=seed(1 << 50, b"b" * 16))
-    decision = decide(2, rehearsal, {1: TABLE._replace(seed=seed(9)).answer, 3: SAME})
+    decision = decide(2, rehearsal, {1: TABLE._replace(seed=seed(9)).response, 3: SAME})
     assert isinstance(decision, Wait)
     assert "the data of member 1, member 2 is from different clusters" in decision.why
 
 
 @pytest.mark.parametrize(("zxid", "has_run", "founds"), [(5, True, False), (9, True, True), (5, False, True)])
 def test_directories_that_two_standalone_servers_ran_on_are_not_ranked(zxid: int, has_run: bool, founds: bool) -> None:
-    other = decode_answer(encode_answer(TABLE._replace(seed=seed(zxid), was_standalone=has_run).answer))
+    other = decode_response(encode_response(TABLE._replace(seed=seed(zxid), was_standalone=has_run).response))
     decision = decide(1, TABLE._replace(seed=seed(9), was_standalone=True), {2: other, 3: SAME})
-    assert isinstance(decision, Found) == founds
+    assert isinstance(decision, Bootstrap) == founds
 
 
 def test_a_seed_travels_in_the_question() -> None:
     table = TABLE._replace(digest=bytes(32))
-    assert (seed_in(table.question), seed_in(table._replace(seed=seed(9)).question)) == (None, seed(9))
+    assert (seed_in(table.request), seed_in(table._replace(seed=seed(9)).request)) == (None, seed(9))
 
 
 def test_a_binding_outweighs_a_member_that_has_not_applied_it() -> None:
@@ -224,13 +226,13 @@ REACHED = {number: bytes([number]) * 16 for number in (1, 2, 3)}
 @pytest.mark.parametrize("seed", [None, SeedMark(b"h" * 16, 7)])
 def test_lists_that_differ_agree_only_if_they_lead_to_the_same_voters(theirs, why, seed) -> None:
     own = TABLE._replace(reached=REACHED, seed=seed)
-    answer = decode_answer(encode_answer(own._replace(digest=b"another", **theirs).answer))
-    decision = decide(1, own, {2: answer, 3: own.answer})
-    assert why in decision.why if why else decision == Found()
+    answer = decode_response(encode_response(own._replace(digest=b"another", **theirs).response))
+    decision = decide(1, own, {2: answer, 3: own.response})
+    assert why in decision.why if why else decision == Bootstrap()
 
 
 def test_lists_that_differ_do_not_agree_while_a_voter_is_silent() -> None:
-    decision = decide(1, TABLE, {2: TABLE._replace(digest=b"another").answer})
+    decision = decide(1, TABLE, {2: TABLE._replace(digest=b"another").response})
     assert "member 2 differs from this member's; member 3 did not answer" in decision.why
 
 
@@ -247,9 +249,11 @@ def test_an_unused_seed_yields_to_data_and_the_founder_learns_its_zxid(seeds, fo
     tables = dict.fromkeys(TABLE.addresses, TABLE)
     tables |= {number: TABLE._replace(seed=SeedMark(*seed), was_standalone=True) for number, seed in seeds.items()}
     for number, table in tables.items():
-        answers = {other: decode_answer(encode_answer(tables[other].answer)) for other in tables if other != number}
+        answers = {
+            other: decode_response(encode_response(tables[other].response)) for other in tables if other != number
+        }
         waits = Wait(f"member {founder} has not bootstrapped the cluster yet")
-        assert decide(number, table, answers) == (Found(unused_zxid=90) if number == founder else waits)
+        assert decide(number, table, answers) == (Bootstrap(unused_zxid=90) if number == founder else waits)
 
 
 EMPTY = TABLE._replace(digest=bytes(32))
@@ -258,14 +262,14 @@ REQUESTS = EMPTY._replace(requests_empty=True)
 RESTORED = INSTALLED._replace(seed=SeedMark(b"one long history", 7))
 
 
-def after_two_rounds(*members: Table) -> dict[int, Found | Join | Wait]:
+def after_two_rounds(*members: Table) -> dict[int, Bootstrap | Join | Wait]:
     """Let members 1, 2 and so on ask each other, and return their decisions."""
     tables, decisions = dict(enumerate(members, 1)), {}
     for number in [*tables, *tables]:
         answers = {}
         for other in tables.keys() - {number}:
-            tables[other] = tables[other].after_question(number, tables[number].question)
-            answers[other] = decode_answer(encode_answer(tables[other].answer))
+            tables[other] = tables[other].after_request(number, tables[number].request)
+            answers[other] = decode_response(encode_response(tables[other].response))
         tables[number] = tables[number].after_round({}, answers.values())
         decisions[number] = decide(number, tables[number], answers)
     return decisions
@@ -304,10 +308,10 @@ def test_an_installed_member_prevents_an_empty_cluster_and_all_name_the_ways_on(
     ],
 )
 def test_installed_members_bootstrap_from_a_seed_on_request_or_to_migrate(members, founder):
-    assert [number for number, each in after_two_rounds(*members).items() if isinstance(each, Found)] == [founder]
+    assert [number for number, each in after_two_rounds(*members).items() if isinstance(each, Bootstrap)] == [founder]
 
 
 def test_an_installed_member_objects_again_when_the_seed_is_gone():
-    table = INSTALLED.after_round({}, [RESTORED.answer])
-    assert EMPTY.agrees_with(table.answer)
-    assert not EMPTY.agrees_with(table.after_round({}, [EMPTY.answer]).answer)
+    table = INSTALLED.after_round({}, [RESTORED.response])
+    assert EMPTY.agrees_with(table.response)
+    assert not EMPTY.agrees_with(table.after_round({}, [EMPTY.response]).response)

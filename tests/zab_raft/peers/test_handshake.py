@@ -37,59 +37,59 @@ def pair(secret: bytes = SECRET, other: bytes = SECRET, nonce: bytes = bytes(32)
 @given(st.sampled_from([SECRET, b""]), st.sampled_from(Purpose), NONCES)
 def test_both_sides_learn_who_the_other_is(secret: bytes, purpose: Purpose, nonce: bytes) -> None:
     dialling, accepting = Dialling(hello(nonce, purpose), secret), Accepting(SECOND, secret, nonce)
-    assert accepting.greeted(dialling.hello) == hello(nonce, purpose)
-    assert dialling.replied(accepting.reply) == SECOND
-    accepting.proven(dialling.proof)
-    dialling.judged(verdict())
+    assert accepting.receive_hello(dialling.hello) == hello(nonce, purpose)
+    assert dialling.receive_reply(accepting.reply) == SECOND
+    accepting.receive_proof(dialling.proof)
+    dialling.receive_verdict(verdict())
     assert max(map(len, (dialling.hello, dialling.proof, accepting.reply))) <= HANDSHAKE_BYTES_LIMIT
 
 
 def test_an_acceptor_without_the_secret_is_found_out_by_the_dialler() -> None:
     dialling, accepting = pair(other=b"guessed")
-    accepting.greeted(dialling.hello)
+    accepting.receive_hello(dialling.hello)
     with pytest.raises(Mistrusted, match="different secrets"):
-        dialling.replied(accepting.reply)
+        dialling.receive_reply(accepting.reply)
 
 
 def test_a_dialler_without_the_secret_is_found_out_by_the_acceptor() -> None:
     dialling, accepting = pair()
-    accepting.greeted(dialling.hello)
-    dialling.replied(accepting.reply)
+    accepting.receive_hello(dialling.hello)
+    dialling.receive_reply(accepting.reply)
     with pytest.raises(Mistrusted, match="different secrets"):
-        accepting.proven(dialling.proof[:-1] + bytes([dialling.proof[-1] ^ 1]))
+        accepting.receive_proof(dialling.proof[:-1] + bytes([dialling.proof[-1] ^ 1]))
 
 
 @pytest.mark.parametrize(("secret", "other"), [(SECRET, b""), (b"", SECRET)])
 def test_a_secret_on_one_side_only_is_no_secret(secret: bytes, other: bytes) -> None:
     dialling, accepting = pair(secret, other)
-    accepting.greeted(dialling.hello)
+    accepting.receive_hello(dialling.hello)
     with pytest.raises(Mistrusted, match="only one of the two"):
-        dialling.replied(accepting.reply)
+        dialling.receive_reply(accepting.reply)
 
 
 def test_a_replayed_dialler_is_refused() -> None:
     dialling, accepting = pair()
-    accepting.greeted(dialling.hello)
-    dialling.replied(accepting.reply)
+    accepting.receive_hello(dialling.hello)
+    dialling.receive_reply(accepting.reply)
     again = Accepting(SECOND, SECRET, bytes([8]) * 32)
-    again.greeted(dialling.hello)
+    again.receive_hello(dialling.hello)
     with pytest.raises(Mistrusted, match="replayed"):
-        again.proven(dialling.proof)
+        again.receive_proof(dialling.proof)
 
 
 def test_a_replayed_acceptor_is_refused() -> None:
     dialling, accepting = pair()
-    accepting.greeted(dialling.hello)
+    accepting.receive_hello(dialling.hello)
     with pytest.raises(Mistrusted, match="replayed"):
-        pair(nonce=bytes([1]) * 32)[0].replied(accepting.reply)
+        pair(nonce=bytes([1]) * 32)[0].receive_reply(accepting.reply)
 
 
 def test_an_acceptor_s_proof_is_none_for_a_dialler() -> None:
     dialling, accepting = pair()
-    accepting.greeted(dialling.hello)
-    dialling.replied(accepting.reply)
+    accepting.receive_hello(dialling.hello)
+    dialling.receive_reply(accepting.reply)
     with pytest.raises(Mistrusted):
-        accepting.proven(dialling.proof[:-32] + accepting.reply[-32:])
+        accepting.receive_proof(dialling.proof[:-32] + accepting.reply[-32:])
 
 
 @given(st.data())
@@ -99,8 +99,8 @@ def test_no_changed_byte_goes_unnoticed(data: st.DataObject) -> None:
     changed[data.draw(st.integers(0, len(changed) - 1))] ^= data.draw(st.integers(1, 255))
 
     def shake() -> None:
-        accepting.greeted(bytes(changed))
-        dialling.replied(accepting.reply)
+        accepting.receive_hello(bytes(changed))
+        dialling.receive_reply(accepting.reply)
 
     with pytest.raises((JuteError, Mistrusted)):
         shake()
@@ -110,7 +110,7 @@ def test_no_changed_byte_goes_unnoticed(data: st.DataObject) -> None:
 def test_garbage_raises_only_what_is_expected(garbage: bytes, kind: int, with_head: bool) -> None:
     payload = b"znoded peer\n\0\1" + bytes([kind]) + garbage if with_head else garbage
     dialling, accepting = pair()
-    for take in (accepting.greeted, dialling.replied, dialling.judged):
+    for take in (accepting.receive_hello, dialling.receive_reply, dialling.receive_verdict):
         try:
             take(payload)
         except (JuteError, Mistrusted, Refused):
@@ -119,8 +119,8 @@ def test_garbage_raises_only_what_is_expected(garbage: bytes, kind: int, with_he
 
 def test_a_reason_is_handed_on() -> None:
     dialling, accepting = pair()
-    accepting.greeted(dialling.hello)
-    for take in (accepting.greeted, accepting.proven, dialling.replied, dialling.judged):
+    accepting.receive_hello(dialling.hello)
+    for take in (accepting.receive_hello, accepting.receive_proof, dialling.receive_reply, dialling.receive_verdict):
         with pytest.raises(Refused, match="^because$"):
             take(verdict("because"))
     assert len(verdict("x" * 10_000)) < HANDSHAKE_BYTES_LIMIT
@@ -128,19 +128,19 @@ def test_a_reason_is_handed_on() -> None:
 
 def test_a_later_format_is_told_from_garbage() -> None:
     with pytest.raises(Mistrusted, match="one side uses format 9, the other 1"):
-        pair()[1].greeted(b"znoded peer\n\0\x09\1")
+        pair()[1].receive_hello(b"znoded peer\n\0\x09\1")
 
 
 @pytest.mark.parametrize("cut", [0, 3, 16, 80])
 def test_a_cut_hello_is_none(cut: int) -> None:
     with pytest.raises(JuteError):
-        pair()[1].greeted(hello().encode()[:cut])
+        pair()[1].receive_hello(hello().encode()[:cut])
 
 
 def test_an_address_that_is_not_text_is_refused() -> None:
     payload = hello().encode().replace(b"first.example", b"\xff" * 13)
     with pytest.raises(JuteError, match="not text"):
-        pair()[1].greeted(payload)
+        pair()[1].receive_hello(payload)
 
 
 def connects(dialler: tuple[bytes, int], acceptor: tuple[bytes, int]) -> bool:
@@ -154,10 +154,10 @@ def connects(dialler: tuple[bytes, int], acceptor: tuple[bytes, int]) -> bool:
         Dialling(hello(nonces[0]), dialler[0].strip()),
         Accepting(SECOND, acceptor[0].strip(), nonces[1]),
     )
-    accepting.greeted(dialling.hello)
+    accepting.receive_hello(dialling.hello)
     try:
-        dialling.replied(accepting.reply)
-        accepting.proven(dialling.proof)
+        dialling.receive_reply(accepting.reply)
+        accepting.receive_proof(dialling.proof)
     except Mistrusted:
         return False
     return True

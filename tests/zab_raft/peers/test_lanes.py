@@ -11,7 +11,7 @@ from tests.zab_raft.peers.loop import connect
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, AppendResponse, Heartbeat, ReadRequest, VoteRequest
 from znoded.zab_raft.peers.lanes import CHECK_S, Lanes, Overtaking, is_control
-from znoded.zab_raft.peers.liveness import Requests
+from znoded.zab_raft.peers.liveness import RequestTimeout
 from znoded.zab_raft.peers.wire import DigestRequest, Forward, FrameKind, Required, encode_frame
 
 BEAT = Heartbeat(1, 2, 1, 0, 0)
@@ -161,7 +161,7 @@ def test_a_member_that_does_not_dial_back_is_a_one_way_link(loop, member):
 def test_reports_leave_in_one_send_before_whatever_follows(then):
     clock, control = Clock(), Mock(closing=False)
     entries = Mock(closing=False, versions=Mock(supported=Level.LINEAGE))
-    lanes = Lanes(clock, entries, Overtaking(1), Requests(1), Mock()).start(control)
+    lanes = Lanes(clock, entries, Overtaking(1), RequestTimeout(1), Mock()).start(control)
     frames = [encode_frame(FrameKind.MEMORY, b"room"), encode_frame(FrameKind.REPORT, b"fitness")]
     frames += [encode_frame(FrameKind.RAFT, BEAT)] * (then == "message")
     assert all(map(lanes.send, frames))

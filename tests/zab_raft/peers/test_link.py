@@ -158,10 +158,10 @@ def test_a_connection_that_lasts_makes_the_next_pause_short_again(lasted_s: floa
 def test_a_member_that_shows_up_is_dialled_at_once() -> None:
     bench = Bench()
     bench.fail()
-    bench.link.hurry()
+    bench.link.retry_now()
     assert len(bench.dialler.dials) == 2
     assert not bench.dialler.reactor.getDelayedCalls()
-    bench.link.hurry()  # it is being dialled already
+    bench.link.retry_now()  # it is being dialled already
     assert len(bench.dialler.dials) == 2
 
 
@@ -169,7 +169,7 @@ def test_a_member_without_an_address_is_dialled_once_it_announces_one() -> None:
     bench = Bench(address="")
     assert not bench.dialler.dials
     bench.dialler.expected_address = "second:2888"
-    bench.link.hurry("second:2888")
+    bench.link.retry_now("second:2888")
     bench.answer()
     assert bench.link.connected
 

@@ -7,7 +7,7 @@ import pytest
 from tests.zab_raft.peers.relay import Relay
 from znoded.common.feature_level import Level
 from znoded.zab_raft.peers.connection import SILENCE_S
-from znoded.zab_raft.peers.liveness import Requests
+from znoded.zab_raft.peers.liveness import RequestTimeout
 from znoded.zab_raft.peers.wire import Forward, FrameKind
 
 LARGE = Forward(1, [bytes(60_000)])
@@ -73,5 +73,5 @@ def test_a_busy_member_that_sends_heartbeats_keeps_its_link(tmp_path):
 
 
 def test_requests_that_are_far_apart_prove_nothing():
-    requests = Requests(1.0)
+    requests = RequestTimeout(1.0)
     assert not any(requests.sent(age_s) for age_s in range(0, 600, 30))

@@ -20,8 +20,8 @@ from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot, Snapshot
 from znoded.zab_raft.peers import join
 from znoded.zab_raft.peers import join as entering
-from znoded.zab_raft.peers.acceptor import STRANGERS_PER_HOST
-from znoded.zab_raft.peers.bootstrap import Denied, Found, Join, SeedMark, Welcome
+from znoded.zab_raft.peers.acceptor import MAX_HANDSHAKES_PER_HOST
+from znoded.zab_raft.peers.bootstrap import Bootstrap, Denied, Join, SeedMark, Welcome
 from znoded.zab_raft.peers.dialler import connector
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, successor_id
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
@@ -191,7 +191,7 @@ def test_who_does_not_belong_is_refused_with_one_line_a_side(
         first.peers.set_members(table, 3)
         loop.run_until(lambda: any(reason in line for line in lines(events)))
         for _ in range(3):
-            first.peers._links[2].hurry()
+            first.peers._links[2].retry_now()
             loop.settle()
     told = [line for line in lines(events) if f"member 2 at {second.address}" in line and reason in line]
     assert len(told) == 1
@@ -302,23 +302,23 @@ def test_strangers_from_one_host_are_limited(loop: Loop, member: Make) -> None:
     with capturedLogs() as events:
         strangers = [socket.create_connection(("127.0.0.1", first.port)) for _ in range(20)]
         loop.run_until(lambda: any("too many connections" in line for line in lines(events)))
-        loop.run_until(lambda: len(first.peers.acceptor._strangers) == STRANGERS_PER_HOST)
+        loop.run_until(lambda: len(first.peers.acceptor._pending) == MAX_HANDSHAKES_PER_HOST)
         for stranger in strangers:
             stranger.close()
-        loop.run_until(lambda: not first.peers.acceptor._strangers)
+        loop.run_until(lambda: not first.peers.acceptor._pending)
     assert len(lines(events)) == 1
 
 
 def test_strangers_who_say_nothing_keep_no_member_out(loop: Loop, member: Make) -> None:
     first, second = member(1), member(2)
     with capturedLogs():
-        strangers = [socket.create_connection(("127.0.0.1", first.port)) for _ in range(STRANGERS_PER_HOST)]
-        loop.run_until(lambda: len(first.peers.acceptor._strangers) == STRANGERS_PER_HOST)
+        strangers = [socket.create_connection(("127.0.0.1", first.port)) for _ in range(MAX_HANDSHAKES_PER_HOST)]
+        loop.run_until(lambda: len(first.peers.acceptor._pending) == MAX_HANDSHAKES_PER_HOST)
         connect(loop, first, second)
     assert first.peers.connected(2)
     for stranger in strangers:
         stranger.close()
-    loop.run_until(lambda: not first.peers.acceptor._strangers)
+    loop.run_until(lambda: not first.peers.acceptor._pending)
 
 
 # Entering a cell
@@ -338,7 +338,7 @@ def test_the_lowest_voter_founds_and_the_others_join(loop: Loop, member: Make) -
     blank = [member(number, cell=NO_CLUSTER) for number in (1, 2, 3)]
     decisions = enter(loop, *blank)
     loop.run_until(lambda: decisions[0])
-    assert decisions == [[Found({each.number: each.peers.identity.incarnation for each in blank})], [], []]
+    assert decisions == [[Bootstrap({each.number: each.peers.identity.incarnation for each in blank})], [], []]
     founder = blank[0]
     membership = {each.number: (each.number, each.address) for each in blank}
     founder.handler.membership = {number: Welcome(CELL, number, True, b"roster", membership) for number in membership}
@@ -407,7 +407,7 @@ def test_meeting_an_unused_cluster_of_one_prevents_no_bootstrap(loop: Loop, memb
         second.enter(table)
         loop.run_until(lambda: told(events, "member 1 says"))
     first.stop()
-    assert isinstance(loop.result_of(member(1, "1 anew", cell=NO_CLUSTER, port=first.port).enter(table)), Found)
+    assert isinstance(loop.result_of(member(1, "1 anew", cell=NO_CLUSTER, port=first.port).enter(table)), Bootstrap)
 
 
 def test_a_member_is_identified_at_its_address_in_the_membership(loop: Loop, member: Make) -> None:
@@ -423,7 +423,7 @@ def test_a_sole_voter_that_nobody_dials_founds(loop: Loop, member: Make, monkeyp
     monkeypatch.setattr(join, "LISTEN_S", 0.01)
     (decided,) = enter(loop, member(1, cell=NO_CLUSTER))
     loop.run_until(lambda: decided)
-    assert isinstance(decided[0], Found)
+    assert isinstance(decided[0], Bootstrap)
 
 
 @pytest.mark.parametrize("comes", [True, False])
@@ -482,7 +482,7 @@ def test_why_a_member_does_not_answer_who_wants_to_come_in_is_told_once(
         return connect_over_tcp(address, factory)
 
     blank, closes = member(1, cell=NO_CLUSTER, connect=connect), member(5, cell=NO_CLUSTER)
-    monkeypatch.setattr(closes.peers, "_answer", lambda connection, *_: connection.close())
+    monkeypatch.setattr(closes.peers, "_handle_request", lambda connection, *_: connection.close())
     with socket.create_server(("127.0.0.1", 0)) as silent, socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         refuses, says_nothing = (f"127.0.0.1:{each.getsockname()[1]}" for each in (unused, silent))

@@ -16,7 +16,7 @@ from znoded.net.rate_limited_log import PERIOD_S
 from znoded.net.sender import DirectSender
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
-from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, Outlet
+from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, SendQueue
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Dialling, Hello, Purpose, Refused
 from znoded.zab_raft.peers.holders import Holders
@@ -63,13 +63,13 @@ def test_a_member_that_joins_during_a_handshake_postpones_it(tmp_path: Path) -> 
     other = Identity(OWN.cell, 2, 2, b"2" * 16)
     dialling = Dialling(Hello(Purpose.FRAMES, other, 1, "", gate.levels.in_nonce(bytes(32))), b"")
     connection.dataReceived(frame(dialling.hello))
-    dialling.replied(transport.value()[4:])
+    dialling.receive_reply(transport.value()[4:])
     transport.clear()
     gate.identity = OWN
     with capturedLogs() as events:
         connection.dataReceived(frame(dialling.proof))
     with pytest.raises(Refused, match=Cause.NOT_JOINED_YET):
-        dialling.judged(transport.value()[4:])
+        dialling.receive_verdict(transport.value()[4:])
     assert [(event["log_level"], event["outcome"]) for event in events] == [(LogLevel.info, "postponed")]
 
 
@@ -102,9 +102,9 @@ def test_a_member_that_is_still_blank_is_no_reason_to_warn() -> None:
     assert [event["log_level"] for event in events] == [LogLevel.info, LogLevel.info, LogLevel.warn]
 
 
-def outlet(limit_bytes: int = 10) -> tuple[Outlet, Any]:
+def outlet(limit_bytes: int = 10) -> tuple[SendQueue, Any]:
     transport: Any = StringTransport()
-    return Outlet(transport, limit_bytes), transport
+    return SendQueue(transport, limit_bytes), transport
 
 
 def test_what_waits_is_bounded_and_keeps_its_order() -> None:
@@ -169,7 +169,7 @@ class PlainTransport(StringTransport):
 def test_a_socket_that_fails_ends_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("znoded.zab_raft.peers.connection.sender_for", DirectSender)
     transport: Any = PlainTransport()  # type: ignore[no-untyped-call]
-    out = Outlet(transport, 10)
+    out = SendQueue(transport, 10)
     out.send(b"x")
     assert transport.disconnected
     assert not out.send(b"y")

@@ -14,7 +14,7 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.tree.world import TreeHarness, only
 from tests.zab_raft.checkpoints import filled
 from tests.zab_raft.peers.loop import Loop, Member, connect
-from znoded.config.schema import CELL_COMMAND_BYTES_MOST
+from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES
 from znoded.jute.primitives import JuteError
 from znoded.tree.history.log import TAIL
 from znoded.tree.history.segment import BLOCKS
@@ -26,7 +26,7 @@ from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
 from znoded.zab_raft.peers.snapshot_wire import Part, encode_chunk, encode_header, encode_part
 from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
-from znoded.zab_raft.storage.increment import PORTION_ITEMS
+from znoded.zab_raft.storage.increment import CHUNK_ITEMS
 
 Make = Callable[..., Member]
 Tables = dict[bytes, dict[bytes, bytes]]
@@ -59,11 +59,11 @@ class CountingSource:
         self.may_go_on.set()
         self._source = source
 
-    def items(self, table: bytes, after: bytes, count: int, bytes_most: int) -> list[tuple[bytes, bytes]]:
+    def items(self, table: bytes, after: bytes, count: int, max_bytes: int) -> list[tuple[bytes, bytes]]:
         self.may_go_on.wait()
         if self.fails:
             raise OSError("the disk is gone")
-        items = self._source.items(table, after, count, bytes_most)
+        items = self._source.items(table, after, count, max_bytes)
         self.count += len(items)
         return items
 
@@ -140,7 +140,7 @@ def test_the_largest_values_of_the_history_arrive(
     client.create(b"/a")
     if large == "data":
         for _ in range(2):
-            client.set(b"/a", bytes(CELL_COMMAND_BYTES_MOST))
+            client.set(b"/a", bytes(MAX_CLUSTER_COMMAND_BYTES))
     else:  # requests of 64 KiB are enough
         client.set(b"/a", bytes(500_000))
         for number in range(300):
@@ -431,7 +431,7 @@ def test_a_verification_tells_its_steps_and_one_that_is_cut_short_loses_nothing(
     again = IncomingState(str(tmp_path / "incoming"), 40, 3, bytes(16), on_step=lambda: steps.append(None))
     assert again.key
     again.finish()
-    assert len(steps) > 5_000 // PORTION_ITEMS
+    assert len(steps) > 5_000 // CHUNK_ITEMS
     checkpoint.close()
 
 
@@ -453,7 +453,7 @@ def test_a_snapshot_that_the_member_finds_damaged_is_not_sent_for_ever(
     loop: Loop, pair: tuple[Member, Member], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader, _lagging = pair
-    monkeypatch.setattr(IncomingState, "_fault", lambda _state: "is damaged")
+    monkeypatch.setattr(IncomingState, "_verify", lambda _state: "is damaged")
     checkpoint = filled(tmp_path / "state", nodes=1)
     with capturedLogs():
         leader.peers.send_snapshot(message(checkpoint), checkpoint.source())

@@ -23,7 +23,7 @@ def voters(cell: Cell, at: int = 1) -> set[int]:
 
 
 def with_learner(cell: Cell, number: int) -> Cell:
-    cell.membership = Membership.founding(
+    cell.membership = Membership.initial(
         member(each, Role.LEARNER if each == number else Role.VOTER) for each in cell.members
     )
     cell.table = cell.table._replace(voters=cell.table.voters - {number})

@@ -44,7 +44,7 @@ def waits_to_rejoin(member: TestMember) -> bool:
     """It starts as an empty member, which is not let in."""
     member.start()
     member._cell.run(1)
-    is_waiting = member.replica.directory.has_old_files and not member.replica.has_entered
+    is_waiting = member.replica.directory.has_old_files and not member.replica.has_joined
     member.kill()
     return is_waiting
 

@@ -121,7 +121,7 @@ def close_members() -> None:
     """Close the files of the members that still run."""
     while _members:
         each = _members.pop()
-        if each.replica._is_open and each.replica.has_entered and not each.log_thread.dead:
+        if each.replica._is_open and each.replica.has_joined and not each.log_thread.dead:
             each._end()
 
 
@@ -182,7 +182,7 @@ class TestMember:
         self.replica._driver.failed = True
         self.replica._startup.close()
         self._peers.is_open = False
-        if self.replica.has_entered:
+        if self.replica.has_joined:
             self.log_thread.dead = True
             self.log_thread.log.close()
 
@@ -225,7 +225,7 @@ class Cell:
         self.log_tail_bytes = log_tail_bytes
         self.reactor = PumpReactor()
         self.network = Network(self.reactor, directory)
-        self.membership = Membership.founding(member(number) for number in range(1, members + 1))
+        self.membership = Membership.initial(member(number) for number in range(1, members + 1))
         self.table = Table(
             b"table",
             frozenset(range(1, members + 1)),
@@ -247,12 +247,12 @@ class Cell:
 
     def elect(self, number: int) -> None:
         """Let this member lead: the first one to, or by the hand of the present leader."""
-        entered = [each.replica._running for each in self.running if each.replica.has_entered]
+        entered = [each.replica._running for each in self.running if each.replica.has_joined]
         self.run_until(lambda: not any(each.node.raft.abstains for each in entered))
         if self[number].replica.has_leader:
             hand_over(self.leader.replica, number)
         else:
-            self[number].replica._running.elections._stand()
+            self[number].replica._running.elections._campaign()
         self.run_until(lambda: all(each.replica.leader == number for each in self.running))
         self.run_until(lambda: self[number].replica.leads)
 

@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
-from znoded.zab_raft.peers.bootstrap import Answer, Blank, Decision, Denied, Found, Join, Table, decide
+from znoded.zab_raft.peers.bootstrap import Bootstrap, Decision, Denied, Empty, Join, Response, Table, decide
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.levels import Levels
@@ -97,7 +97,7 @@ class SimulatedPeers:
     failed_handshakes: Mapping[int, str] = {}
 
     def __init__(self, network: Network, identity: Identity, path: str, handler: PeerHandler) -> None:
-        self.incarnations = Incarnations(path, is_blank=identity.blank)
+        self.incarnations = Incarnations(path, unjoined=identity.unjoined)
         self.network = network
         self.identity = identity
         self.handler = handler
@@ -150,7 +150,7 @@ class SimulatedPeers:
         other = self.network.end_of(raft_id)
         return self._knows(raft_id) and other is not None and self.network.reaches(self, other)
 
-    is_in_contact = hears = connected
+    is_in_contact = is_alive = connected
 
     def identify(self, raft_id: int) -> Deferred[Identity]:
         other = self.network.ends.get(self.members[raft_id][0])
@@ -231,16 +231,18 @@ class SimulatedPeers:
             if end is not self and self.network.reaches(self, end)
         }
         decision = decide(self.identity.number, table, answers)
-        if isinstance(decision, Found):
+        if isinstance(decision, Bootstrap):
             self.levels.require(self.levels.supported)
             took_part = {*answers, self.identity.number}
-            decided.callback(Found({number: self.network.ends[number].identity.incarnation for number in took_part}))
+            decided.callback(
+                Bootstrap({number: self.network.ends[number].identity.incarnation for number in took_part})
+            )
         elif isinstance(decision, Join):
             decided.callback(decision)
         elif self.is_open:
             self.network.reactor.callLater(0.1, self._ask, table, decided)
 
-    def answer(self, other: Identity, table: Table) -> Answer:
-        if self.identity.blank:
-            return self._table.answer if self._table else Blank(b"")
+    def answer(self, other: Identity, table: Table) -> Response:
+        if self.identity.unjoined:
+            return self._table.response if self._table else Empty(b"")
         return self.handler.welcome(other, table.seed, "") or Denied(0, f"there is no member {other.number}")

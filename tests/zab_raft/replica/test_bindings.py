@@ -159,7 +159,7 @@ def test_a_late_voter_joins_beside_a_member_under_repair_only_if_it_is_bound(qui
     cell[3].start()
     cell[2].start()
     cell.run(1)
-    assert cell[2].replica.has_entered == joins
+    assert cell[2].replica.has_joined == joins
     ends = cell.network.ends
     assert "member 3 is new or being repaired" in ends[3].answer(ends[2].identity, cell.table).reason
     cell.network.heal()

@@ -13,7 +13,7 @@ from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot
 from znoded.zab_raft.peers.wire import Forward, FrameKind
 from znoded.zab_raft.replica import options as options_module
 from znoded.zab_raft.replica.driver import Driver
-from znoded.zab_raft.replica.loop.ready_loop import TURN_S
+from znoded.zab_raft.replica.loop.ready_loop import MAX_ITERATION_S
 
 #: How long a machine takes to apply a command, if the test says so.
 APPLYING_S = 0.0002
@@ -234,8 +234,8 @@ def test_commands_that_come_during_a_hand_over_wait_for_its_end(quick_path: Path
 
 def test_what_is_told_to_the_leader_arrives_there_alone(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
-    cell[1].replica.tell_leader(b"own")
-    cell[2].replica.tell_leader(b"touched")
+    cell[1].replica.send_to_leader(b"own")
+    cell[2].replica.send_to_leader(b"touched")
     cell.run(0.01)
     assert cell[1].journal.was_told == [b"own", b"touched"]
     assert cell[2].journal.was_told == []
@@ -410,12 +410,12 @@ def test_member_that_lags_a_little_catches_up_from_the_log(quick_path: Path) -> 
 def test_member_that_applies_a_long_log_leaves_others_their_turns(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No turn takes much longer than `TURN_S`, and everything is applied in its order."""
+    """No turn takes much longer than `MAX_ITERATION_S`, and everything is applied in its order."""
     cell = Cell(quick_path, segment_bytes=1 << 20).start()
     written = cell.write(1, 3_000, size_bytes=100)
     cell.settle()
     turns_s = []
-    apply_batch, turn = CellJournal.apply_batch, Driver.turn
+    apply_batch, turn = CellJournal.apply_batch, Driver.run_once
 
     def apply_slowly(journal: CellJournal, first_index: int, commands: list[bytes]) -> None:
         apply_batch(journal, first_index, commands)
@@ -427,14 +427,14 @@ def test_member_that_applies_a_long_log_leaves_others_their_turns(
         turns_s.append(cell.reactor.seconds() - began_s)
 
     monkeypatch.setattr(CellJournal, "apply_batch", apply_slowly)
-    monkeypatch.setattr(Driver, "turn", time_turn)
+    monkeypatch.setattr(Driver, "run_once", time_turn)
     monkeypatch.setattr(options_module, "APPLYING_BYTES", 10_000)
     cell[2].cut_power()
     cell[2].start()
     cell.run_until(lambda: len(cell[2].journal.effects) > len(written))
     assert cell[2].journal.effects[-len(written) :] == written
     assert sum(turns_s) >= 3_000 * APPLYING_S
-    assert max(turns_s) < TURN_S + 10_000 / 100 * APPLYING_S  # what the last Ready has may come on top
+    assert max(turns_s) < MAX_ITERATION_S + 10_000 / 100 * APPLYING_S  # what the last Ready has may come on top
     cell.check()
 
 
@@ -445,6 +445,6 @@ def test_turns_that_are_taken_at_once_do_not_add_to_those_that_are_due(quick_pat
     replica = cell[1].replica
     for _ in range(3):
         replica._driver.wake()
-        replica._driver.turn()
-    due = [call for call in cell.reactor.getDelayedCalls() if call.func == replica._driver._woken]
+        replica._driver.run_once()
+    due = [call for call in cell.reactor.getDelayedCalls() if call.func == replica._driver._run_scheduled]
     assert len(due) == 1

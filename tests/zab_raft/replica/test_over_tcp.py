@@ -33,7 +33,7 @@ class RunningMember:
         self.number = number
         self._address = members[number - 1].peer
         self._port = ports[number]
-        membership = Membership.founding(members)
+        membership = Membership.initial(members)
         self._options = ReplicaOptions(
             StorageOptions(f"{directory}/{number}", number, segment_bytes=1 << 18),
             membership,

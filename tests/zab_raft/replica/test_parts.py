@@ -9,7 +9,7 @@ from tests.zab_raft.replica.journal import member, original
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.loop.log_writer import CATCHING_UP_FACTOR, Retention
-from znoded.zab_raft.replica.loop.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals, Proposal
+from znoded.zab_raft.replica.loop.own_proposals import MAX_IN_FLIGHT_BYTES, ChangeRequest, OwnProposals, Proposal
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, decode_configuration, encode_configuration
 
 IDS = st.frozensets(st.integers(1, 300), max_size=7)
@@ -23,19 +23,19 @@ def test_own_proposals_are_given_once_to_a_leader_and_again_to_the_next() -> Non
     assert own.take() == [b"c"]
     assert own.take() == []
     own.applied([b"a"])
-    own.give_again()
+    own.resend()
     assert own.take() == [b"b", b"c"]
 
 
 def test_own_proposals_are_given_as_far_as_the_leader_has_room() -> None:
     own = OwnProposals(original)
-    half = [bytes([number]) * (GIVEN_BYTES_LIMIT // 2) for number in range(4)]
+    half = [bytes([number]) * (MAX_IN_FLIGHT_BYTES // 2) for number in range(4)]
     own.add(half)
     assert own.take() == half[:2]
     assert own.take() == []
     own.applied(half[:1])
     assert own.take() == half[2:3]
-    own.give_again()
+    own.resend()
     assert own.take() == half[1:3]
     own.applied(half[1:])
     own.add([b"next"])
@@ -81,7 +81,7 @@ def test_own_proposals_give_each_that_is_not_applied_in_order(steps: list[tuple[
             own.applied(waiting[:number])
             waiting = waiting[number:]
         else:
-            own.give_again()
+            own.resend()
             given_to_leader = []
     assert len(own) == len(waiting)
 
@@ -121,8 +121,8 @@ def test_configuration_comes_back(
 
 
 def test_state_of_the_cell_comes_back() -> None:
-    membership = Membership.founding([member(1), member(2)])
-    for cell in (ClusterState.founding(membership), ClusterState.joining({3: (1, "host:2888")})):
+    membership = Membership.initial([member(1), member(2)])
+    for cell in (ClusterState.initial(membership), ClusterState.joining({3: (1, "host:2888")})):
         tables = {
             table: [(key, value) for key, value in values.items() if value is not None]
             for table, values in cell.changes().items()

@@ -312,7 +312,7 @@ def test_memory_that_checkpoints_took_is_given_back(
 ) -> None:
     """One for each of `commands`, of so many."""
     threads: list[str] = []
-    monkeypatch.setattr(checkpointer_module, "TRIMMED_ITEMS", 15)
+    monkeypatch.setattr(checkpointer_module, "TRIM_AFTER_ITEMS", 15)
     monkeypatch.setattr(checkpointer_module, "malloc_trim", lambda: threads.append(threading.current_thread().name))
     member = JournalMember(tmp_path).start()
     for count in commands:

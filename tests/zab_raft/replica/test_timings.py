@@ -22,12 +22,12 @@ def ready(entries: range = range(0), committed: range = range(0)) -> Any:
 def test_each_entry_is_timed_from_its_append_and_a_replaced_one_is_not() -> None:
     clock = Clock()
     timings = Timings(clock.seconds)
-    timings.took(ready(range(1, 4)))
-    timings.took(ready(range(4, 9)))
+    timings.observe_ready(ready(range(1, 4)))
+    timings.observe_ready(ready(range(4, 9)))
     clock.advance(1)
-    timings.took(ready(range(4, 6), committed=range(1, 4)))
+    timings.observe_ready(ready(range(4, 6), committed=range(1, 4)))
     clock.advance(2)
-    timings.took(ready(committed=range(4, 6)))
+    timings.observe_ready(ready(committed=range(4, 6)))
     assert (timings.commits.count, timings.commits.sum_s) == (5, 3 * 1 + 2 * 2)
 
 

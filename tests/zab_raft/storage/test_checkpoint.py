@@ -15,7 +15,7 @@ from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.increment import Changes, IncrementReader, Portion, Portions, write_increment
+from znoded.zab_raft.storage.increment import Changes, Chunk, IncrementReader, SortedChunks, write_increment
 from znoded.zab_raft.storage.table_digests import DIGESTS_TABLE
 
 
@@ -27,7 +27,7 @@ def table(store: Checkpoint, name: bytes) -> dict[bytes, bytes]:
 @pytest.fixture
 def small_transactions(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets a few changes be many transactions."""
-    monkeypatch.setattr(increment_module, "PORTION_ITEMS", 2)
+    monkeypatch.setattr(increment_module, "CHUNK_ITEMS", 2)
     monkeypatch.setattr(checkpoint_module, "TRANSACTION_ITEMS", 4)
 
 
@@ -135,7 +135,7 @@ def test_increment_that_was_cut_short_is_finished_at_the_next_start(
     commit = store._commit
     left = commits
 
-    def failing_commit(group: list[Portion], index: int, term: int) -> None:
+    def failing_commit(group: list[Chunk], index: int, term: int) -> None:
         nonlocal left
         if left == 0:
             raise lmdb.Error("mdb_txn_commit: Input/output error")
@@ -169,7 +169,7 @@ def test_increment_after_a_failed_one_takes_its_place(tmp_path: Path, monkeypatc
 
 @pytest.mark.usefixtures("small_transactions")
 def test_damaged_increment_file_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    write_increment(Files(), str(tmp_path / "increment"), Portions({b"nodes": {b"/a": b"1"}}), 1, 1)
+    write_increment(Files(), str(tmp_path / "increment"), SortedChunks({b"nodes": {b"/a": b"1"}}), 1, 1)
     content = bytearray((tmp_path / "increment").read_bytes())
     content[-1] ^= 1
     (tmp_path / "increment").write_bytes(content)
@@ -178,21 +178,21 @@ def test_damaged_increment_file_is_refused(tmp_path: Path, monkeypatch: pytest.M
 
 
 def test_increment_file_comes_back_as_it_was(tmp_path: Path) -> None:
-    parts = [Portion(b"nodes", [(b"/a", b"1"), (b"/b", None), (b"/c", b"")], 5), Portion(b"kinds", [(b"/a", b"x")], 3)]
+    parts = [Chunk(b"nodes", [(b"/a", b"1"), (b"/b", None), (b"/c", b"")], 5), Chunk(b"kinds", [(b"/a", b"x")], 3)]
     write_increment(Files(), str(tmp_path / "increment"), parts, 12, 3)
     reader = IncrementReader(str(tmp_path / "increment"))
     assert (reader.index, reader.term) == (12, 3)
-    assert [(portion.table, portion.items) for portion in reader.portions()] == [
+    assert [(portion.table, portion.items) for portion in reader.chunks()] == [
         (part.table, part.items) for part in parts
     ]
 
 
 def test_portions_are_sorted_and_small() -> None:
     items = [(b"%06d" % (number * 7919 % 5000), bytes(100)) for number in range(5000)]
-    parts = list(Portions({b"nodes": dict(items)}))
+    parts = list(SortedChunks({b"nodes": dict(items)}))
     assert [item for part in parts for item in part.items] == sorted(items)
-    assert max(len(part.items) for part in parts) == increment_module.PORTION_ITEMS
-    big = list(Portions({b"nodes": {b"%d" % number: bytes(1 << 20) for number in range(5)}}))
+    assert max(len(part.items) for part in parts) == increment_module.CHUNK_ITEMS
+    big = list(SortedChunks({b"nodes": {b"%d" % number: bytes(1 << 20) for number in range(5)}}))
     assert [len(part.items) for part in big] == [1] * 5
 
 
@@ -202,9 +202,9 @@ def test_keys_are_sorted_in_short_steps_whatever_their_order(
     count: int, stride: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     steps: list[int] = []
-    monkeypatch.setattr(increment_module, "give_way", steps.append)
+    monkeypatch.setattr(increment_module, "yield_gil", steps.append)
     values = {b"%06d" % (number * stride % count): b"x" if number % 3 else None for number in range(count)}
-    parts = Portions({b"nodes": values})
+    parts = SortedChunks({b"nodes": values})
     assert [item for part in parts for item in part.items] == sorted(values.items())
     assert sum(len(part.items) for part in parts) == parts.item_count == count
     assert max(steps, default=0) <= 4096
@@ -214,14 +214,14 @@ def test_a_large_increment_is_spread_over_small_transactions(tmp_path: Path, mon
     store, sizes = Checkpoint(str(tmp_path)), []
     commit = store._commit
 
-    def counted(group: list[Portion], index: int, term: int) -> None:
+    def counted(group: list[Chunk], index: int, term: int) -> None:
         sizes.append(sum(len(part.items) for part in group))
         commit(group, index, term)
 
     monkeypatch.setattr(store, "_commit", counted)
     values = {b"/%d" % number: b"x" for number in range(5000)}
     store.write({b"nodes": values}, 1, 1)
-    assert max(sizes) == increment_module.PORTION_ITEMS
+    assert max(sizes) == increment_module.CHUNK_ITEMS
     assert table(store, b"nodes") == values
 
 
@@ -281,7 +281,7 @@ def test_loose_items_of_an_increment_that_was_cut_short_do_not_stay(
     commit = store._commit
     left = commits
 
-    def failing_commit(group: list[Portion], index: int, term: int) -> None:
+    def failing_commit(group: list[Chunk], index: int, term: int) -> None:
         nonlocal left
         if left == 0:
             raise lmdb.Error("mdb_txn_commit: Input/output error")
@@ -432,8 +432,8 @@ def test_source_shows_one_moment_in_portions(tmp_path: Path) -> None:
     assert first + rest == source.read(b"nodes") == [(b"%03d" % number, b"7") for number in range(10)]
     assert source.items(b"nodes", b"009", 1) == source.items(b"no such table", b"", 1) == []
     assert source.items(b"nodes", b"0035", 1) == [(b"004", b"7")]
-    assert source.items(b"nodes", b"", 9, bytes_most=5) == first[:2]
-    assert source.items(b"nodes", b"", 9, bytes_most=1) == first[:1]
+    assert source.items(b"nodes", b"", 9, max_bytes=5) == first[:2]
+    assert source.items(b"nodes", b"", 9, max_bytes=1) == first[:1]
     source.close()
     checkpoint.close()
 
@@ -487,7 +487,7 @@ def test_install_of_what_is_not_there_fails(tmp_path: Path) -> None:
 def test_increment_that_an_installed_checkpoint_overtook_is_dropped(tmp_path: Path) -> None:
     filled(tmp_path / "state", index=9).close()
     path = tmp_path / "state" / "increment"
-    write_increment(Files(), str(path), [Portion(b"nodes", [(b"000", b"old")], 6)], 8, 3)
+    write_increment(Files(), str(path), [Chunk(b"nodes", [(b"000", b"old")], 6)], 8, 3)
     checkpoint = Checkpoint(str(tmp_path / "state"))
     assert not path.exists()
     assert checkpoint.index == 9

@@ -13,7 +13,13 @@ from hypothesis import strategies as st
 from tests.zab_raft.damage import flip_text
 from znoded.zab_raft.errors import CheckpointDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
-from znoded.zab_raft.storage.table_digests import DIGESTS_TABLE, POSITION_TABLE, DigestDiffers, checked, digest_of
+from znoded.zab_raft.storage.table_digests import (
+    DIGESTS_TABLE,
+    POSITION_TABLE,
+    DigestDiffers,
+    checked_chunks,
+    digest_of,
+)
 
 keys = st.sampled_from([b"/a", b"/b", b"/c", b"/long" + b"k" * 600])
 increments = st.lists(st.dictionaries(keys, st.none() | st.binary(max_size=8)), max_size=6)
@@ -61,9 +67,9 @@ def test_every_flipped_bit_of_a_stored_value_is_refused_with_file_and_table(tmp_
 
 def test_table_that_lost_all_its_items_is_refused() -> None:
     items = [(b"/a", b"1")]
-    assert [item for chunk in checked(items, digest_of(items), 1024) for item in chunk] == items
+    assert [item for chunk in checked_chunks(items, digest_of(items), 1024) for item in chunk] == items
     with pytest.raises(DigestDiffers):
-        list(checked([], digest_of(items), 1024))
+        list(checked_chunks([], digest_of(items), 1024))
 
 
 def test_few_items_are_not_shown_before_they_are_checked() -> None:
@@ -71,7 +77,7 @@ def test_few_items_are_not_shown_before_they_are_checked() -> None:
     with pytest.raises(DigestDiffers):
         seen.extend(
             item
-            for chunk in checked([(b"/a", b"1"), (b"/b", b"2")], digest_of([(b"/a", b"1")]), 1024)
+            for chunk in checked_chunks([(b"/a", b"1"), (b"/b", b"2")], digest_of([(b"/a", b"1")]), 1024)
             for item in chunk
         )
     assert seen == []
@@ -79,9 +85,9 @@ def test_few_items_are_not_shown_before_they_are_checked() -> None:
 
 def test_many_items_are_checked_to_the_last() -> None:
     items = [(b"%d" % number, b"x") for number in range(5000)]
-    assert [item for chunk in checked(items, digest_of(items), 1024) for item in chunk] == items
+    assert [item for chunk in checked_chunks(items, digest_of(items), 1024) for item in chunk] == items
     with pytest.raises(DigestDiffers):
-        list(checked([*items[:-1], (b"4999", b"y")], digest_of(items), 1024))
+        list(checked_chunks([*items[:-1], (b"4999", b"y")], digest_of(items), 1024))
 
 
 @pytest.mark.parametrize("table", [DIGESTS_TABLE, b"nodes", POSITION_TABLE])

@@ -12,7 +12,7 @@ from znoded.api.errors import ApiError
 from znoded.api.items import Fields
 from znoded.api.schema import DOCUMENT
 from znoded.api.transport.connections import ApiChannel, ApiRequest
-from znoded.api.transport.request import asked_of
+from znoded.api.transport.request import parse_fields
 from znoded.api.transport.site import ApiSite
 from znoded.http.errors import RouteError
 from znoded.http.route import Call, Reply
@@ -34,21 +34,21 @@ class Edits:
         if self._site is None:
             self._site = ApiSite(self.backend)
             self.backend.start()
-        request = _Forwarded(call, self._site)
+        request = _ForwardedRequest(call, self._site)
         try:
             identities = call.gate.viewers.writer(call.request)
-            asked = asked_of(request, DOCUMENT["paths"]["/v1/txn"]["post"])
+            fields = parse_fields(request, DOCUMENT["paths"]["/v1/txn"]["post"])
             if self._require_cell:
-                await self._require_cell(request, asked)
+                await self._require_cell(request, fields)
         except AuthFailed as error:
             raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
         except ApiError as error:
             raise RouteError(error.status, error.code, str(error), error=error.body) from None
-        await self._site.api.answer(request, "txn", asked, identities)
+        await self._site.api.answer(request, "txn", fields, identities)
         return request.answer
 
 
-class _Forwarded(ApiRequest):
+class _ForwardedRequest(ApiRequest):
     """Adapts an admin call to an API request, and stores the response for the admin router to send."""
 
     def __init__(self, call: Call, site: ApiSite) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 from znoded.access.viewer import Viewer
 from znoded.admin.client_addresses import ClientAddresses
 from znoded.admin.ui.tree import path_of
-from znoded.admin.ui.views import containing, tree_view
+from znoded.admin.ui.views import filter_paths, tree_view
 from znoded.api.items import session_id_of, text_of
 from znoded.api.locks.locks import Locks
 from znoded.api.locks.queues import Queue
@@ -36,8 +36,8 @@ class LockViews:
         self.reads = reads
         self._locks = locks
         self._addresses = addresses
-        self._found: list[bytes] = []
-        self._found_good_until_s = 0.0
+        self._cached_paths: list[bytes] = []
+        self._cached_until_s = 0.0
 
     @tree_view
     async def locks(self, call: Call) -> Answer:
@@ -47,7 +47,7 @@ class LockViews:
         def is_readable(path: bytes) -> bool:
             return path in tree.nodes and viewer.may_read(tree, path)
 
-        paths = await containing(self.reads, await self._lock_paths(), call.text("filter"))
+        paths = await filter_paths(self.reads, await self._lock_paths(), call.text("filter"))
         readable = await self.reads.sorted_in_slices(paths, lambda part: list(filter(is_readable, part)))
         visible = await self.reads.findable(viewer, readable)
         rows, shown = [], first_paths(visible, LOCKS_SHOWN)
@@ -55,7 +55,7 @@ class LockViews:
             await self.reads.pause()
             queue = await self._locks.queues.of(path)
             if len(queue) and is_readable(path) and viewer.may_find(tree, path):
-                rows.append(self._described(queue, viewer, 1))
+                rows.append(self._describe_lock(queue, viewer, 1))
         await self._add_addresses(rows)
         return {"locks": rows, "more": len(visible) - len(shown)}
 
@@ -66,7 +66,7 @@ class LockViews:
         path = self.reads.znode(path_of(call), viewer.identities).path
         queue = await self._locks.queues.of(path)
         self.reads.znode(path, viewer.identities)  # the ACL may have changed meanwhile
-        described = self._described(queue, viewer, CONTENDERS_SHOWN)
+        described = self._describe_lock(queue, viewer, CONTENDERS_SHOWN)
         await self._add_addresses([described])
         return described
 
@@ -78,7 +78,7 @@ class LockViews:
         for contender, session_id in zip(shown, ids, strict=True):
             contender["address"] = found.addresses.get(session_id)
 
-    def _described(self, queue: Queue, viewer: Viewer, count: int) -> Answer:
+    def _describe_lock(self, queue: Queue, viewer: Viewer, count: int) -> Answer:
         paths = first_paths((contender.path for contender, _ in queue.states()), CONTENDERS_SHOWN)
         states, holders = list(islice(queue.states(), len(paths))), list(queue.holders())
         is_shown = holders and viewer.may_read(self.reads.tree, holders[0].path)
@@ -110,17 +110,17 @@ class LockViews:
 
     async def _lock_paths(self) -> list[bytes]:
         reactor = self.reads.clock
-        async with self.reads.turns.of("lock search"):
+        async with self.reads.turns.take("lock search"):
             began_s = reactor.seconds()
-            if began_s >= self._found_good_until_s:
+            if began_s >= self._cached_until_s:
                 found: set[bytes] = set()
                 ephemerals = self._ephemerals()
                 while part := list(islice(ephemerals, SLICE)):
                     found.update(parent_of(path) for path in part if path and recipe_of(path))
                     await self.reads.pause()
-                self._found = await self.reads.sorted_in_slices(tuple(found), list)
-                self._found_good_until_s = began_s + min(REUSE_FACTOR * (reactor.seconds() - began_s), 30.0)
-        return self._found
+                self._cached_paths = await self.reads.sorted_in_slices(tuple(found), list)
+                self._cached_until_s = began_s + min(REUSE_FACTOR * (reactor.seconds() - began_s), 30.0)
+        return self._cached_paths
 
     def _ephemerals(self) -> Iterator[bytes]:
         """Yield every ephemeral's path, and b"" for each session without any, so that the work per item is bounded."""

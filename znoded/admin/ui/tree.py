@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
-from znoded.admin.ui.views import containing, tree_view
+from znoded.admin.ui.views import filter_paths, tree_view
 from znoded.api.items import session_id_of, text_of, value_of
 from znoded.http.errors import bad_request
 from znoded.http.reads import SLICE, Reads, first_paths
@@ -71,15 +71,15 @@ class TreeViews:
         children = tree.children.get(path, {})
         ordered = sorted(children) if len(children) <= SLICE else await self.reads.sorted_children(path, pzxid_of(node))
         start = len(path.rstrip(b"/")) + 1
-        found = await containing(self.reads, ordered, call.text("filter"), start)
+        found = await filter_paths(self.reads, ordered, call.text("filter"), start)
         self.reads.znode(path, viewer.identities)  # the ACL may have changed meanwhile
         rows = [
             {"name": text_of(child[start:]), **(_summary(tree.nodes[child]) if viewer.may_read(tree, child) else {})}
             for child in first_paths(found[offset : offset + WINDOW], WINDOW)
             if child in tree.nodes
         ]
-        place = bisect_left(found, path.rstrip(b"/") + b"/" + call.text("locate"))
-        return {"total": len(found), "offset": offset, "children": rows, "place": place}
+        index = bisect_left(found, path.rstrip(b"/") + b"/" + call.text("locate"))
+        return {"total": len(found), "offset": offset, "children": rows, "place": index}
 
 
 def _entries(acl: Acls) -> list[Answer]:

@@ -7,7 +7,7 @@ from functools import wraps
 from typing import Protocol, TypeVar
 
 from znoded.api import errors
-from znoded.api.errors import named
+from znoded.api.errors import api_error_of
 from znoded.http.errors import RouteError
 from znoded.http.reads import SLICE, Reads
 from znoded.http.route import Answer, Call
@@ -47,7 +47,7 @@ def page_error(error: RouteError) -> RouteError:
     """Convert a route error to the web page's format, in which `error` is an object as in the HTTP API."""
     match error.code:
         case "no_node" | "no_auth" if "key" in error.body:
-            nested = named(error)
+            nested = api_error_of(error)
         case "auth_failed":
             nested = errors.auth_failed(str(error))
         case "bad_request":
@@ -61,7 +61,7 @@ def page_error(error: RouteError) -> RouteError:
     return RouteError(nested.status, error.code, str(error), error=nested.body)
 
 
-async def containing(reads: Reads, paths: Sequence[bytes], text: bytes, start: int = 0) -> Sequence[bytes]:
+async def filter_paths(reads: Reads, paths: Sequence[bytes], text: bytes, start: int = 0) -> Sequence[bytes]:
     """Return the paths that contain `text` from offset `start` on, ignoring ASCII case. Pauses between slices."""
     if not text:
         return paths

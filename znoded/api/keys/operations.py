@@ -9,11 +9,11 @@ from twisted.internet.defer import CancelledError
 from znoded.api import errors
 from znoded.api.allowance import ITEM_BYTES, Allowance
 from znoded.api.backend import LINEARIZABLE, Backend, after_barrier
-from znoded.api.errors import named, named_errors
+from znoded.api.errors import api_error_of, api_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
 from znoded.api.keys.subtree_delete import delete_subtree
 from znoded.api.sessions import Sessions, secret_of
-from znoded.api.waiting import PATIENCE_S
+from znoded.api.waiting import WAIT_TIMEOUT_S
 from znoded.common.feature_level import Level
 from znoded.common.login_schemes import IP
 from znoded.config.memory import buffer_bytes
@@ -52,123 +52,125 @@ class Operations:
 
     # ---- sessions
 
-    async def session_create(self, asked: Fields, identities: Identities) -> Fields:
+    async def session_create(self, fields: Fields, identities: Identities) -> Fields:
         """Create a session, and return its secret, its id and the granted timeout."""
-        session = await self._sessions.open(asked["timeout_ms"])
+        session = await self._sessions.open(fields["timeout_ms"])
         self._backend.sessions.opened(session.id, dict(identities)[IP.name].decode())
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
         return {"session": secret_of(session), **granted, **after_barrier(self._backend)}
 
-    async def session_keepalive(self, asked: Fields, identities: Identities) -> Fields:
+    async def session_keepalive(self, fields: Fields, identities: Identities) -> Fields:
         """Renew a session. Respond only once the leader has the renewal, so that success guarantees a full timeout."""
-        session = await self._sessions.opened_by(asked["session"])
+        session = await self._sessions.authenticate(fields["session"])
         await self._backend.require_session(session.id, KEEP_ALIVE_LANE)
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
-        return {**granted, **self._missing(asked, {session.id}), **after_barrier(self._backend)}
+        return {**granted, **self._missing(fields, {session.id}), **after_barrier(self._backend)}
 
-    async def session_keepalives(self, asked: Fields, identities: Identities) -> Fields:
+    async def session_keepalives(self, fields: Fields, identities: Identities) -> Fields:
         """Renew several sessions, and report which of them the leader has confirmed as alive."""
-        confirmed = await self._sessions.keep_alive(asked["sessions"], KEEP_ALIVE_LANE)
+        confirmed = await self._sessions.keep_alive(fields["sessions"], KEEP_ALIVE_LANE)
         alive = [session_id is not None for session_id in confirmed]
-        return {"alive": alive, **self._missing(asked, set(filter(None, confirmed))), **after_barrier(self._backend)}
+        return {"alive": alive, **self._missing(fields, set(filter(None, confirmed))), **after_barrier(self._backend)}
 
-    def _missing(self, asked: Fields, session_ids: set[int]) -> Fields:
+    def _missing(self, fields: Fields, session_ids: set[int]) -> Fields:
         """Report which of a keep-alive's `keys` these sessions do not own, without revealing whether they exist."""
-        if "keys" not in asked:
+        if "keys" not in fields:
             return {}
-        nodes = {key: self._backend.tree.nodes.get(key.encode()) for key in asked["keys"]}
+        nodes = {key: self._backend.tree.nodes.get(key.encode()) for key in fields["keys"]}
         return {"missing": [key for key, node in nodes.items() if node is None or owner_of(node) not in session_ids]}
 
-    async def session_close(self, asked: Fields, identities: Identities) -> Fields:
-        await self._sessions.close(await self._sessions.opened_by(asked["session"]))
+    async def session_close(self, fields: Fields, identities: Identities) -> Fields:
+        await self._sessions.close(await self._sessions.authenticate(fields["session"]))
         return {"closed": True, **after_barrier(self._backend)}
 
     # ---- reads
 
-    async def get(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
+    async def get(self, fields: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Read one key, at the current or a past revision."""
-        told = await self._read(asked, allowance)
-        past = await self._readable(asked, told, identities)
+        read_at = await self._choose_revision(fields, allowance)
+        past = await self._read_znode(fields, read_at, identities)
         allowance.spend(len(past.node))
-        return {"item": item_of(past.path, past.node), **told}
+        return {"item": item_of(past.path, past.node), **read_at}
 
-    async def list(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
+    async def list(self, fields: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Read one page of a key's children, at the current or a past revision."""
-        told = await self._read(asked, allowance)
-        count = parsed_stat((await self._readable(asked, told, identities)).node).num_children
-        parent, after = asked["key"].encode(), asked.get("after", "").encode()
-        page = _Page(asked, self._page_bytes, allowance)
+        read_at = await self._choose_revision(fields, allowance)
+        count = parsed_stat((await self._read_znode(fields, read_at, identities)).node).num_children
+        parent, after = fields["key"].encode(), fields.get("after", "").encode()
+        page = _Page(fields, self._page_bytes, allowance)
 
         async def take(children: list[PastNode]) -> bool:
-            readable = await self._reads.readable(children, identities, told["revision"])
+            readable = await self._reads.readable(children, identities, read_at["revision"])
             return all(page.take(child, child.path in readable) for child in children)
 
-        with named_errors():
-            more = await self._reads.children(parent, told["revision"], after, take)
-        children = [_child(path, node, asked["keys_only"]) for path, node in page.nodes.items()]
-        return {"children": children, "child_count": count, "more": more, **told}
+        with api_errors():
+            more = await self._reads.children(parent, read_at["revision"], after, take)
+        children = [_child(path, node, fields["keys_only"]) for path, node in page.nodes.items()]
+        return {"children": children, "child_count": count, "more": more, **read_at}
 
-    async def _readable(self, asked: Fields, told: Fields, identities: Identities) -> PastNode:
+    async def _read_znode(self, fields: Fields, read_at: Fields, identities: Identities) -> PastNode:
         try:
-            return await self._reads.znode_at(asked["key"].encode(), identities, told["revision"])
+            return await self._reads.znode_at(fields["key"].encode(), identities, read_at["revision"])
         except RouteError as error:
             if error.code == "no_node":
-                raise errors.not_there(asked["key"], told["revision"], told["consistency"]) from None
-            raise named(error) from None
+                raise errors.no_such_key_at(fields["key"], read_at["revision"], read_at["consistency"]) from None
+            raise api_error_of(error) from None
 
-    async def range(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
+    async def range(self, fields: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Read one page of a subtree at a single revision, pausing between slices so that other work can run."""
-        prefix, limit = asked["prefix"].encode(), asked["limit"]
-        told = await self._read(asked, allowance)
+        prefix, limit = fields["prefix"].encode(), fields["limit"]
+        read_at = await self._choose_revision(fields, allowance)
         self._backend.require_role(prefix, identities)
-        page, more = _Page(asked, self._page_bytes, allowance), False
+        page, more = _Page(fields, self._page_bytes, allowance), False
         children: dict[bytes, Sequence[bytes]] = {}
-        resume_after: bytes | None = asked.get("after", "").encode()
+        resume_after: bytes | None = fields.get("after", "").encode()
         while resume_after is not None:
-            with named_errors():
+            with api_errors():
                 nodes, resume_after, unsorted = self._backend.history.range_slice(
-                    prefix, told["revision"], resume_after, min(limit + 1 - len(page.nodes), SLICE_KEYS), children
+                    prefix, read_at["revision"], resume_after, min(limit + 1 - len(page.nodes), SLICE_KEYS), children
                 )
-                readable = await self._reads.readable(nodes, identities, told["revision"])
+                readable = await self._reads.readable(nodes, identities, read_at["revision"])
             more = not all(page.take(past) for past in nodes if past.path in readable)
             if more:
                 break
             if unsorted is not None:
-                children[unsorted] = await self._reads.sorted_children(unsorted, told["revision"])
+                children[unsorted] = await self._reads.sorted_children(unsorted, read_at["revision"])
             elif resume_after is not None:
                 await self._reads.pause()
-        items = [item_of(path, node, not asked["keys_only"]) for path, node in page.nodes.items()]
-        return {"items": items, "more": more, **told}
+        items = [item_of(path, node, not fields["keys_only"]) for path, node in page.nodes.items()]
+        return {"items": items, "more": more, **read_at}
 
-    async def _read(self, asked: Fields, allowance: Allowance) -> Fields:
+    async def _choose_revision(self, fields: Fields, allowance: Allowance) -> Fields:
         """Wait until the requested read can be served, and return the `revision` and `consistency` to serve it at."""
-        revision = asked.get("revision")
+        revision = fields.get("revision")
         if revision is None:
-            if asked["consistency"] == LINEARIZABLE and allowance.is_first_run:
-                await self._backend.fresh()
-            return {"revision": self._backend.revision, "consistency": asked["consistency"]}
-        with named_errors():
-            await self._reads.past_revision(revision, PATIENCE_S)
+            if fields["consistency"] == LINEARIZABLE and allowance.is_first_run:
+                await self._backend.read_barrier()
+            return {"revision": self._backend.revision, "consistency": fields["consistency"]}
+        with api_errors():
+            await self._reads.past_revision(revision, WAIT_TIMEOUT_S)
         if revision < self._backend.revision:
             allowance.search_history()
         return {"revision": revision, "consistency": PAST}
 
     # ---- writes
 
-    async def txn(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
+    async def txn(self, fields: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Run a transaction: apply its `then` ops if all its comparisons hold, and its `else` ops otherwise."""
         level = self._backend.tree.level
-        if level < Level.LINEAGE and any(op["op"] == "put" and op["ephemeral"] for op in asked["then"] + asked["else"]):
+        if level < Level.LINEAGE and any(
+            op["op"] == "put" and op["ephemeral"] for op in fields["then"] + fields["else"]
+        ):
             needed = f"put with ephemeral needs feature level {Level.LINEAGE:d}, and the cluster is at {level:d}"
             raise errors.bad_request(f"{needed}; finish the upgrade, or use create", "ephemeral")
         owner = 0
-        if "session" in asked:
-            owner = (await self._sessions.opened_by(asked["session"])).id
+        if "session" in fields:
+            owner = (await self._sessions.authenticate(fields["session"])).id
         request = TxnRequest(
             owner,
-            tuple(map(_compare, asked["compare"])),
-            tuple(map(_op, asked["then"])),
-            tuple(map(_op, asked["else"])),
+            tuple(map(_compare, fields["compare"])),
+            tuple(map(_op, fields["then"])),
+            tuple(map(_op, fields["else"])),
         )
         allowance.spend(self._costs.of_txn(request))
         try:
@@ -179,14 +181,14 @@ class Operations:
         results = [_result(result) for result in reply.results or ()]
         return {"succeeded": reply.holds, "results": results, "revision": revision, "consistency": LINEARIZABLE}
 
-    async def delete(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
+    async def delete(self, fields: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Delete a key, and with `recursive` all keys below it."""
-        if not asked["recursive"]:
+        if not fields["recursive"]:
             done = await self.txn(
-                {"compare": [], "then": [{"op": "delete", **asked}], "else": []}, identities, allowance
+                {"compare": [], "then": [{"op": "delete", **fields}], "else": []}, identities, allowance
             )
             return {"deleted": 1, "more": False, "revision": done["revision"], "consistency": LINEARIZABLE}
-        key, timeout_s = asked["key"].encode(), asked["timeout_ms"] / 1000
+        key, timeout_s = fields["key"].encode(), fields["timeout_ms"] / 1000
         deleted, more = await delete_subtree(self._backend, key, timeout_s, identities)
         return {"deleted": deleted, "more": more, **after_barrier(self._backend)}
 
@@ -194,17 +196,17 @@ class Operations:
 class _Page:
     """Collects the keys of one response page. Each maps to its whole znode, only its Stat, or b"" if unreadable."""
 
-    def __init__(self, asked: Fields, limit_bytes: int, allowance: Allowance) -> None:
+    def __init__(self, fields: Fields, limit_bytes: int, allowance: Allowance) -> None:
         self.nodes: dict[bytes, bytes] = {}
-        self._asked = asked
+        self._fields = fields
         self._left_bytes = limit_bytes
         self._allowance = allowance
 
     def take(self, found: PastNode, may_read: bool = True) -> bool:
         """Add a key unless the page is full, and return whether it was added. Raises LargeCall."""
-        if len(self.nodes) == self._asked["limit"] or self._left_bytes <= 0:
+        if len(self.nodes) == self._fields["limit"] or self._left_bytes <= 0:
             return False
-        shown = stat_of(found.node) if self._asked["keys_only"] else found.node
+        shown = stat_of(found.node) if self._fields["keys_only"] else found.node
         node = self.nodes[found.path] = shown if may_read else b""
         self._left_bytes -= len(found.path) + len(node)
         self._allowance.spend(ITEM_BYTES + len(found.path) + len(node))
@@ -224,24 +226,24 @@ def _child(path: bytes, node: bytes, keys_only: bool) -> Fields:
     }
 
 
-def _compare(asked: Fields) -> Compare:
-    target = _TARGETS[asked["target"]]
-    value = bytes_of(asked) if target is Target.VALUE else None
-    return Compare(asked["key"].encode(), target, _RELATIONS[asked["is"]], value, asked.get("number", 0))
+def _compare(fields: Fields) -> Compare:
+    target = _TARGETS[fields["target"]]
+    value = bytes_of(fields) if target is Target.VALUE else None
+    return Compare(fields["key"].encode(), target, _RELATIONS[fields["is"]], value, fields.get("number", 0))
 
 
-def _op(asked: Fields) -> TxnOp:
-    flags = CreateFlags.EPHEMERAL * asked.get("ephemeral", False)
-    flags |= CreateFlags.PERSISTENT_SEQUENTIAL * asked.get("sequential", False)
+def _op(fields: Fields) -> TxnOp:
+    flags = CreateFlags.EPHEMERAL * fields.get("ephemeral", False)
+    flags |= CreateFlags.PERSISTENT_SEQUENTIAL * fields.get("sequential", False)
     return TxnOp(
-        _KINDS[asked["op"]],
-        asked["key"].encode(),
-        bytes_of(asked),
-        acl_of(asked.get("acl")),
+        _KINDS[fields["op"]],
+        fields["key"].encode(),
+        bytes_of(fields),
+        acl_of(fields.get("acl")),
         flags,
-        asked.get("version", -1),
+        fields.get("version", -1),
         None,
-        asked.get("parents", False),
+        fields.get("parents", False),
     )
 
 

@@ -32,13 +32,13 @@ async def delete_subtree(backend: Backend, key: bytes, timeout_s: float, identit
 
     Raises ApiError, whose field `deleted` counts the keys that are known to be deleted by then.
     """
-    await backend.fresh()
+    await backend.read_barrier()
     tree = backend.tree
     if key in RESERVED:
         raise errors.bad_request(f"the path {text_of(key)} is a system key and cannot be deleted", "key")
     backend.require_role(key, identities)
     if key not in tree.nodes:
-        raise errors.not_there(text_of(key), backend.revision, "linearizable")
+        raise errors.no_such_key_at(text_of(key), backend.revision, "linearizable")
     if not allowed(tree.acls.get(parent_of(key)), DELETE, identities):
         raise errors.no_auth(text_of(key))
     deadline_s = backend.reactor.seconds() + timeout_s

@@ -17,7 +17,7 @@ REQUEST_BYTES = 4
 OnWait = Callable[[], None]
 
 
-class Wish(NamedTuple):
+class LockRequest(NamedTuple):
     """The parameters of a request to acquire a lock.
 
     `contender` is a name that stays the same when the client retries. `value` is the znode's data, for others to read.
@@ -30,7 +30,7 @@ class Wish(NamedTuple):
     identities: Identities
     value: bytes = b""
     acl: Acls | None = None
-    asked_at: int | None = None
+    arrived_at: int | None = None
     on_wait: OnWait = lambda: None
     is_shared: bool = False
 
@@ -46,16 +46,16 @@ class Attempt:
     So a znode that held the lock when it was taken over is deleted only by a release or at the end of its session.
     """
 
-    def __init__(self, wish: Wish) -> None:
-        self.wish = wish
-        self.prefix = wish.lock.rstrip(b"/") + b"/" + wish.contender + b"-"
+    def __init__(self, request: LockRequest) -> None:
+        self.request = request
+        self.prefix = request.lock.rstrip(b"/") + b"/" + request.contender + b"-"
         self.path = self.prefix + secrets.token_hex(REQUEST_BYTES).encode() + b"-lock-"
         #: Whether a create or a takeover was submitted, and is not known to have been rejected.
-        self.may_be_in_line = False
+        self.may_be_queued = False
         #: Whether the outcome of the last write is unknown, so that the tree may not show it yet.
-        self.may_be_written_yet = False
+        self.has_pending_write = False
         #: Whether this request's withdrawal has begun, and no longer waits for other withdrawals.
-        self.had_turn = False
+        self.is_withdrawing = False
         #: The znodes taken over from other requests: path -> version after the takeover.
         self.taken: dict[bytes, int] = {}
         #: The paths in `taken` for which another request may already have granted the lock to the client.
@@ -65,13 +65,13 @@ class Attempt:
         #: Whether a takeover is in flight, so that `taken` may be incomplete.
         self.is_taking = False
 
-    def had(self, path: bytes) -> bool:
+    def ever_owned(self, path: bytes) -> bool:
         """Return whether this request created the znode at `path`, or took it over at some point."""
         return path in self.taken or path.startswith(self.path)
 
-    def has(self, path: bytes, node: bytes) -> bool:
+    def owns(self, path: bytes, node: bytes) -> bool:
         """Return whether this request currently owns the znode at `path`."""
-        return self.had(path) and version_of(node) == self.taken.get(path, 0)
+        return self.ever_owned(path) and version_of(node) == self.taken.get(path, 0)
 
 
 class Held(NamedTuple):

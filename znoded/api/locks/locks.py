@@ -16,8 +16,8 @@ from twisted.internet.defer import CancelledError
 from znoded.api import errors
 from znoded.api.backend import Backend, Committed
 from znoded.api.items import text_of
-from znoded.api.locks.attempts import Attempt, Held, Wish
-from znoded.api.locks.queues import SHORT, Queues, contender_of
+from znoded.api.locks.attempts import Attempt, Held, LockRequest
+from znoded.api.locks.queues import MAX_UNCACHED, Queues, contender_of
 from znoded.api.waiting import shielded
 from znoded.common.lock_queue import Contender, is_shared
 from znoded.jute.ops import CreateFlags
@@ -33,11 +33,11 @@ from znoded.tree.znode import czxid_of, next_version, parsed_stat, pzxid_of, ver
 #: The delay before a failed withdrawal of a contender is retried.
 WITHDRAW_RETRY_S = 1.0
 #: How long a response waits for the withdrawal. A member without a quorum completes it once the quorum is back.
-WITHDRAW_PATIENCE_S = 2.0
+WITHDRAW_TIMEOUT_S = 2.0
 #: The limit on one client's concurrent withdrawals, so that thousands of them do not delay other clients' writes.
-WITHDRAWALS = 256
+MAX_WITHDRAWALS = 256
 #: How many deleted contenders `held_since_ms` examines. The scan blocks the reactor for a few milliseconds.
-DELETIONS_LOOKED_AT = 1_000
+MAX_DELETIONS_SCANNED = 1_000
 
 
 class Locks:
@@ -52,41 +52,41 @@ class Locks:
 
     # ---- acquiring
 
-    async def acquire(self, wish: Wish, timeout_s: float) -> Held:
+    async def acquire(self, request: LockRequest, timeout_s: float) -> Held:
         """Join a lock's queue and wait for the lock. On failure or cancellation, withdraw from the queue.
 
         Raises lock_timeout, session_expired, lock_lost, superseded, or the error of a rejected write.
         Raises outcome_unknown if the acquire failed and the withdrawal did not finish in time.
         """
         deadline_s = self._backend.reactor.seconds() + timeout_s
-        attempt = Attempt(wish)
+        attempt = Attempt(request)
         try:
-            await self._backend.fresh()
+            await self._backend.read_barrier()
             await self._take_over(attempt)
-            if not any(self._own(attempt)):
+            if not any(self._own_paths(attempt)):
                 await self._enqueue(attempt)
             held = await self._wait(attempt, deadline_s)
             nodes = self._backend.tree.nodes
-            for path, token in [(path, czxid_of(nodes[path])) for path in self._own(attempt)[1:]]:
-                await self._delete(path, token, wish.identities)
+            for path, token in [(path, czxid_of(nodes[path])) for path in self._own_paths(attempt)[1:]]:
+                await self._delete(path, token, request.identities)
             return held
         except CancelledError:
-            if await self._leave(attempt) and not attempt.may_be_in_line:
+            if await self._leave(attempt) and not attempt.may_be_queued:
                 raise errors.withdrawn() from None
             raise
         except Exception as error:
             if not await self._leave(attempt):
                 raise errors.outcome_unknown() from error  # the withdrawal continues, unless this member stops
-            if isinstance(error, errors.ApiError) and attempt.may_be_in_line and self._own(attempt):
+            if isinstance(error, errors.ApiError) and attempt.may_be_queued and self._own_paths(attempt):
                 action = "This contender is still queued: withdraw it with lock/release, or close the session."
                 error.body |= {"withdrawn": False, "action": action}
             raise
 
     async def _enqueue(self, attempt: Attempt) -> None:
-        wish = attempt.wish
-        flags, infix = CreateFlags.EPHEMERAL_SEQUENTIAL, b"__rlock__" if wish.is_shared else b"__lock__"
-        op = TxnOp(Kind.CREATE, attempt.path, wish.value, wish.acl, flags, -1, infix, parents=True)
-        await self._write(attempt, TxnRequest(wish.session.id, (), (op,), ()))
+        request = attempt.request
+        flags, infix = CreateFlags.EPHEMERAL_SEQUENTIAL, b"__rlock__" if request.is_shared else b"__lock__"
+        op = TxnOp(Kind.CREATE, attempt.path, request.value, request.acl, flags, -1, infix, parents=True)
+        await self._write(attempt, TxnRequest(request.session.id, (), (op,), ()))
         self._require_current(attempt)
 
     def _require_current(self, attempt: Attempt) -> None:
@@ -94,60 +94,60 @@ class Locks:
 
         While this request was delayed, the client may have acquired and released the lock through a retry.
         """
-        wish = attempt.wish
-        if wish.asked_at is not None and self._has_gone(attempt, wish.asked_at):
-            raise errors.superseded(text_of(wish.lock))
+        request = attempt.request
+        if request.arrived_at is not None and self._was_deleted(attempt, request.arrived_at):
+            raise errors.superseded(text_of(request.lock))
 
-    def _has_gone(self, attempt: Attempt, after: int) -> bool:
+    def _was_deleted(self, attempt: Attempt, after: int) -> bool:
         """Return whether the history shows a deletion of a contender of this name since the revision `after`."""
         history = self._backend.history
         with suppress(Unreadable):
             for block in map(
-                history.log.block, history.log.blocks_about([attempt.wish.lock], after, CATCH_UP_BYTES) or ()
+                history.log.block, history.log.blocks_about([attempt.request.lock], after, CATCH_UP_BYTES) or ()
             ):
-                place = block.first_after(after) - 1
-                while (place := block.kinds.find(DELETED, place + 1)) >= 0:
-                    if block.paths[place].startswith(attempt.prefix):
+                index = block.first_after(after) - 1
+                while (index := block.kinds.find(DELETED, index + 1)) >= 0:
+                    if block.paths[index].startswith(attempt.prefix):
                         return True
         return False
 
-    async def _write(self, attempt: Attempt, request: TxnRequest) -> Committed:
+    async def _write(self, attempt: Attempt, txn: TxnRequest) -> Committed:
         """Write a transaction that creates or takes over a contender, and note in `attempt` if it may take effect."""
-        before = attempt.may_be_in_line, attempt.may_be_written_yet
-        attempt.may_be_in_line = attempt.may_be_written_yet = True
+        before = attempt.may_be_queued, attempt.has_pending_write
+        attempt.may_be_queued = attempt.has_pending_write = True
         try:
-            committed = await self._backend.write(request, attempt.wish.identities)
+            committed = await self._backend.write(txn, attempt.request.identities)
         except errors.ApiError as error:
             if error.code != "outcome_unknown":
-                attempt.may_be_in_line, attempt.may_be_written_yet = before
+                attempt.may_be_queued, attempt.has_pending_write = before
             raise
-        attempt.may_be_written_yet = False
+        attempt.has_pending_write = False
         return committed
 
     async def _take_over(self, attempt: Attempt) -> None:
         """Take ownership of the znodes that other requests queued under the same contender name. Raises superseded."""
-        for path in self._named(attempt):
+        for path in self._paths_by_name(attempt):
             node = self._backend.tree.nodes.get(path)
-            if node is None or attempt.has(path, node):
+            if node is None or attempt.owns(path, node):
                 continue
-            if attempt.had(path):
-                raise errors.superseded(text_of(attempt.wish.lock))
-            if is_shared(path) != attempt.wish.is_shared:
+            if attempt.ever_owned(path):
+                raise errors.superseded(text_of(attempt.request.lock))
+            if is_shared(path) != attempt.request.is_shared:
                 raise errors.bad_request("this contender is already queued with another value of shared", "shared")
             # Shielded, or a cancelled request would not know which znodes it owns.
             await shielded(self._take(attempt, path, node))
 
     async def _take(self, attempt: Attempt, path: bytes, node: bytes) -> None:
         """Take over one znode by incrementing its version, unless it has changed since `node` was read."""
-        wish = attempt.wish
+        request = attempt.request
         version = version_of(node)
-        as_it_was = (_created(path, czxid_of(node)), Compare(path, Target.VERSION, Relation.EQUAL, None, version))
-        op = TxnOp(Kind.SET, path, wish.value, None, 0, -1, None, parents=False)
+        unchanged = (_compare_czxid(path, czxid_of(node)), Compare(path, Target.VERSION, Relation.EQUAL, None, version))
+        op = TxnOp(Kind.SET, path, request.value, None, 0, -1, None, parents=False)
         attempt.met_another = attempt.is_taking = True
         try:
-            done = await self._write(attempt, TxnRequest(wish.session.id, as_it_was, (op,), ()))
+            done = await self._write(attempt, TxnRequest(request.session.id, unchanged, (op,), ()))
             if done.reply.holds:
-                queue = await self.queues.of(wish.lock)
+                queue = await self.queues.of(request.lock)
                 attempt.taken[path] = next_version(version)
                 if (taken := contender_of(path, node)) and not queue.blocker_of(taken):
                     attempt.maybe_held.add(path)
@@ -155,12 +155,15 @@ class Locks:
             attempt.is_taking = False
 
     async def _wait(self, attempt: Attempt, deadline_s: float) -> Held:
-        wish = attempt.wish
+        request = attempt.request
         is_confirmed = False
         while True:
             await self._take_over(attempt)
-            queue = await self.queues.of(wish.lock)
-            if wish.session.id not in self._backend.tree.sessions or wish.session.id in self._backend.tree.moves.ending:
+            queue = await self.queues.of(request.lock)
+            if (
+                request.session.id not in self._backend.tree.sessions
+                or request.session.id in self._backend.tree.moves.ending
+            ):
                 raise errors.session_expired()
             own = self._first_own(attempt)
             ahead = queue.blocker_of(own)
@@ -170,12 +173,12 @@ class Locks:
                 return Held(own.path, own.token)
             if ahead is None:
                 # The local tree may be stale: confirm with the leader that the session is still alive.
-                await self._backend.require_session(wish.session.id)
+                await self._backend.require_session(request.session.id)
                 is_confirmed = True
                 continue
             is_confirmed = False
             left_s = deadline_s - self._backend.reactor.seconds()
-            wish.on_wait()
+            request.on_wait()
             self.waiting_count += 1
             try:
                 is_any_gone = await self._backend.waiting.until_any_gone((ahead.path, own.path), left_s)
@@ -183,13 +186,13 @@ class Locks:
                 self.waiting_count -= 1
             if not is_any_gone:
                 await self._take_over(attempt)  # raises superseded if another request now owns the znode
-                raise errors.lock_timeout(text_of(wish.lock))
+                raise errors.lock_timeout(text_of(request.lock))
 
-    def _named(self, attempt: Attempt) -> list[bytes]:
+    def _paths_by_name(self, attempt: Attempt) -> list[bytes]:
         """Return the paths queued with the attempt's session and contender name, by any request, oldest first."""
         nodes = self._backend.tree.nodes
-        wish = attempt.wish
-        found = self._ephemerals(wish.lock, wish.session.id, wish.contender)
+        request = attempt.request
+        found = self._ephemerals(request.lock, request.session.id, request.contender)
         named = [path for path in found if path.startswith(attempt.prefix)]
         return sorted(named, key=lambda path: (czxid_of(nodes[path]), path))
 
@@ -199,25 +202,25 @@ class Locks:
         ephemerals: Collection[bytes] = () if session is None else session.ephemerals or ()
         children = self._backend.tree.children.get(lock, ())
         paths = min(ephemerals, children, key=len)
-        if len(paths) > SHORT and (queue := self.queues.now(lock)) is not None:
+        if len(paths) > MAX_UNCACHED and (queue := self.queues.now(lock)) is not None:
             paths = queue.find(key)
         return [path for path in paths if path in ephemerals and path in children]
 
-    def _own(self, attempt: Attempt) -> list[bytes]:
+    def _own_paths(self, attempt: Attempt) -> list[bytes]:
         """Return the queued paths that `attempt` owns. There can be several after a write with an unknown outcome."""
         nodes = self._backend.tree.nodes
-        return [path for path in self._named(attempt) if attempt.has(path, nodes[path])]
+        return [path for path in self._paths_by_name(attempt) if attempt.owns(path, nodes[path])]
 
     def _withdrawable(self, attempt: Attempt) -> list[bytes]:
-        return [path for path in self._own(attempt) if path not in attempt.maybe_held]
+        return [path for path in self._own_paths(attempt) if path not in attempt.maybe_held]
 
     def _first_own(self, attempt: Attempt) -> Contender:
         """Return the attempt's earliest contender in the queue. Raises lock_lost if it has none."""
         nodes = self._backend.tree.nodes
-        contenders = (contender_of(path, nodes[path]) for path in self._own(attempt)[:1])
+        contenders = (contender_of(path, nodes[path]) for path in self._own_paths(attempt)[:1])
         own = next(contenders, None)
         if own is None:
-            raise errors.lock_lost(text_of(attempt.wish.lock))
+            raise errors.lock_lost(text_of(attempt.request.lock))
         return own
 
     async def _leave(self, attempt: Attempt) -> bool:
@@ -227,26 +230,26 @@ class Locks:
         """
         withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
         while True:
-            had_turn, count = attempt.had_turn, self._withdrawn_count
-            if await self._backend.waiting.for_work(withdrawing, WITHDRAW_PATIENCE_S):
+            was_withdrawing, count = attempt.is_withdrawing, self._withdrawn_count
+            if await self._backend.waiting.until_done(withdrawing, WITHDRAW_TIMEOUT_S):
                 return True
-            if had_turn or count == self._withdrawn_count:
+            if was_withdrawing or count == self._withdrawn_count:
                 return False
 
     async def _withdraw(self, attempt: Attempt) -> None:
         """Delete the attempt's contenders, retrying for as long as the session lives and the member serves."""
-        wish = attempt.wish
+        request = attempt.request
         while (
-            attempt.may_be_in_line
-            and wish.session.id in self._backend.tree.sessions
+            attempt.may_be_queued
+            and request.session.id in self._backend.tree.sessions
             and self._backend.availability.serving
         ):
             try:
-                async with self._backend.reads.turns.of(("withdrawals", wish.identities), WITHDRAWALS):
-                    attempt.had_turn = True
+                async with self._backend.reads.turns.take(("withdrawals", request.identities), MAX_WITHDRAWALS):
+                    attempt.is_withdrawing = True
                     await self._delete_withdrawable(attempt)
                 if not self._withdrawable(attempt) and not attempt.is_taking:
-                    attempt.may_be_in_line = bool(attempt.maybe_held)
+                    attempt.may_be_queued = bool(attempt.maybe_held)
                     self._withdrawn_count += 1
                     return
             except errors.ApiError as error:
@@ -255,36 +258,36 @@ class Locks:
             await self._backend.waiting.sleep(WITHDRAW_RETRY_S)
 
     async def _delete_withdrawable(self, attempt: Attempt) -> None:
-        if attempt.may_be_written_yet:
+        if attempt.has_pending_write:
             # Once this empty write returns, all earlier writes of the attempt have been applied.
             await self._backend.write(TxnRequest(0, (), (), ()), ())
         nodes = self._backend.tree.nodes  # read after the await: a snapshot replaces this dict
         for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
-            await self._delete(path, czxid_of(node), attempt.wish.identities, version_of(node))
+            await self._delete(path, czxid_of(node), attempt.request.identities, version_of(node))
 
     # ---- releasing
 
     async def release(self, lock: bytes, session: Session, token: int, identities: Identities) -> bool:
         """Delete the session's contender that has `token`, and return whether it existed."""
-        await self._backend.fresh()
+        await self._backend.read_barrier()
         nodes = self._backend.tree.nodes
         paths = self._ephemerals(lock, session.id, token)
         found = [contender_of(path, nodes[path]) for path in paths]
         own = sorted(contender for contender in found if contender is not None and contender.token == token)
         return await self._delete(own[0].path, token, identities) if own else False
 
-    async def withdraw(self, wish: Wish, may_record: bool) -> bool:
+    async def withdraw(self, request: LockRequest, may_record: bool) -> bool:
         """Delete the session's contenders with the requested name, and return whether there were any.
 
         A delayed acquire with that name then finds the deletion in the history, and gives up (`_require_current`).
         With `may_record`, such a deletion is written even if nothing was queued.
         """
-        attempt, was_queued = Attempt(wish), False
-        await self._backend.fresh()
-        if may_record and not self._named(attempt):
+        attempt, was_queued = Attempt(request), False
+        await self._backend.read_barrier()
+        if may_record and not self._paths_by_name(attempt):
             await self._record_withdrawal(attempt)
-        while named := self._named(attempt):
-            was_queued |= await self._delete(named[0], czxid_of(self._backend.tree.nodes[named[0]]), wish.identities)
+        while named := self._paths_by_name(attempt):
+            was_queued |= await self._delete(named[0], czxid_of(self._backend.tree.nodes[named[0]]), request.identities)
         return was_queued
 
     async def _record_withdrawal(self, attempt: Attempt) -> None:
@@ -295,7 +298,7 @@ class Locks:
         steps = [(Kind.CREATE, path) for path in reversed(paths)] + [(Kind.DELETE, path) for path in paths]
         ops = tuple(TxnOp(kind, path, b"", None, 0, -1, None, parents=False) for kind, path in steps)
         try:
-            await self._backend.write(TxnRequest(0, (), ops, ()), attempt.wish.identities)
+            await self._backend.write(TxnRequest(0, (), ops, ()), attempt.request.identities)
         except errors.ApiError as error:
             if error.code in ("key_exists", "no_such_key"):  # a parent was created or deleted meanwhile
                 await self._record_withdrawal(attempt)
@@ -308,7 +311,7 @@ class Locks:
         Comparing the token needs READ permission, so it is skipped for a caller that may only delete.
         """
         may_compare = allowed(self._backend.tree.acls.get(path), READ, identities)
-        compares = (_created(path, token),) if may_compare else ()
+        compares = (_compare_czxid(path, token),) if may_compare else ()
         delete = TxnOp(Kind.DELETE, path, None, None, 0, version, None, parents=False)
         try:
             return (await self._backend.write(TxnRequest(0, compares, (delete,), ()), identities)).reply.holds
@@ -325,21 +328,21 @@ class Locks:
         That is when the last contender that blocked it was deleted, or else when its own znode was created.
         """
         tree, history = self._backend.tree, self._backend.history
-        lock, came_ms = parent_of(holder.path), parsed_stat(tree.nodes[holder.path]).ctime
+        lock, created_ms = parent_of(holder.path), parsed_stat(tree.nodes[holder.path]).ctime
         if pzxid_of(tree.nodes[lock]) == holder.token:
-            return came_ms  # the queue has not changed since
+            return created_ms  # the queue has not changed since
         try:
             deletions = history.deletions_below(lock, holder.token)
             if deletions is None:
                 return None
-            for deletion in islice(deletions, DELETIONS_LOOKED_AT):
+            for deletion in islice(deletions, MAX_DELETIONS_SCANNED):
                 gone = contender_of(deletion.path, deletion.node)
                 if gone is not None and gone.blocks(holder):
                     return deletion.time_ms
-            is_all_told = holder.token >= history.oldest and next(deletions, None) is None
+            is_complete = holder.token >= history.oldest and next(deletions, None) is None
         except Unreadable:
             return None
-        return came_ms if is_all_told else None
+        return created_ms if is_complete else None
 
     def require_readable(self, lock: bytes, identities: Identities) -> None:
         """Raise no_auth unless `identities` may read the lock's own znode."""
@@ -347,6 +350,6 @@ class Locks:
             raise errors.no_auth(text_of(lock))
 
 
-def _created(path: bytes, token: int) -> Compare:
+def _compare_czxid(path: bytes, token: int) -> Compare:
     """Return a transaction condition that the znode at `path` was created at the revision `token`."""
     return Compare(path, Target.CREATE_REVISION, Relation.EQUAL, None, token)

@@ -23,13 +23,13 @@ from znoded.tree.paths import parent_of
 from znoded.tree.znode import czxid_of, pzxid_of
 
 #: A lock with at most this many children is scanned for each request, and not cached.
-SHORT = 32
+MAX_UNCACHED = 32
 #: A lock with more children than this is scanned in slices.
-NARROW = 1_000
+MAX_SCAN_AT_ONCE = 1_000
 #: The limits on all cached queues, and on those longer than `MAX_SCAN_AT_ONCE`.
-QUEUES, WIDE_QUEUES = 256, 4
+MAX_QUEUES, MAX_LONG_QUEUES = 256, 4
 #: How many changes are read from the history in one step.
-CHANGES = 500
+BATCH_CHANGES = 500
 
 
 class Queue(LockQueue):
@@ -38,11 +38,11 @@ class Queue(LockQueue):
     Until `revision` reaches `complete_from`, contenders that were deleted or renamed during the scan may be missing.
     """
 
-    def __init__(self, lock: bytes, revision: int, whole_from: int, contenders: list[Contender]) -> None:
+    def __init__(self, lock: bytes, revision: int, complete_from: int, contenders: list[Contender]) -> None:
         super().__init__(contenders)
         self.lock = lock
         self.revision = revision
-        self.whole_from = whole_from
+        self.complete_from = complete_from
         #: An index of the paths by token and by contender name, built on the first `find`.
         self._paths: dict[bytes | int, dict[bytes, None]] | None = None
 
@@ -70,11 +70,11 @@ class Queue(LockQueue):
         """Update the queue with the tree's changes since its revision."""
         for change in changes:
             self.revision = change.revision
-            if contender := self._changed(change):
+            if contender := self._changed_contender(change):
                 self._index(contender, change.kind == ChangeKind.CREATED)
                 self.change(contender, change.kind == ChangeKind.CREATED)
 
-    def _changed(self, change: Change) -> Contender | None:
+    def _changed_contender(self, change: Change) -> Contender | None:
         """Return the contender that `change` adds to this queue or removes from it, if any."""
         node = change.current if change.kind == ChangeKind.CREATED else change.previous
         is_here = change.kind in (ChangeKind.CREATED, ChangeKind.DELETED) and parent_of(change.path) == self.lock
@@ -89,7 +89,7 @@ class Queues:
         self._tree = state.tree
         self._reads = reads
         self._waiting = waiting
-        self._kept: OrderedDict[bytes, Queue] = OrderedDict()
+        self._cache: OrderedDict[bytes, Queue] = OrderedDict()
         self._divergences = state.divergences
 
     async def of(self, lock: bytes) -> Queue:
@@ -97,10 +97,10 @@ class Queues:
         queue = self.now(lock)
         if queue is not None:
             return queue
-        async with self._reads.turns.of("lock queues"):  # one scan at a time, to leave time for other requests
+        async with self._reads.turns.take("lock queues"):  # one scan at a time, to leave time for other requests
             await self._waiting.sleep(0)
             while (queue := self.now(lock)) is None:
-                await self._bring_up(lock)
+                await self._refresh(lock)
             return queue
 
     async def holder(self, lock: bytes) -> Contender | None:
@@ -112,24 +112,24 @@ class Queues:
         tree = self._tree
         if self._divergences != self._state.divergences:  # a repair changes the tree without a revision
             self._divergences = self._state.divergences
-            self._kept.clear()
+            self._cache.clear()
         children = tree.children.get(lock, {})
-        queue = self._kept.get(lock) if len(children) > SHORT else None
+        queue = self._cache.get(lock) if len(children) > MAX_UNCACHED else None
         if queue is not None and self._catch_up(queue):
-            self._kept.move_to_end(lock)
+            self._cache.move_to_end(lock)
             return queue
-        if len(children) > NARROW:
+        if len(children) > MAX_SCAN_AT_ONCE:
             return None
         queue = Queue(lock, tree.zxid, tree.zxid, sorted(self._contenders(children, tree.zxid)))
-        if len(children) > SHORT:
-            self._keep(queue)
+        if len(children) > MAX_UNCACHED:
+            self._add_to_cache(queue)
         return queue
 
     def _catch_up(self, queue: Queue) -> bool:
         """Update a cached queue if it lags by at most one batch of changes. Return whether it is now up to date."""
         tree = self._tree
         changed = pzxid_of(tree.nodes[queue.lock])
-        if queue.revision < changed <= queue.revision + CHANGES:
+        if queue.revision < changed <= queue.revision + BATCH_CHANGES:
             with suppress(Unreadable):
                 queue.apply(self._changes(queue))
         return queue.revision >= changed
@@ -141,17 +141,17 @@ class Queues:
         if not is_in_history or tree.zxid - queue.revision > len(tree.children.get(queue.lock, ())):
             return []
         try:
-            return tree.history.changes(queue.revision, tree.zxid, CHANGES)
+            return tree.history.changes(queue.revision, tree.zxid, BATCH_CHANGES)
         except (Compacted, LargeRevision):
             return []
 
-    def _keep(self, queue: Queue) -> None:
-        self._kept[queue.lock] = queue
-        self._kept.move_to_end(queue.lock)
-        for lock in [lock for lock, kept in self._kept.items() if len(kept) > NARROW][:-WIDE_QUEUES]:
-            del self._kept[lock]
-        if len(self._kept) > QUEUES:
-            self._kept.popitem(last=False)
+    def _add_to_cache(self, queue: Queue) -> None:
+        self._cache[queue.lock] = queue
+        self._cache.move_to_end(queue.lock)
+        for lock in [lock for lock, cached in self._cache.items() if len(cached) > MAX_SCAN_AT_ONCE][:-MAX_LONG_QUEUES]:
+            del self._cache[lock]
+        if len(self._cache) > MAX_QUEUES:
+            self._cache.popitem(last=False)
 
     def holder_now(self, lock: bytes) -> Contender | None:
         """Return a lock's first holder without waiting, or None if there is none or finding it takes a long scan.
@@ -159,16 +159,16 @@ class Queues:
         A stale cached queue is good enough, because a holder keeps the lock until its znode is deleted.
         """
         queue = self.now(lock)
-        if queue is None and (kept := self._kept.get(lock)) is not None and kept.revision >= kept.whole_from:
-            queue = kept
+        if queue is None and (cached := self._cache.get(lock)) is not None and cached.revision >= cached.complete_from:
+            queue = cached
         first = None if queue is None else next(queue.holders(), None)
         node = None if first is None else self._tree.nodes.get(first.path)
         return first if first is not None and node is not None and czxid_of(node) == first.token else None
 
-    async def _bring_up(self, lock: bytes) -> None:
+    async def _refresh(self, lock: bytes) -> None:
         """Apply one batch of changes to a lock's cached queue, or rescan the lock if that is required or cheaper."""
         tree = self._tree
-        queue = self._kept.get(lock)
+        queue = self._cache.get(lock)
         if queue is not None:
             try:
                 changes = self._changes(queue)
@@ -181,8 +181,8 @@ class Queues:
         revision = tree.zxid
         contenders = partial(self._contenders, revision=revision)
         found = await self._reads.sorted_in_slices(tuple(tree.children.get(lock, ())), contenders)
-        whole_from = pzxid_of(tree.nodes[lock]) if lock in tree.nodes else tree.zxid
-        self._keep(Queue(lock, revision, whole_from, found))
+        complete_from = pzxid_of(tree.nodes[lock]) if lock in tree.nodes else tree.zxid
+        self._add_to_cache(Queue(lock, revision, complete_from, found))
 
     def _contenders(self, paths: Iterable[bytes], revision: int) -> list[Contender]:
         """Return the contenders among `paths`, except those created after `revision`."""

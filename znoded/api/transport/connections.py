@@ -116,8 +116,8 @@ class ApiRequest(LimitedRequest):
         self.size_bytes = call_bytes(self.uri, self.body, *headers)
         super().process()
 
-    def on_end(self, act: Callable[[], object]) -> None:
-        self.notifyFinish().addBoth(lambda _result: act())
+    def on_end(self, callback: Callable[[], object]) -> None:
+        self.notifyFinish().addBoth(lambda _result: callback())
 
     def park(self) -> None:
         """Do nothing: only multiplexed connections run several calls at a time."""

@@ -29,7 +29,7 @@ from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, STREAMS, WAITS, Schema
 from znoded.api.transport.connections import ApiRequest
 from znoded.api.transport.large_calls import MAY_BE_LARGE, LargeCalls
 from znoded.api.transport.multiplexer import Multiplexer
-from znoded.api.transport.request import asked_of, form_of, hosts_of, identities_of, last_event_id
+from znoded.api.transport.request import form_of, hosts_of, identities_of, last_event_id, parse_fields
 from znoded.api.transport.reservations import Reservations
 from znoded.api.watches.changes import WatchStream
 from znoded.api.watches.feed import Feed
@@ -66,7 +66,7 @@ class Api(Resource):
         large_calls: LargeCalls,
         reservations: Reservations,
         requests: Counter[tuple[str, str]],
-        answering: dict[Deferred[Any], Channel | None],
+        in_flight: dict[Deferred[Any], Channel | None],
     ) -> None:
         """Build the routing table from the OpenAPI document. Raises LookupError if an operation has no handler."""
         super().__init__()  # type: ignore[no-untyped-call]
@@ -76,7 +76,7 @@ class Api(Resource):
         self._large_calls = large_calls
         self._reservations = reservations
         self._requests = requests
-        self._answering = answering
+        self._in_flight = in_flight
         operations, lock_operations = Operations(self._backend), LockOperations(self._backend, self._locks)
         by_id = {
             "openapi": _openapi,
@@ -85,15 +85,15 @@ class Api(Resource):
             "election_observe": self._observe,
         }
         self._routes: dict[str, dict[str, Schema]] = {}
-        self._acts: dict[str, Any] = {}
+        self._handlers: dict[str, Any] = {}
         for path, methods in DOCUMENT["paths"].items():
-            for method, described in methods.items():
-                name = described["operationId"].removesuffix(BY_QUERY)
-                act = by_id.get(name) or getattr(operations, name, None) or getattr(lock_operations, name, None)
-                if act is None:
+            for method, spec in methods.items():
+                name = spec["operationId"].removesuffix(BY_QUERY)
+                handler = by_id.get(name) or getattr(operations, name, None) or getattr(lock_operations, name, None)
+                if handler is None:
                     raise LookupError(f"no handler for the OpenAPI operation {name}")
-                self._routes.setdefault(path, {})[method.upper()] = described
-                self._acts[name] = act
+                self._routes.setdefault(path, {})[method.upper()] = spec
+                self._handlers[name] = handler
 
     def render(self, request: ApiRequest) -> Any:
         """Check the Host header of an HTTP request of any method, and then serve the request."""
@@ -108,14 +108,14 @@ class Api(Resource):
         """Route, authenticate and validate a call, and start its handler."""
         operation = NO_OPERATION
         try:
-            described = self._route(request)
-            operation = described["operationId"].removesuffix(BY_QUERY)
+            spec = self._route(request)
+            operation = spec["operationId"].removesuffix(BY_QUERY)
             identities = () if operation == "openapi" else self.identities(request)
             if operation in ("openapi", "multiplex"):
-                self._acts[operation](request)
+                self._handlers[operation](request)
                 self._count(operation, SUCCESS)
                 return
-            asked = asked_of(request, described)
+            fields = parse_fields(request, spec)
             if operation in WAITS or operation in STREAMS:
                 self._reservations.take(request)
         except errors.ApiError as error:
@@ -123,19 +123,19 @@ class Api(Resource):
             _reply_error(request, error)
             return
         site = request.channel.site
-        answering: Deferred[None] = Deferred.fromCoroutine(self.answer(request, operation, asked, identities))
-        if answering.called:
+        task: Deferred[None] = Deferred.fromCoroutine(self.answer(request, operation, fields, identities))
+        if task.called:
             return
-        self._answering[answering] = request.channel if operation in WAITS else None
+        self._in_flight[task] = request.channel if operation in WAITS else None
         size_bytes = 0 if operation in WAITS else request.size_bytes
         site.bodies_bytes += size_bytes
-        answering.addCallback(lambda _none: self._answered(answering, site, size_bytes))
+        task.addCallback(lambda _none: self._on_finished(task, site, size_bytes))
         if operation in WAITS:
-            request.interrupt = answering.cancel
-        request.on_gone(answering.cancel)
+            request.interrupt = task.cancel
+        request.on_gone(task.cancel)
 
-    def _answered(self, answering: Deferred[None], site: LimitedSite, size_bytes: int) -> None:
-        del self._answering[answering]
+    def _on_finished(self, task: Deferred[None], site: LimitedSite, size_bytes: int) -> None:
+        del self._in_flight[task]
         site.bodies_bytes -= size_bytes
 
     def identities(self, request: Call) -> Identities:
@@ -164,47 +164,51 @@ class Api(Resource):
             raise errors.no_such_method(method, allowed)
         return methods[method]
 
-    async def answer(self, request: Call, operation: str, asked: Fields, identities: Identities) -> None:
+    async def answer(self, request: Call, operation: str, fields: Fields, identities: Identities) -> None:
         """Run a call's handler and send the response. Cancelled if the client leaves or the member stops."""
-        act, load, caller = self._acts[operation], self._backend.state.load, Caller(request.channel.host, identities)
+        handler, load, caller = (
+            self._handlers[operation],
+            self._backend.state.load,
+            Caller(request.channel.host, identities),
+        )
         try:
-            observe(load, caller, operation, asked)
-            asked["arrived_at"] = self._backend.revision  # before any rate-limit delay
+            observe(load, caller, operation, fields)
+            fields["arrived_at"] = self._backend.revision  # before any rate-limit delay
             if self._backend.tree.tenants is not None:
-                await self._backend.tenants.charge(request, operation, asked, identities)
+                await self._backend.tenants.charge(request, operation, fields, identities)
             if operation in STREAMS:
-                await act(request, asked, identities)
+                await handler(request, fields, identities)
             else:
-                run = partial(self._run, request, operation, asked, partial(act, asked, identities))
-                answer = await run()
-                if operation == "range" and asked["prefix"] == "/" and self._backend.tree.tenants is not None:
-                    paid = self._backend.tenants.charge_root_range(request, answer["items"], identities)
+                run = partial(self._run, request, operation, fields, partial(handler, fields, identities))
+                response = await run()
+                if operation == "range" and fields["prefix"] == "/" and self._backend.tree.tenants is not None:
+                    paid = self._backend.tenants.charge_root_range(request, response["items"], identities)
                     if not paid.called:
-                        answer.clear()  # too large to keep during the rate-limit delay
+                        response.clear()  # too large to keep during the rate-limit delay
                     await paid
-                    answer = answer or await run()
-                if asked.get("with_text"):
-                    answer = with_text(answer)
-                body = json.dumps(answer).encode() + b"\n"
+                    response = response or await run()
+                if fields.get("with_text"):
+                    response = with_text(response)
+                body = json.dumps(response).encode() + b"\n"
                 if operation == "range":
-                    observe_range(load, caller, asked, len(body))
+                    observe_range(load, caller, fields, len(body))
                 request.reply(200, body)
             self._count(operation, SUCCESS)
             return
         except errors.ApiError as refusal:
-            error = self._backend.tenants.explained(refusal, operation, identities)
+            error = self._backend.tenants.explain(refusal, operation, identities)
         except CancelledError:
             error = errors.stopping()
         except Exception:
             log.failure("internal error in an API request")
             error = errors.internal()
-        self.refuse(request, operation, asked, error)
+        self.refuse(request, operation, fields, error)
 
-    def refuse(self, request: Call, operation: str, asked: Fields, error: errors.ApiError) -> None:
+    def refuse(self, request: Call, operation: str, fields: Fields, error: errors.ApiError) -> None:
         """Send an error response, and count it in the metrics."""
         self._count(operation, CLIENT_GONE if request.is_gone else error.code)
-        if operation in STREAMS and _is_browser_to_retry(request, asked, error):
-            form = form_of(request, asked)._replace(is_chunked=False)
+        if operation in STREAMS and _should_send_as_event(request, fields, error):
+            form = form_of(request, fields)._replace(is_chunked=False)
             request.reply(200, line(form, "error", {"error": error.body}), form)
         else:
             _reply_error(request, error)
@@ -215,12 +219,12 @@ class Api(Resource):
         channel.log_refusal(error.status, error.code)
 
     def _run(
-        self, request: Call, operation: str, asked: Fields, act: Callable[..., Awaitable[Fields]]
+        self, request: Call, operation: str, fields: Fields, handler: Callable[..., Awaitable[Fields]]
     ) -> Awaitable[Fields]:
         """Call a non-streaming handler, passing it the `Allowance` or the `on_wait` callback if it takes one."""
         if operation in MAY_BE_LARGE:
-            return self._large_calls.run(request, operation, asked, act)
-        return act(request.park) if operation in WAITS else act()
+            return self._large_calls.run(request, operation, fields, handler)
+        return handler(request.park) if operation in WAITS else handler()
 
     def _multiplex(self, request: Call) -> None:
         """Upgrade the connection to the multiplexed protocol. Web pages cannot send the required Upgrade header."""
@@ -234,34 +238,34 @@ class Api(Resource):
 
     # ---- streams
 
-    async def _watch(self, request: Call, asked: Fields, identities: Identities) -> None:
-        if ("key" in asked) == ("prefix" in asked):
+    async def _watch(self, request: Call, fields: Fields, identities: Identities) -> None:
+        if ("key" in fields) == ("prefix" in fields):
             raise errors.bad_request("give either key or prefix", "key")
-        path = (asked["prefix"] if "prefix" in asked else asked["key"]).encode()
+        path = (fields["prefix"] if "prefix" in fields else fields["key"]).encode()
         # A browser reconnects with its original URL, so Last-Event-ID overrides `after`.
-        after = asked.get("after") if (last := last_event_id(request)) is None else last
-        await self._backend.fresh()
+        after = fields.get("after") if (last := last_event_id(request)) is None else last
+        await self._backend.read_barrier()
         self._backend.require_role(path, identities)
         if after is not None and after > self._backend.revision:
             raise errors.future_revision(self._backend.revision)
         if after is not None and self._backend.state.tree.jumps.is_lost(after):
             raise errors.compacted(self._backend.revision)  # the client saw lost writes, which no event can undo
         if after is not None:
-            after = await self._feed.past.start_of(path, "prefix" in asked, after)
+            after = await self._feed.replay.start_of(path, "prefix" in fields, after)
         identities = self.identities(request)  # access may have been revoked during the wait
-        form = form_of(request, asked)
+        form = form_of(request, fields)
         self._backend.tenants.count_stream(path, request.on_end)
         self._begin(
-            request, identities, form, WatchStream(self._feed, form, path, "prefix" in asked, after, identities)
+            request, identities, form, WatchStream(self._feed, form, path, "prefix" in fields, after, identities)
         )
 
-    async def _observe(self, request: Call, asked: Fields, identities: Identities) -> None:
-        election = asked["election"].encode()
-        await self._backend.fresh()
+    async def _observe(self, request: Call, fields: Fields, identities: Identities) -> None:
+        election = fields["election"].encode()
+        await self._backend.read_barrier()
         await self._locks.queues.of(election)  # load the queue, so that the stream starts with a known leader
         identities = self.identities(request)  # access may have been revoked during the wait
         self._locks.require_readable(election, identities)
-        form = form_of(request, asked)
+        form = form_of(request, fields)
         self._backend.tenants.count_stream(election, request.on_end)
         stream = LeaderStream(
             feed=self._feed,
@@ -286,12 +290,12 @@ def _openapi(request: Call) -> None:
     request.reply(200, DOCUMENT_BYTES)
 
 
-def _is_browser_to_retry(request: Call, asked: Fields, error: errors.ApiError) -> bool:
+def _should_send_as_event(request: Call, fields: Fields, error: errors.ApiError) -> bool:
     """Return whether to send `error` as an event with status 200, so that a reconnecting browser keeps retrying.
 
     This applies to temporary errors only. An EventSource gives up permanently on any other status.
     """
-    is_resuming = form_of(request, asked).is_sse and last_event_id(request) is not None
+    is_resuming = form_of(request, fields).is_sse and last_event_id(request) is not None
     return is_resuming and error.status in (429, 503)
 
 

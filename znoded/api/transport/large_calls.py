@@ -13,7 +13,7 @@ from znoded.api.allowance import Allowance, LargeCall
 from znoded.api.calls import Call, Channel
 from znoded.api.items import Fields
 from znoded.api.schema import WRITES
-from znoded.api.waiting import PATIENCE_S, RETRY_S, Waiting
+from znoded.api.waiting import RETRY_S, WAIT_TIMEOUT_S, Waiting
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes
 from znoded.http.turns import Turns
@@ -29,7 +29,7 @@ RETURNED_BYTES = 32 * 1024 * 1024
 #: The worst-case growth of a value that is also returned as JSON-escaped text.
 TEXT_FACTOR = 7
 #: How long large calls wait for unread output to drain. Then they proceed, and the slowest readers are disconnected.
-ROOM_TIMEOUT_S = 2.0
+BACKPRESSURE_TIMEOUT_S = 2.0
 LARGE_LANE = "API large calls"
 
 
@@ -45,41 +45,41 @@ class LargeCalls:
         self._reactor = reactor
         self._waiting = waiting
         self._turns = turns
-        self._room_bytes = max(buffer_bytes(config, RETURNED_BYTES), 2 * READ_BYTES)
+        self._capacity_bytes = max(buffer_bytes(config, RETURNED_BYTES), 2 * READ_BYTES)
         self._value_bytes = value_limit_bytes
-        self._room_deadline_s = 0.0
+        self._backpressure_deadline_s = 0.0
 
     async def run(
-        self, call: Call, operation: str, asked: Fields, act: Callable[[Allowance], Awaitable[Fields]]
+        self, call: Call, operation: str, fields: Fields, handler: Callable[[Allowance], Awaitable[Fields]]
     ) -> Fields:
         """Run `handler` with a small byte budget. If it exceeds that, queue it and rerun it unlimited. Raises busy."""
         channel = call.channel
         allowance = Allowance(lambda: call.size_bytes + (0 if channel.is_blocked else SMALL_BYTES))
-        gets = max(sum(op["op"] == "get" for op in asked.get(branch, ())) for branch in ("then", "else"))
+        gets = max(sum(op["op"] == "get" for op in fields.get(branch, ())) for branch in ("then", "else"))
         with suppress(LargeCall):
             if not gets:
-                return await act(allowance)
+                return await handler(allowance)
             async with AsyncExitStack() as turns:  # a small value may grow before the transaction is applied
-                turn = self._turns.of("gets", 2 * self._room_bytes, min(gets * self._value_bytes, READ_BYTES))
+                turn = self._turns.take("gets", 2 * self._capacity_bytes, min(gets * self._value_bytes, READ_BYTES))
                 await self._wait(channel, turns.enter_async_context(turn))
-                return await act(allowance)
+                return await handler(allowance)
         kind = "large writes" if operation in WRITES else "large reads"
-        cost_bytes = TEXT_FACTOR * READ_BYTES if gets > 1 and asked["with_text"] else READ_BYTES
+        cost_bytes = TEXT_FACTOR * READ_BYTES if gets > 1 and fields["with_text"] else READ_BYTES
         async with AsyncExitStack() as turns:
-            await self._wait(channel, self._take(turns, channel, kind, cost_bytes))
-            return await act(Allowance())
+            await self._wait(channel, self._acquire(turns, channel, kind, cost_bytes))
+            return await handler(Allowance())
 
-    async def _take(self, turns: AsyncExitStack, channel: Channel, kind: str, cost_bytes: int) -> None:
+    async def _acquire(self, turns: AsyncExitStack, channel: Channel, kind: str, cost_bytes: int) -> None:
         """Acquire a large call's semaphores. Waits for the client to read first, so a slow one cannot block others."""
-        await turns.enter_async_context(self._turns.of(channel))
+        await turns.enter_async_context(self._turns.take(channel))
         await channel.drained()
-        await turns.enter_async_context(self._turns.of(kind, self._room_bytes, cost_bytes))
+        await turns.enter_async_context(self._turns.take(kind, self._capacity_bytes, cost_bytes))
         await self._waiting.sleep(0, LARGE_LANE)
         while channel.site.unread.is_half_full:
-            if self._reactor.seconds() >= self._room_deadline_s:
+            if self._reactor.seconds() >= self._backpressure_deadline_s:
                 return
             await self._waiting.sleep(RETRY_S, LARGE_LANE)
-        self._room_deadline_s = self._reactor.seconds() + ROOM_TIMEOUT_S
+        self._backpressure_deadline_s = self._reactor.seconds() + BACKPRESSURE_TIMEOUT_S
 
     async def _wait(self, channel: Channel, taking: Coroutine[Any, Any, None]) -> None:
         """Await `taking`, or raise busy on timeout. Holds back the connection's later calls to keep writes in order."""
@@ -88,6 +88,6 @@ class LargeCalls:
             return await taken
         with channel.delayed():
             try:
-                await taken.addTimeout(PATIENCE_S, self._reactor)
+                await taken.addTimeout(WAIT_TIMEOUT_S, self._reactor)
             except TimeoutError:
                 raise errors.busy() from None

@@ -58,7 +58,7 @@ class Multiplexer:
         self.host = self.channel.host
         self._transport = request.transport
         self._scheduler = scheduler_of(self.site.reactor)
-        self._decoder = multiplex.Decoder(self._takes)
+        self._decoder = multiplex.Decoder(self._accepts)
         self._pending: OrderedDict[int, bytes] = OrderedDict()
         self._pending_bytes = 0
         #: This connection's part of the site's `bodies_bytes`.
@@ -72,7 +72,7 @@ class Multiplexer:
         self._ticked_s = self._used_s = self._now_s()
         self._timer = self.channel.callLater(multiplex.HEARTBEAT_S, self._tick)
         self._transport.write(SWITCHING % multiplex.PROTOCOL.encode())
-        request.on_gone(self._lost)
+        request.on_gone(self._on_closed)
 
     # ---- input
 
@@ -98,9 +98,9 @@ class Multiplexer:
                 self._pending_bytes += len(payload) + PENDING_CALL_BYTES
         self.advance()
 
-    def _takes(self, size_bytes: int) -> bool:
-        has_room = size_bytes <= READ_AHEAD_BYTES or not self.site.is_full
-        return has_room and size_bytes <= self.site.body_limit_bytes
+    def _accepts(self, size_bytes: int) -> bool:
+        has_capacity = size_bytes <= READ_AHEAD_BYTES or not self.site.is_full
+        return has_capacity and size_bytes <= self.site.body_limit_bytes
 
     def _take_pending(self, call: int) -> bytes:
         payload = self._pending.pop(call)
@@ -133,8 +133,8 @@ class Multiplexer:
         held_bytes = self._pending_bytes + self._decoder.buffered_bytes
         self.site.bodies_bytes += held_bytes - self._counted_bytes
         self._counted_bytes = held_bytes
-        most_bytes = READ_AHEAD_BYTES if self.site.is_full else PENDING_BYTES
-        if self.channel.is_blocked or self._pending_bytes >= most_bytes:
+        limit_bytes = READ_AHEAD_BYTES if self.site.is_full else PENDING_BYTES
+        if self.channel.is_blocked or self._pending_bytes >= limit_bytes:
             self._transport.pauseProducing()
         else:
             self._transport.resumeProducing()
@@ -146,8 +146,8 @@ class Multiplexer:
 
     @property
     def _can_start(self) -> bool:
-        has_room = not self._active if self.site.is_full else self._active_bytes < ACTIVE_BYTES
-        return bool(self._pending) and has_room and not (self.channel.is_blocked or self.channel.delayed_count)
+        has_capacity = not self._active if self.site.is_full else self._active_bytes < ACTIVE_BYTES
+        return bool(self._pending) and has_capacity and not (self.channel.is_blocked or self.channel.delayed_count)
 
     def _schedule(self) -> None:
         if self._can_start and not self._is_scheduled:
@@ -240,14 +240,14 @@ class Multiplexer:
             self._close()
 
     def _close(self) -> None:
-        self._lost()
+        self._on_closed()
         self.channel.loseConnection()
 
     def _abort(self) -> None:
-        self._lost()
+        self._on_closed()
         self.channel.abort()
 
-    def _lost(self) -> None:
+    def _on_closed(self) -> None:
         if self._is_closed:
             return
         self._is_closed = True
@@ -303,11 +303,11 @@ class MultiplexedCall:
     def setHeader(self, name: bytes, value: bytes) -> None:
         """Ignore the header: frames have no headers."""
 
-    def on_gone(self, act: Callable[[], object]) -> None:
-        self._on_gone.append(act)
+    def on_gone(self, callback: Callable[[], object]) -> None:
+        self._on_gone.append(callback)
 
-    def on_end(self, act: Callable[[], object]) -> None:
-        self._on_end.append(act)
+    def on_end(self, callback: Callable[[], object]) -> None:
+        self._on_end.append(callback)
 
     def park(self) -> None:
         self._multiplexer.deactivate(self)
@@ -320,8 +320,8 @@ class MultiplexedCall:
         self._multiplexer.ended(self)
         on_end, self._on_end, self._on_gone = self._on_end, [], []
         self.interrupt = self.sink = None
-        for act in on_end:
-            act()
+        for callback in on_end:
+            callback()
 
     def begin(self, form: Form, stream: Source, unread: Unread) -> None:
         self.park()
@@ -333,8 +333,8 @@ class MultiplexedCall:
         if self.is_gone:
             return
         self.is_gone = True
-        for act in self._on_gone:
-            act()
+        for callback in self._on_gone:
+            callback()
         if self.sink is not None:
             self.sink.finish()
 
@@ -348,7 +348,7 @@ class MultiplexedSink:
         self._stream = stream
         self._unread = unread
         self._unconfirmed_bytes = 0
-        call.on_end(self._let_go)
+        call.on_end(self._release)
 
     @property
     def blocked(self) -> bool:
@@ -365,13 +365,13 @@ class MultiplexedSink:
         self._multiplexer.send(self._call.number, multiplex.LINES, data)
         self._unconfirmed_bytes += len(data)
         if self._unconfirmed_bytes >= multiplex.WINDOW_BYTES:
-            self._unread.owe(self)
+            self._unread.add_consumer(self)
 
     def credit(self, size_bytes: int) -> None:
         """Reopen the flow-control window by the `size_bytes` that the client has read."""
         self._unconfirmed_bytes = max(self._unconfirmed_bytes - size_bytes, 0)
         if self._unconfirmed_bytes < multiplex.WINDOW_BYTES:
-            self._unread.paid(self)
+            self._unread.remove_consumer(self)
             self.resume()
 
     def resume(self) -> None:
@@ -388,6 +388,6 @@ class MultiplexedSink:
         """Abort the stream to free its unread output. Return how many streams were aborted, as for `SlowConsumer`."""
         return self._stream.cut()
 
-    def _let_go(self) -> None:
-        self._unread.paid(self)
+    def _release(self) -> None:
+        self._unread.remove_consumer(self)
         self._multiplexer.stalled.pop(self, None)

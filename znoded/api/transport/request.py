@@ -29,7 +29,7 @@ def identities_of(authorization: bytes | None, host: str, config: Config, certif
     if authorization is not None:
         identities = _with_basic(identities, authorization, host, config)
     if not logins.has_required(identities, config.auth):
-        raise errors.auth_failed(logins.what_is_required(config.auth))
+        raise errors.auth_failed(logins.login_required_text(config.auth))
     return identities
 
 
@@ -45,32 +45,32 @@ def _with_basic(identities: Identities, authorization: bytes, host: str, config:
     if SASL.text in config.auth.require:  # HTTP has no SASL exchange
         gained += logins.sasl_identities(user_password, config.auth)
     try:
-        auth.require_room(identities, gained, config.limits.identity_bytes_per_connection)
+        auth.check_identity_limit(identities, gained, config.limits.identity_bytes_per_connection)
     except auth.AuthFailed as failed:
         raise errors.auth_failed(str(failed)) from None
     return identities + gained
 
 
 #: Bounds the JSON elements of a body, since parsing many blocks the reactor. Large base64 values have no commas.
-COMMAS_MOST = 100_000
+MAX_COMMAS = 100_000
 
 
-def asked_of(request: Call, described: Schema) -> Fields:
+def parse_fields(request: Call, spec: Schema) -> Fields:
     """Parse a request's JSON body or query string, and validate it against the OpenAPI `spec`. Raises bad_request."""
-    if "requestBody" not in described:
-        return _checked_query(request, described.get("parameters", ()))
+    if "requestBody" not in spec:
+        return _checked_query(request, spec.get("parameters", ()))
     content_type = (request.getHeader(b"content-type") or b"").partition(b";")[0].strip().lower()
     if content_type != b"application/json":
         # A web page cannot send application/json to another origin without a CORS preflight.
         raise errors.bad_request("the Content-Type must be application/json", "Content-Type")
     body: bytes = request.body
-    if body.count(b",") > COMMAS_MOST:
+    if body.count(b",") > MAX_COMMAS:
         raise errors.bad_request("the body has too many parts")
     try:
         content = json.loads(body, parse_constant=_refuse_constant)
     except (ValueError, RecursionError) as error:
         raise errors.bad_request(f"the body is not JSON: {error}") from None
-    fields: Fields = check(described["requestBody"]["content"]["application/json"]["schema"], content, "")
+    fields: Fields = check(spec["requestBody"]["content"]["application/json"]["schema"], content, "")
     return fields
 
 
@@ -94,7 +94,7 @@ def _checked_query(request: Call, parameters: Any) -> Fields:
         except UnicodeDecodeError:
             raise errors.bad_request(f"the parameter {name} is not UTF-8", name) from None
         schema = schemas[name]["schema"]
-        fields[name] = check(schema, _typed(resolved(schema)["type"], text), name)
+        fields[name] = check(schema, _convert(resolved(schema)["type"], text), name)
     for name, parameter in schemas.items():
         if parameter["required"] and name not in fields:
             raise errors.bad_request(f"the parameter {name} is missing", name)
@@ -103,7 +103,7 @@ def _checked_query(request: Call, parameters: Any) -> Fields:
     return fields
 
 
-def _typed(kind: str, text: str) -> object:
+def _convert(kind: str, text: str) -> object:
     """Convert a query parameter to the JSON Schema type `kind`. Return it unchanged if it does not parse."""
     if kind == "integer" and text.isascii() and text.isdigit() and len(text) < 20:
         return int(text)
@@ -118,10 +118,10 @@ def last_event_id(request: Call) -> int | None:
     return int(text) if text.isdigit() and len(text) < 20 else None
 
 
-def form_of(request: Call, asked: Fields) -> Form:
+def form_of(request: Call, fields: Fields) -> Form:
     """Return the stream format for a request: NDJSON, or server-sent events if the Accept header asks for them."""
     accept: bytes = request.getHeader(b"accept") or b""
-    return Form(SSE_TYPE in accept, asked["with_text"], request.clientproto == b"HTTP/1.1")
+    return Form(SSE_TYPE in accept, fields["with_text"], request.clientproto == b"HTTP/1.1")
 
 
 def hosts_of(request: LimitedRequest, has_names: bool) -> list[bytes]:

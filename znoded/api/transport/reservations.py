@@ -16,9 +16,9 @@ RESERVED_BYTES, RESERVED_BYTES_PER_ADDRESS = 512 * MIB, 128 * MIB
 class Reservations:
     """A memory budget for lock waits and streams. One address gets at most three quarters of `capacity_bytes`."""
 
-    def __init__(self, room_bytes: int) -> None:
-        self._left_bytes = min(RESERVED_BYTES, room_bytes)
-        self._host_limit_bytes = min(RESERVED_BYTES_PER_ADDRESS, room_bytes * 3 // 4)
+    def __init__(self, capacity_bytes: int) -> None:
+        self._left_bytes = min(RESERVED_BYTES, capacity_bytes)
+        self._host_limit_bytes = min(RESERVED_BYTES_PER_ADDRESS, capacity_bytes * 3 // 4)
         self._by_host: Counter[str] = Counter()
 
     def take(self, call: Call) -> None:

@@ -31,9 +31,9 @@ class StreamSink:
         self._transport = transport
         self._transport.unregisterProducer()
         self._sender = sender_for(self._transport, self._resumed)
-        self._sender.follow()
+        self._sender.wait_for_drain()
         self._gone: Deferred[None] = request.notifyFinish().addErrback(lambda _lost: None)
-        self._gone.addBoth(lambda _gone: self._let_go())
+        self._gone.addBoth(lambda _gone: self._release())
 
     @property
     def blocked(self) -> bool:
@@ -61,7 +61,7 @@ class StreamSink:
 
     def abort(self) -> None:
         """Close the connection now, and discard unsent output."""
-        self._let_go()
+        self._release()
         self._transport.abortConnection()
 
     def cut(self) -> int:
@@ -76,9 +76,9 @@ class StreamSink:
                 self._unread.release(self._waiting.popleft())
                 self._sent = 0
         if self._waiting:
-            self._unread.owe(self)
+            self._unread.add_consumer(self)
         else:
-            self._unread.paid(self)
+            self._unread.remove_consumer(self)
 
     def _resumed(self) -> None:
         self._write()
@@ -89,7 +89,7 @@ class StreamSink:
         elif not self._sender.blocked:
             self._stream.resumed()
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         while self._waiting:
             self._unread.release(self._waiting.popleft())
-        self._unread.paid(self)
+        self._unread.remove_consumer(self)

@@ -8,7 +8,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from znoded.access.tls import secured
+from znoded.access.tls import with_tls
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.calls import Channel
@@ -28,7 +28,7 @@ from znoded.net.listen import Listener, listen
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.
 BODY_FACTOR = 3
 #: How long a stopping member waits for its lock waiters to be withdrawn from their queues.
-STOP_PATIENCE_S = 3.0
+STOP_TIMEOUT_S = 3.0
 
 
 class ApiSite(LimitedSite):
@@ -43,7 +43,7 @@ class ApiSite(LimitedSite):
         """Create the site. If another site accepts its connections, pass that site's `unread` and `large_calls`."""
         self.backend = backend
         reactor = backend.reactor
-        self.unread = unread or Unread(reactor, backend.state.limits.api_unread_bytes, self._were_cut)
+        self.unread = unread or Unread(reactor, backend.state.limits.api_unread_bytes, self._on_readers_cut)
         self.feed = Feed(
             state=backend.state,
             availability=backend.availability,
@@ -51,21 +51,21 @@ class ApiSite(LimitedSite):
             reactor=reactor,
             reads=backend.reads,
             waiting=backend.waiting,
-            explain=backend.tenants.explained,
+            explain=backend.tenants.explain,
             unread=self.unread,
         )
         self.value_limit_bytes = self.backend.value_limit_bytes
         self._connections: dict[str, int] = {}
         self.connections_count = 0
-        room_bytes = client_bytes(backend.state.config) // 2  # half for lock waits and streams, half for the rest
-        self.reservations = Reservations(room_bytes)
+        capacity_bytes = client_bytes(backend.state.config) // 2  # half for lock waits and streams, half for the rest
+        self.reservations = Reservations(capacity_bytes)
         self.large_calls = large_calls or LargeCalls(
             backend.state.config, reactor, backend.waiting, backend.reads.turns, self.value_limit_bytes
         )
         #: The number of finished requests, by operation (`none` if not routed) and result.
         self.requests: Counter[tuple[str, str]] = Counter()
         #: The running requests. One that waits for a lock or an election maps to its connection, any other to None.
-        self.answering: dict[Deferred[Any], Channel | None] = {}
+        self.in_flight: dict[Deferred[Any], Channel | None] = {}
         self.locks = Locks(self.backend)
         self.api = Api(
             backend=self.backend,
@@ -74,12 +74,12 @@ class ApiSite(LimitedSite):
             large_calls=self.large_calls,
             reservations=self.reservations,
             requests=self.requests,
-            answering=self.answering,
+            in_flight=self.in_flight,
         )
         super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * backend.state.limits.frame_bytes)
-        self.bodies_limit_bytes = min(self.bodies_limit_bytes, max(room_bytes, self.body_limit_bytes))
+        self.bodies_limit_bytes = min(self.bodies_limit_bytes, max(capacity_bytes, self.body_limit_bytes))
 
-    def _were_cut(self, count: int) -> None:
+    def _on_readers_cut(self, count: int) -> None:
         self.backend.limiter.hit("api_unread_bytes", "API clients", "the slowest readers are cut off", count)
 
     def start(self) -> None:
@@ -96,20 +96,20 @@ class ApiSite(LimitedSite):
             self.backend.state.limits.handshake_timeout_ms,
             lambda: self.backend.state.api_connections - self.connections_count,
         )
-        factory = secured(self.backend.state.config.api.tls, self, self.reactor)
+        factory = with_tls(self.backend.state.config.api.tls, self, self.reactor)
         return await listen(self.reactor, endpoint, factory, balancers=balancers)
 
     async def stop(self) -> None:
         """End all streams and calls, wait for lock waiters to be withdrawn from their queues, and stop the backend."""
         self.feed.stop()
-        for answering in list(self.answering):
-            answering.cancel()
-        await self.backend.waiting.idle(STOP_PATIENCE_S)
+        for task in list(self.in_flight):
+            task.cancel()
+        await self.backend.waiting.idle(STOP_TIMEOUT_S)
         self.backend.stop()
 
     def movable(self) -> list[ApiChannel]:
         """Return the connections that can be drained without costing a client its place in a lock's queue."""
-        return list(self.open_channels.difference(self.answering.values()))
+        return list(self.open_channels.difference(self.in_flight.values()))
 
     def enter(self, channel: ApiChannel) -> bool:
         """Register a new connection. Return False if the total or per-address connection limit rejects it."""

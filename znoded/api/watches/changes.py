@@ -9,7 +9,7 @@ from znoded.api.calls import Form
 from znoded.api.waiting import RETRY_S
 from znoded.api.watches.feed import PROGRESS_TICKS, Feed
 from znoded.api.watches.lines import EncodedChange, EncodedRevision, line
-from znoded.api.watches.replay import Portion
+from znoded.api.watches.replay import Chunk
 from znoded.api.watches.streams import Group, Stream
 from znoded.common.login_schemes import IP
 from znoded.tree.acl import Identities
@@ -28,7 +28,7 @@ class ChangeGroup(Group):
         encoded = revision.line(self.form, changes, self.identities)
         if encoded is not None:
             self.append(revision.revision, encoded)
-            self._feed.count_events(self, [change.path for change in changes if change.may_be_told(self.identities)])
+            self._feed.count_events(self, [change.path for change in changes if change.is_visible_to(self.identities)])
 
     def catch_up(self) -> None:
         """Switch every stream to replaying missed changes from the history. It fails if they have been compacted."""
@@ -56,7 +56,7 @@ class WatchStream(Stream):
         self.position = feed.position if after is None else after
         self.next_line = group.end
         self.is_live = False
-        self._making: Generator[None, None, Portion] | None = None
+        self._builder: Generator[None, None, Chunk] | None = None
         self._silent_ticks = 0
 
     def tick(self) -> None:
@@ -71,25 +71,25 @@ class WatchStream(Stream):
 
         A build continues even if the client is blocked, because other streams wait for it to finish.
         """
-        if self._making is None:
+        if self._builder is None:
             super().write()
         else:
-            self._step(self._making)
+            self._step(self._builder)
 
     def end(self, error: errors.ApiError | None = None) -> None:
-        making, self._making = self._making, None
-        if making is not None:
-            making.close()
+        builder, self._builder = self._builder, None
+        if builder is not None:
+            builder.close()
         super().end(error)
 
-    def _step(self, making: Generator[None, None, Portion]) -> None:
+    def _step(self, builder: Generator[None, None, Chunk]) -> None:
         """Run one step of building a chunk of past events, and send the chunk if it is complete."""
-        self._making = None
+        self._builder = None
         try:
-            next(making)
-            self._making = making
-        except StopIteration as made:
-            data, self.position = made.value
+            next(builder)
+            self._builder = builder
+        except StopIteration as done:
+            data, self.position = done.value
             if data:
                 self._send(data)
             if self.position == self._feed.position:
@@ -102,7 +102,7 @@ class WatchStream(Stream):
         """Replay the next chunk of the history, or switch to the group's live queue once the stream has caught up."""
         feed = self._feed
         if self.position < feed.position:
-            self._step(feed.past.portion(group, self._identities, self.position, feed.position))
+            self._step(feed.replay.next_chunk(group, self._identities, self.position, feed.position))
             return
         if self.position > feed.position:  # wait for the feed to reach the stream's revision
             feed.reactor.callLater(RETRY_S, feed.write_later, self)

@@ -25,7 +25,7 @@ from znoded.api.items import text_of
 from znoded.api.waiting import RETRY_S, Waiting
 from znoded.api.watches.hits import HIT_BYTES, Hits, Watched
 from znoded.api.watches.lines import EncodedRevision
-from znoded.api.watches.replay import Past
+from znoded.api.watches.replay import Replay
 from znoded.api.watches.streams import Explain, Group, QueueLimits, Stream
 from znoded.common.path_index import PathIndex
 from znoded.http.reads import Reads
@@ -42,9 +42,9 @@ from znoded.tree.history.segment import Unreadable
 log = Logger(namespace="znoded.api.feed")  # operators filter their logs by this name
 
 #: How long the feed runs before it yields to other work.
-TURN_S = 0.005
+TIME_SLICE_S = 0.005
 #: Changes read from the history at a time.
-CHANGES = 500
+BATCH_CHANGES = 500
 TICK_S = 1.0
 #: Ticks between progress lines.
 PROGRESS_TICKS = 10
@@ -73,7 +73,7 @@ class Feed:
         self.explain = explain
         self.unread = unread
         self.queue_limits = QueueLimits(state, limiter, unread)
-        self.past = Past(state, reads, unread)
+        self.replay = Replay(state, reads, unread)
         #: Up to this revision, all changes are in the queues of the groups.
         self.position = 0
         #: The revision up to which `_follow_moves` has ended the streams of moved tenants.
@@ -90,7 +90,7 @@ class Feed:
         self._unsent: deque[tuple[int, int, int]] = deque()
         self._is_running = False
         #: Whether queueing is paused until the ready streams have written.
-        self._is_held_up = False
+        self._is_paused = False
         self._is_advancing_later = False
         self._ticks = 0
         self._access_changes = state.access_changes
@@ -100,7 +100,7 @@ class Feed:
     def start(self) -> None:
         """Start following the tree's changes from the current revision."""
         self.position = self._tree.zxid
-        self._waiting.woken.append(self.advance)
+        self._waiting.on_applied.append(self.advance)
         self._timer.start(TICK_S, now=False)
 
     def stop(self) -> None:
@@ -191,7 +191,7 @@ class Feed:
     def _run(self) -> None:
         """Let the scheduled streams write, in order, for one time slice."""
         self._is_running = False
-        end_s = time.monotonic() + TURN_S
+        end_s = time.monotonic() + TIME_SLICE_S
         while self._ready:
             stream = self._ready.popleft()
             stream.is_ready = False
@@ -210,8 +210,8 @@ class Feed:
             self._run_later()
         else:
             self.unwritten = {group: None for group in self.unwritten if not group.forget_written()}
-            if self._is_held_up:
-                self._is_held_up = False
+            if self._is_paused:
+                self._is_paused = False
                 self.advance()
 
     # ---- changes
@@ -225,9 +225,9 @@ class Feed:
         if not self._groups:
             self.position = self._tree.zxid
             return
-        if self._is_held_up:
+        if self._is_paused:
             return
-        end_s = time.monotonic() + TURN_S
+        end_s = time.monotonic() + TIME_SLICE_S
         touched: dict[Group, None] = {}
         wait_s = 0.0
         while self.position < self._tree.zxid:
@@ -243,13 +243,13 @@ class Feed:
             except Unreadable:
                 wait_s = RETRY_S
                 break
-            if self._is_held_up or time.monotonic() > end_s:
+            if self._is_paused or time.monotonic() > end_s:
                 break
         for group in touched:
             group.changed(self.position)
-        if self.position < self._tree.zxid and not (self._is_held_up or self._is_advancing_later):
+        if self.position < self._tree.zxid and not (self._is_paused or self._is_advancing_later):
             self._is_advancing_later = True
-            self._schedule(wait_s, self._go_on)
+            self._schedule(wait_s, self._resume)
 
     def _follow_moves(self) -> None:
         """End the streams affected by a tenant's move, which adds or removes znodes without recording any history."""
@@ -265,7 +265,7 @@ class Feed:
                 for stream in list(group.streams):
                     stream.end(error)
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         self._is_advancing_later = False
         self.advance()
 
@@ -273,7 +273,7 @@ class Feed:
         """Queue a batch of revisions until the deadline `end_s`, and return the last. Raises Compacted, Unreadable."""
         history, revision = self._tree.history, self._tree.zxid
         try:
-            changes = history.changes(self.position, revision, CHANGES)
+            changes = history.changes(self.position, revision, BATCH_CHANGES)
         except LargeRevision as large:
             hits = Hits(self._tree, self._by_path, self._prefixes)
             for step in history.changes_of(large.revision, b"/", hits.wants):
@@ -284,7 +284,7 @@ class Feed:
             hits = Hits(self._tree, self._by_path, self._prefixes)
             hits.add(reversed(list(of_revision)))
             self._queue(revision, hits, touched)
-            if self._is_held_up or time.monotonic() > end_s:
+            if self._is_paused or time.monotonic() > end_s:
                 break
         return revision
 
@@ -296,10 +296,10 @@ class Feed:
             for group in list(self._by_path[watched]):
                 group.changed_ms = hits.time_ms
                 spent_bytes += len(changes) * HIT_BYTES
-                if changes and hits.has_room(watched, spent_bytes + encoded.size_bytes):
+                if changes and hits.fits(watched, spent_bytes + encoded.size_bytes):
                     group.queue(encoded, changes)
                     touched[group] = None
-                    self._is_held_up |= bool(self._ready) and group.is_half_full
+                    self._is_paused |= bool(self._ready) and group.is_half_full
                 else:
                     group.catch_up()
 
@@ -310,11 +310,11 @@ class Feed:
         if self._divergences != state.divergences:  # the tree was repaired; only `compacted` makes clients reload
             self._divergences = state.divergences
             self._end_all(errors.compacted(self._tree.zxid))
-        if self._availability.turns_clients_away:
+        if self._availability.rejects_clients:
             self._end_all(errors.not_leader())
             return
         self.advance()
-        self.past.forget_unused()
+        self.replay.forget_unused()
         self._ticks += 1
         for group in list(self._groups.values()):
             if self._ticks % PROGRESS_TICKS == 0:

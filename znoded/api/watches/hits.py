@@ -38,7 +38,7 @@ class Hits:
         """Return whether a change of `path` must be decoded: it matches a watched key or a prefix still in budget."""
         return (path, False) in self._watched or not self._dropped_prefixes.issuperset(self._prefixes.at_or_above(path))
 
-    def has_room(self, watched: Watched, used_bytes: int) -> bool:
+    def fits(self, watched: Watched, used_bytes: int) -> bool:
         """Return whether the changes for `watched` may stay in memory when the revision already uses `used_bytes`."""
         return used_bytes <= REVISION_BYTES or self._sizes_bytes[watched] <= SMALL_BYTES
 
@@ -50,7 +50,7 @@ class Hits:
             prefixes = [(top, True) for top in reversed(self._prefixes.at_or_above(change.path))]
             for watched in [key, *prefixes] if key in self._watched else prefixes:
                 self._sizes_bytes[watched] = self._sizes_bytes.get(watched, 0) + change.size_bytes
-                if self.has_room(watched, self._held_bytes):
+                if self.fits(watched, self._held_bytes):
                     self._held_bytes += HIT_BYTES if encoded else CHANGE_BYTES + change.size_bytes
                     encoded = encoded or EncodedChange(self._tree, change)
                     self.changes.setdefault(watched, []).append(encoded)

@@ -56,7 +56,7 @@ class EncodedChange:
         self._verdicts: dict[Identities, bool] = {}
         self._json: dict[bool, bytes] = {}
 
-    def may_be_told(self, identities: Identities) -> bool:
+    def is_visible_to(self, identities: Identities) -> bool:
         """Return whether the change produces an event that `identities` may read, going by its ACL at the time."""
         change = self._change
         if self.is_open:
@@ -100,12 +100,12 @@ class EncodedRevision:
 
     def line(self, form: Form, changes: Iterable[EncodedChange], identities: Identities) -> bytes | None:
         """Encode the changes that `identities` may read as one stream line. Return None if there are none."""
-        told = tuple(change for change in changes if change.may_be_told(identities))
-        if not told:
+        visible = tuple(change for change in changes if change.is_visible_to(identities))
+        if not visible:
             return None
-        key = (form, told)
+        key = (form, visible)
         if key not in self._lines:
-            self._lines[key] = events_line(form, self.revision, [change.json(form.with_text) for change in told])
+            self._lines[key] = events_line(form, self.revision, [change.json(form.with_text) for change in visible])
             self.size_bytes += len(self._lines[key])
         return self._lines[key]
 

@@ -10,7 +10,7 @@ from znoded.api.waiting import RETRY_S, Waiting
 from znoded.api.watches.feed import Feed
 from znoded.api.watches.hits import SMALL_BYTES
 from znoded.api.watches.lines import EncodedChange, EncodedRevision, line
-from znoded.api.watches.replay import Portion
+from znoded.api.watches.replay import Chunk
 from znoded.api.watches.streams import Group, Stream
 from znoded.common.lock_queue import Contender
 from znoded.http.reads import has_same_value
@@ -34,8 +34,8 @@ class LeaderGroup(Group):
         self._leader: tuple[Contender, bool] | None = None
         self._node = b""
         self._revision = feed.position
-        self._is_looking = False
-        self._tell(locks.queues.holder_now(path), feed.position)
+        self._is_finding_leader = False
+        self._announce(locks.queues.holder_now(path), feed.position)
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
         """Ignore individual changes: `changed` reads the leader from the tree after each batch."""
@@ -50,27 +50,27 @@ class LeaderGroup(Group):
             return
         first = self._locks.queues.holder_now(self.path)
         if first is not None or self._locks.queues.now(self.path) is not None:
-            self._tell(first, position)
-        elif not self._is_looking:
-            self._is_looking = True
-            self._waiting.spawn(self._look())
+            self._announce(first, position)
+        elif not self._is_finding_leader:
+            self._is_finding_leader = True
+            self._waiting.spawn(self._find_leader())
 
-    async def _look(self) -> None:
+    async def _find_leader(self) -> None:
         while self.streams:
             try:
                 first = await self._locks.queues.holder(self.path)
             except errors.ApiError:
                 await self._waiting.sleep(RETRY_S)
                 continue
-            self._tell(first, self._feed.position)
+            self._announce(first, self._feed.position)
             break
-        self._is_looking = False
+        self._is_finding_leader = False
 
     def catch_up(self) -> None:
         """Recheck the current leader. Missed changes are not replayed, because observers need only the latest state."""
         self.changed(self._feed.position)
 
-    def _tell(self, first: Contender | None, position: int) -> None:
+    def _announce(self, first: Contender | None, position: int) -> None:
         """Queue a line if the leader or its value has changed. A large line is instead fetched by each stream later."""
         tree, leader, node = self._tree, None, b""
         if first is not None:
@@ -91,11 +91,11 @@ class LeaderGroup(Group):
 
     def current(self) -> bytes:
         """Return the encoded line that names the current leader. Groups with an identical line share the bytes."""
-        return self._feed.past.shared((self.form, self._revision, self._leader, self._node), self._line).data
+        return self._feed.replay.shared((self.form, self._revision, self._leader, self._node), self._line).data
 
-    def _line(self) -> Portion:
+    def _line(self) -> Chunk:
         leader = self._leader and contender_fields(self._leader[0].path, self._node, self._leader[1])
-        return Portion(line(self.form, "leader", {"revision": self._revision, "leader": leader}), self._revision)
+        return Chunk(line(self.form, "leader", {"revision": self._revision, "leader": leader}), self._revision)
 
 
 class LeaderStream(Stream):

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import NamedTuple, cast
 
 from znoded.api import errors
-from znoded.api.errors import named_errors
+from znoded.api.errors import api_errors
 from znoded.api.watches.lines import EVENTS, EncodedChange, events_line
 from znoded.api.watches.streams import Group
 from znoded.config.memory import buffer_bytes
@@ -23,16 +23,16 @@ from znoded.tree.znode import last_zxid_of, mzxid_of, pzxid_of
 from znoded.watches.catch_up import nearest_ancestors
 
 #: A chunk ends after this many changes were examined, or earlier once it exceeds `CHUNK_BYTES`.
-CHANGES = 500
-PORTION_BYTES = 1024 * 1024
+CHUNK_CHANGES = 500
+CHUNK_BYTES = 1024 * 1024
 #: How many history blocks are searched per chunk to skip unwatched changes, and how many changes are read after a skip.
 SEARCHED_BLOCKS, SPARSE_CHANGES = 16, 16
-PORTIONS = 8
+MAX_CACHED_CHUNKS = 8
 #: The size limit for one revision's events, and for the chunk cache. It is scaled down on members with little memory.
 LINE_BYTES = 64 * 1024 * 1024
 
 
-class Portion(NamedTuple):
+class Chunk(NamedTuple):
     """Encoded lines that bring a stream up to the revision `reached`. `data` is empty if there were no events."""
 
     data: bytes
@@ -40,10 +40,10 @@ class Portion(NamedTuple):
 
 
 #: A chunk, and whether it is the same for all identities.
-Made = tuple[Portion, bool]
+BuiltChunk = tuple[Chunk, bool]
 
 
-class Past:
+class Replay:
     """Builds and caches chunks of past events for the watch streams that are catching up."""
 
     def __init__(self, state: ServerState, reads: Reads, unread: Unread) -> None:
@@ -53,7 +53,7 @@ class Past:
         #: Whether a chunk is being built in several steps. There is memory for only one such build at a time.
         self._is_busy = False
         self._unread = unread
-        self._portions: OrderedDict[object, Portion] = OrderedDict()
+        self._chunks: OrderedDict[object, Chunk] = OrderedDict()
         #: For each chunk cached by `next_chunk`, the last revision at which its events were known to be readable.
         self._checked: dict[object, int] = {}
         self._is_used = False
@@ -65,7 +65,7 @@ class Past:
         """
         history, moved = self._tree.history, self._tree.moves.oldest_revision(path, is_prefix)
         oldest = max(history.oldest, moved)
-        with named_errors():
+        with api_errors():
             if after < oldest and (after < moved or await self._may_have_changed(path, is_prefix, after, oldest)):
                 raise errors.compacted(oldest)
         return max(after, oldest)
@@ -90,29 +90,29 @@ class Past:
             await self._reads.pause()
         return False
 
-    def portion(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Portion]:
+    def next_chunk(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Chunk]:
         """Return the next chunk of the group's events since the revision `after` that `identities` may read.
 
         The generator yields between the steps of a large revision or of a search for ACLs. Raises ApiError.
         """
         self._is_used = True
         tenants, checked = self._tree.tenants, self._tree.zxid
-        for_all = (group.watched, after, tenants and tenants.changed_zxid)
-        for_these = (*for_all, identities)
-        with named_errors():
-            found = self._still_readable(group, for_all) or self._still_readable(group, for_these)
+        shared_key = (group.watched, after, tenants and tenants.changed_zxid)
+        private_key = (*shared_key, identities)
+        with api_errors():
+            found = self._still_readable(group, shared_key) or self._still_readable(group, private_key)
             if found is not None:
                 return found
-            made = yield from self._one_at_a_time(self._made(group, identities, after, up_to))
-        if made is None:
-            return Portion(b"", after)  # retry: another stream may have cached this chunk meanwhile
-        portion, may_all_read = made
-        key = for_all if may_all_read else for_these
-        self._keep(key, portion)
+            built = yield from self._one_at_a_time(self._build(group, identities, after, up_to))
+        if built is None:
+            return Chunk(b"", after)  # retry: another stream may have cached this chunk meanwhile
+        chunk, may_all_read = built
+        key = shared_key if may_all_read else private_key
+        self._add_to_cache(key, chunk)
         self._checked[key] = checked
-        return portion
+        return chunk
 
-    def _still_readable(self, group: Group, key: object) -> Portion | None:
+    def _still_readable(self, group: Group, key: object) -> Chunk | None:
         """Return the chunk cached under `key`, if any. Evict it instead if a watched path may have a new ACL."""
         checked = self._checked.get(key, self._tree.zxid)
         if checked < self._tree.zxid:
@@ -120,48 +120,48 @@ class Past:
                 self._forget(key)
             else:
                 self._checked[key] = self._tree.zxid
-        return self._portions.get(key)
+        return self._chunks.get(key)
 
-    def _one_at_a_time(self, making: Generator[None, None, Made]) -> Generator[None, None, Made | None]:
+    def _one_at_a_time(self, builder: Generator[None, None, BuiltChunk]) -> Generator[None, None, BuiltChunk | None]:
         """Run `builder`. If it needs several steps while another build runs, drop it, wait, and return None."""
         try:
-            next(making)
+            next(builder)
         except StopIteration as done:
-            return cast(Made, done.value)
+            return cast(BuiltChunk, done.value)
         if self._is_busy:
-            making.close()
+            builder.close()
             while self._is_busy:
                 yield
             return None
         self._is_busy = True
         try:
             yield
-            return (yield from making)
+            return (yield from builder)
         finally:
             self._is_busy = False
 
-    def shared(self, key: object, make: Callable[[], Portion]) -> Portion:
+    def shared(self, key: object, make: Callable[[], Chunk]) -> Chunk:
         """Return the chunk cached under `key`, calling `make` to create it on a miss."""
         self._is_used = True
-        return self._portions.get(key) or self._keep(key, make())
+        return self._chunks.get(key) or self._add_to_cache(key, make())
 
-    def _keep(self, key: object, portion: Portion) -> Portion:
-        portions, room_bytes = self._portions, max(self._line_limit_bytes - len(portion.data), 0)
-        while len(portions) >= PORTIONS or sum(len(each.data) for each in portions.values()) > room_bytes:
-            self._forget(next(iter(portions)))
-        if portions.setdefault(key, portion) is portion:
-            self._unread.hold(portion.data)
-        return portion
+    def _add_to_cache(self, key: object, chunk: Chunk) -> Chunk:
+        chunks, free_bytes = self._chunks, max(self._line_limit_bytes - len(chunk.data), 0)
+        while len(chunks) >= MAX_CACHED_CHUNKS or sum(len(each.data) for each in chunks.values()) > free_bytes:
+            self._forget(next(iter(chunks)))
+        if chunks.setdefault(key, chunk) is chunk:
+            self._unread.hold(chunk.data)
+        return chunk
 
     def forget_unused(self) -> None:
         """Clear the chunk cache if it has not been used since the previous call."""
-        while self._portions and not self._is_used:
-            self._forget(next(iter(self._portions)))
+        while self._chunks and not self._is_used:
+            self._forget(next(iter(self._chunks)))
         self._is_used = False
 
     def _forget(self, key: object) -> None:
         self._checked.pop(key, None)
-        self._unread.release(self._portions.pop(key).data)
+        self._unread.release(self._chunks.pop(key).data)
 
     def _skip_unwatched(self, group: Group, after: int, up_to: int) -> int:
         """Skip ahead from `after`, and return a revision up to which none of the group's watched paths has changed.
@@ -173,53 +173,53 @@ class Past:
             start = block.first_after(after)
             paths = block.paths[start : block.first_after(up_to)]
             if group.path in b"".join(paths):
-                for place, path in enumerate(paths, start):
+                for index, path in enumerate(paths, start):
                     if group.watches(path):
-                        return block.revisions[place] - 1
+                        return block.revisions[index] - 1
             if paths:
                 skipped = block.revisions[start + len(paths) - 1] - 1  # that revision may continue in the next block
         return skipped
 
-    def _made(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Made]:
+    def _build(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, BuiltChunk]:
         begin = self._skip_unwatched(group, after, up_to)
         try:
-            changes = self._tree.history.changes(begin, up_to, CHANGES if begin == after else SPARSE_CHANGES)
+            changes = self._tree.history.changes(begin, up_to, CHUNK_CHANGES if begin == after else SPARSE_CHANGES)
         except LargeRevision as large:
             revision = large.revision
         else:
-            return (yield from self._made_of(changes, group, identities, up_to))
+            return (yield from self._build_from(changes, group, identities, up_to))
         if after < revision - 1:
-            return Portion(b"", revision - 1), True  # stop before the large revision, so streams share its chunk
-        return (yield from self._made_in_steps(group, identities, revision))
+            return Chunk(b"", revision - 1), True  # stop before the large revision, so streams share its chunk
+        return (yield from self._build_in_steps(group, identities, revision))
 
-    def _made_of(
+    def _build_from(
         self, changes: list[Change], group: Group, identities: Identities, up_to: int
-    ) -> Generator[None, None, Made]:
+    ) -> Generator[None, None, BuiltChunk]:
         """Build a chunk from the watched, readable `changes`, stopping early once it exceeds `CHUNK_BYTES`."""
-        told, may_all_read = yield from self._readable(
+        visible, may_all_read = yield from self._readable(
             [each for each in changes if group.watches(each.path)], identities
         )
         lines: list[bytes] = []
         lines_bytes = 0
-        for revision, of_revision in groupby(told, attrgetter("revision")):
-            lines.append(events_line(group.form, revision, self._events(group, of_revision)))
+        for revision, of_revision in groupby(visible, attrgetter("revision")):
+            lines.append(events_line(group.form, revision, self._encode_events(group, of_revision)))
             lines_bytes += len(lines[-1])
-            if lines_bytes > PORTION_BYTES:
-                return Portion(b"".join(lines), revision), may_all_read
-        return Portion(b"".join(lines), changes[-1].revision if changes else up_to), may_all_read
+            if lines_bytes > CHUNK_BYTES:
+                return Chunk(b"".join(lines), revision), may_all_read
+        return Chunk(b"".join(lines), changes[-1].revision if changes else up_to), may_all_read
 
-    def _made_in_steps(self, group: Group, identities: Identities, revision: int) -> Generator[None, None, Made]:
+    def _build_in_steps(self, group: Group, identities: Identities, revision: int) -> Generator[None, None, BuiltChunk]:
         """Build the chunk for one large revision, yielding after each batch of its changes."""
         parts: list[bytes] = []
         line_bytes, may_all_read = 0, True
         for changes in self._tree.history.changes_of(revision, group.path, group.watches):
-            told, is_open = yield from self._readable(changes[::-1], identities)
+            visible, is_open = yield from self._readable(changes[::-1], identities)
             may_all_read &= is_open
-            if told:
-                parts.append(b",".join(self._events(group, told, line_bytes)))
+            if visible:
+                parts.append(b",".join(self._encode_events(group, visible, line_bytes)))
                 line_bytes += len(parts[-1])
             yield
-        return Portion(events_line(group.form, revision, parts[::-1]) if parts else b"", revision), may_all_read
+        return Chunk(events_line(group.form, revision, parts[::-1]) if parts else b"", revision), may_all_read
 
     def _readable(
         self, changes: list[Change], identities: Identities
@@ -249,7 +249,7 @@ class Past:
             )
         ]
 
-    def _events(self, group: Group, changes: Iterable[Change], line_bytes: int = 0) -> list[bytes]:
+    def _encode_events(self, group: Group, changes: Iterable[Change], line_bytes: int = 0) -> list[bytes]:
         """Encode changes as JSON events. Raises compacted if their line, already `line_bytes` long, gets too large."""
         events = []
         for change in changes:

@@ -132,7 +132,7 @@ class Stream:
         """Abort this stream, even mid-line, and its group's blocked streams that lag as far. Return their number."""
         cut = {self: None}
         if self._group is not None and self.is_live and not self._has_ended:
-            cut |= dict.fromkeys(self._group.waiting(self.next_line))
+            cut |= dict.fromkeys(self._group.blocked_streams(self.next_line))
         for stream in cut:
             stream.end()
             stream._sink.abort()
@@ -245,13 +245,13 @@ class Group:
 
     def forget_written(self) -> bool:
         """Drop the lines that every live stream has sent, and return whether the queue is now empty."""
-        least = min((stream.next_line for stream in self.streams if stream.is_live), default=self.end)
-        while self._lines and self._first < least:
+        first_needed = min((stream.next_line for stream in self.streams if stream.is_live), default=self.end)
+        while self._lines and self._first < first_needed:
             self._drop_first()
         self._joined = _NOTHING
         return not self._lines
 
-    def waiting(self, number: int) -> list[Stream]:
+    def blocked_streams(self, number: int) -> list[Stream]:
         """Return the blocked live streams that have not yet sent line `number`, and so keep it in the queue."""
         blocked = [stream for stream in self.streams if stream.is_live and stream.is_blocked]
         return [stream for stream in blocked if stream.next_line <= number]

@@ -24,7 +24,7 @@ from znoded.common.platforms import require_posix
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader, Header
 
 #: The read timeout is long because the member stores and verifies its whole checkpoint before it sends the first byte.
-SILENCE_S = 600.0
+READ_TIMEOUT_S = 600.0
 
 
 @click.command()
@@ -68,7 +68,7 @@ def backup(
 def _download(admin: AdminClient, output: BinaryIO) -> tuple[Header, int]:
     size_bytes = 0
     with (
-        admin.open("GET", "/backup", timeout_s=SILENCE_S) as response,
+        admin.open("GET", "/backup", timeout_s=READ_TIMEOUT_S) as response,
         byte_progress("backup", response.length) as advance,
     ):
 

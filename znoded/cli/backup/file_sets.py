@@ -73,7 +73,7 @@ def original_of(path: str, log_dir: str) -> str | None:
     return owner.path if os.path.exists(os.path.join(owner.path, LOCATION_FILE)) else None
 
 
-def meta_if_whole(path: str) -> Meta | None:
+def meta_if_intact(path: str) -> Meta | None:
     """Read a directory's `meta`; None if missing or damaged. Raises DirectoryError for a newer format, or OSError."""
     with suppress(FileDamaged):
         return find_meta(path)
@@ -82,33 +82,33 @@ def meta_if_whole(path: str) -> Meta | None:
 
 def _all_sets(path: str, log_dir: str | None, named: str) -> list[FileSet]:
     root = os.path.join(log_dir, "znoded") if log_dir else own_log_root(path, None)
-    roots = [root, *_replaced(root)] if root else []
+    roots = [root, *_replaced_dirs(root)] if root else []
     sets = list(_sets_of(path, roots))
-    for home in filter(os.path.isdir, [*_replaced(path), *_numbered(path, "unused-seed-")]):
+    for home in filter(os.path.isdir, [*_replaced_dirs(path), *_numbered_dirs(path, "unused-seed-")]):
         for each in _sets_of(home, roots):
             doubt = f"only files that were set aside earlier have data{each.doubt and '; '}{each.doubt}"
             sets.append(each if home == named else each._replace(doubt=doubt, is_set_aside=True, is_outdated=True))
     return [each for each in sets if each.files]
 
 
-def _replaced(path: str) -> list[str]:
+def _replaced_dirs(path: str) -> list[str]:
     folder = os.path.join(path, rejoin.FOLDER)
     partial, latest, first = (os.path.join(folder, name) for name in ("partial", "latest", "first"))
-    return [partial, latest, *_numbered(folder, rejoin.EARLIER), first]
+    return [partial, latest, *_numbered_dirs(folder, rejoin.EARLIER), first]
 
 
-def _numbered(folder: str, prefix: str) -> list[str]:
+def _numbered_dirs(folder: str, prefix: str) -> list[str]:
     names = sorted(glob(f"{prefix}*", root_dir=folder), key=lambda name: (len(name), name), reverse=True)
     return [os.path.join(folder, name) for name in names]
 
 
 def _sets_of(home: str, roots: list[str]) -> Iterator[FileSet]:
     """Yield the file set of the directory `home`, then the sets that its repairs have moved aside."""
-    meta, due = meta_if_whole(home), None
+    meta, due = meta_if_intact(home), None
     with suppress(FileDamaged):
         due = repair.read_repair(home, meta.cell) if meta else None
     log_root, doubt = _log_root(home, meta, roots)
-    state, log = _part(home, "state"), _part(log_root, "log")
+    state, log = _part_path(home, "state"), _part_path(log_root, "log")
     own = _files(state, log)
     is_moving = due is not None and due.stage is repair.Stage.DISCARDING
     if not is_moving:
@@ -148,7 +148,7 @@ def _log_root(home: str, meta: Meta | None, roots: list[str]) -> tuple[str, str]
     return home, why
 
 
-def _part(home: str, part: str) -> str:
+def _part_path(home: str, part: str) -> str:
     """Return the path of `home`'s `state` or `log` folder. On a separate volume, old sets are in a hidden folder."""
     folder, name = os.path.split(home)
     hidden = os.path.join(os.path.dirname(folder), part, f".{os.path.basename(folder)}", name)

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from znoded.common.addresses import Address
-from znoded.common.word_client import ask_word, mode_in
+from znoded.common.word_client import parse_mode, send_word
 from znoded.zab_raft.membership.server_lines import Member
 
 #: Longer than the one second after which TCP retransmits a lost SYN.
@@ -15,7 +15,7 @@ TIMEOUT_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
-class Sign:
+class ProbeResult:
     """The result of probing a member: whether its peer port is open, and its `srvr` mode (empty if unknown).
 
     An open client port that reports no mode does not count: it may be something else, such as a load balancer.
@@ -28,23 +28,23 @@ class Sign:
     @property
     def text(self) -> str:
         """The probe's result as a line for the operator."""
-        signs = []
+        parts = []
         if self.peer_answers:
-            signs.append(f"something answers at {self.member.peer}")
+            parts.append(f"something answers at {self.member.peer}")
         if self.mode:
-            signs.append(f"at {self.member.client} it says that it is a {self.mode}")
-        return f"member {self.member.number}: {', and '.join(signs)}"
+            parts.append(f"at {self.member.client} it says that it is a {self.mode}")
+        return f"member {self.member.number}: {', and '.join(parts)}"
 
 
-def look_for(member: Member) -> Sign | None:
+def probe_member(member: Member) -> ProbeResult | None:
     """Probe a member's peer and client ports. None means no response, which may only be a network partition."""
-    sign = Sign(member, _listens(member.peer), _mode(member.client) if member.client else "")
-    return sign if sign.peer_answers or sign.mode else None
+    result = ProbeResult(member, _listens(member.peer), _mode(member.client) if member.client else "")
+    return result if result.peer_answers or result.mode else None
 
 
 def _listens(address: str) -> bool:
     try:
-        ask_word(Address.parse(address), b"", TIMEOUT_S)
+        send_word(Address.parse(address), b"", TIMEOUT_S)
     except OSError:
         return False
     return True
@@ -53,19 +53,19 @@ def _listens(address: str) -> bool:
 def _mode(address: str) -> str:
     """Return the mode that `srvr` reports at `address`, such as "leader"; empty if there is no such response."""
     with suppress(OSError):
-        return mode_in(ask_word(Address.parse(address), b"srvr", TIMEOUT_S))
+        return parse_mode(send_word(Address.parse(address), b"srvr", TIMEOUT_S))
     return ""
 
 
-def signs_of(others: list[Member]) -> list[Sign]:
-    return [sign for member in others if (sign := look_for(member)) is not None]
+def probe_members(others: list[Member]) -> list[ProbeResult]:
+    return [result for member in others if (result := probe_member(member)) is not None]
 
 
-def still_there(signs: list[Sign]) -> Iterator[str]:
+def still_running_lines(results: list[ProbeResult]) -> Iterator[str]:
     """Yield lines that list the members which are still running, and advise the operator what to do."""
     yield "Some other members are still running:"
-    yield from (f"  {sign.text}" for sign in signs)
-    leaders = [str(sign.member.number) for sign in signs if sign.mode == "leader"]
+    yield from (f"  {result.text}" for result in results)
+    leaders = [str(result.member.number) for result in results if result.mode == "leader"]
     if leaders:
         yield (
             f"Member {' and '.join(leaders)} is the leader: the cluster has a quorum and needs no recovery. Start this"

@@ -19,10 +19,10 @@ from typing import NamedTuple
 import click
 
 from znoded import __version__
-from znoded.cli.backup.file_sets import file_sets, is_server_directory, meta_if_whole, original_of
-from znoded.cli.backup.other_members import signs_of, still_there
+from znoded.cli.backup.file_sets import file_sets, is_server_directory, meta_if_intact, original_of
+from znoded.cli.backup.other_members import probe_members, still_running_lines
 from znoded.cli.backup.replacement import Replacement, check_owner, user_name, when_unlocked
-from znoded.cli.backup.usable_data import UsableData, accept_loss_option, age, copy_usable, say, tree_report
+from znoded.cli.backup.usable_data import UsableData, accept_loss_option, age, copy_usable, print_lines, tree_report
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.feature_level import UpgradeNeeded
 from znoded.member.offline_tree import OfflineTree, read_copy
@@ -32,7 +32,7 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Member
 from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.replica.recovery import records
-from znoded.zab_raft.replica.recovery.quorum_loss import By, NoSurvivor, QuorumLossRecovery
+from znoded.zab_raft.replica.recovery.quorum_loss import Initiator, NoSurvivor, QuorumLossRecovery
 from znoded.zab_raft.storage.directory import Meta, Origin, empty_member
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.options import StorageOptions
@@ -51,7 +51,7 @@ class Request(NamedTuple):
     log_dir: str | None
 
     @property
-    def only_shows(self) -> bool:
+    def is_dry_run(self) -> bool:
         return self.give_up is None and not self.accepts_loss
 
     def command(self, others: Iterable[Member] = (), accepts_loss: bool = True) -> str:
@@ -94,10 +94,10 @@ def _recover(request: Request) -> None:
         del tree  # free the memory of a large tree
         return _recover_copy(request, error.with_traceback(None))
     with closing(survivor):
-        if request.only_shows:
-            say(_shown(request, survivor, tree))
-            say(_other_sets(request, path))
-        return say(_go_on_alone(request, survivor, has_loss=False))
+        if request.is_dry_run:
+            print_lines(_summary_lines(request, survivor, tree))
+            print_lines(_other_sets(request, path))
+        return print_lines(_recover_alone(request, survivor, has_loss=False))
 
 
 def _recover_copy(request: Request, cause: StorageError) -> None:
@@ -106,13 +106,13 @@ def _recover_copy(request: Request, cause: StorageError) -> None:
         if not replacement.is_interrupted:
             replacement.begin()
             outcome = _make_draft(request, replacement.draft, cause)
-        elif request.only_shows:
+        elif request.is_dry_run:
             outcome = ["An earlier recovery or restore was interrupted. To finish it:", request.command()]
         else:
             outcome = ["The recovery or restore that was interrupted is finished. Start the server."]
-        places = [] if request.only_shows else replacement.install()
-    say(outcome)
-    say(f"The old files are kept in {place}." for place in places)
+        places = [] if request.is_dry_run else replacement.install()
+    print_lines(outcome)
+    print_lines(f"The old files are kept in {place}." for place in places)
 
 
 def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
@@ -124,26 +124,28 @@ def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
     stored = read_copy(draft)
     membership, report = stored.membership, list(tree_report(stored.tree))
     del stored
-    meta = meta_if_whole(home) or _lost_meta(home, membership)
-    own = meta_if_whole(request.path)
+    meta = meta_if_intact(home) or _rebuild_meta(home, membership)
+    own = meta_if_intact(request.path)
     if meta is None or meta.raft_id not in membership.members or (own and own.cell not in ("", meta.cell)):
         origin = Origin.IMPORT if meta and meta.seed is Origin.IMPORT else Origin.RESTORE
         _write_meta(draft, Meta("", meta.member if meta else 1, initialised=False, seed=origin))
-        say([*data.report(), *report, *_other_sets(request, data.source.place)])
-        if meta is None and (signs := signs_of(list(membership.members.values()))):
-            return _advised(request, list(still_there(signs)))
-        return _go_on_as_seed(request, draft, data, cause)
+        print_lines([*data.report(), *report, *_other_sets(request, data.source.place)])
+        if meta is None and (running := probe_members(list(membership.members.values()))):
+            return _advise_or_refuse(request, list(still_running_lines(running)))
+        return _recover_as_seed(request, draft, data, cause)
     _write_meta(draft, meta)
     with suppress(FileDamaged, FileNotFoundError):
         records.Renewals(home)  # loading verifies the file
         shutil.copy(os.path.join(home, records.FILE_NAME), draft)
     tree = OfflineTree()
     with closing(QuorumLossRecovery(draft, tree)) as survivor:
-        say([*_shown(request, survivor, tree), *data.report(), *_other_sets(request, data.source.place)])
-        return _go_on_alone(request, survivor, has_loss=bool(data.faults))
+        print_lines(
+            [*_summary_lines(request, survivor, tree), *data.report(), *_other_sets(request, data.source.place)]
+        )
+        return _recover_alone(request, survivor, has_loss=bool(data.faults))
 
 
-def _lost_meta(home: str, membership: Membership) -> Meta | None:
+def _rebuild_meta(home: str, membership: Membership) -> Meta | None:
     """Rebuild a lost `meta`: this member is the one voter that its `standing` file omits. None if that is ambiguous."""
     standing = read_standing(home, None)
     if not standing or not standing.cell or len(own := membership.voters - set(standing.other_voters)) != 1:
@@ -159,7 +161,7 @@ def _write_meta(path: str, meta: Meta) -> None:
 # ---- recovering; each function returns the lines to print, or raises RecoveryRefused
 
 
-def _go_on_as_seed(request: Request, draft: str, data: UsableData, cause: StorageError) -> list[str]:
+def _recover_as_seed(request: Request, draft: str, data: UsableData, cause: StorageError) -> list[str]:
     if request.accepts_loss:
         read_copy(draft, stores_log=True)
         return [
@@ -169,16 +171,16 @@ def _go_on_as_seed(request: Request, draft: str, data: UsableData, cause: Storag
         ]
     if not data.faults and not data.source.is_set_aside:
         raise RecoveryRefused(f"{cause} and needs no recovery; start it. If it refuses:\n{request.command()}")
-    return _advised(request, ["To go on with this data; the old files are kept:", request.command()])
+    return _advise_or_refuse(request, ["To go on with this data; the old files are kept:", request.command()])
 
 
-def _go_on_alone(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> list[str]:
-    if survivor.unfinished and request.only_shows:
+def _recover_alone(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> list[str]:
+    if survivor.unfinished and request.is_dry_run:
         return ["", "An earlier recovery was interrupted: run this command again with the same options."]
     if not survivor.unfinished and (advice := _advice(request, survivor, has_loss)):
-        return _advised(request, advice)
-    by = By(datetime.now(UTC).isoformat(timespec="seconds"), socket.gethostname(), _user(), __version__)
-    record = survivor.begin_new_cell(by)
+        return _advise_or_refuse(request, advice)
+    by = Initiator(datetime.now(UTC).isoformat(timespec="seconds"), socket.gethostname(), _user(), __version__)
+    record = survivor.begin_new_cluster(by)
     what = "what is left" if has_loss else "all"
     return [
         f"Member {record.member} is now the only voter of a new cluster, {record.new_cell}, with {what} of its data.",
@@ -186,8 +188,8 @@ def _go_on_alone(request: Request, survivor: QuorumLossRecovery, has_loss: bool)
     ]
 
 
-def _advised(request: Request, advice: list[str]) -> list[str]:
-    if not request.only_shows:
+def _advise_or_refuse(request: Request, advice: list[str]) -> list[str]:
+    if not request.is_dry_run:
         raise RecoveryRefused("\n".join(advice))
     return ["", *advice]
 
@@ -205,9 +207,9 @@ def _advice(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> l
     is_named = sorted((request.give_up or "").replace(" ", "").split(",")) == sorted(numbers.split(","))
     if request.give_up is not None and not is_named:
         return [f"--give-up must list exactly the other members: {numbers or 'none'}, not {request.give_up}", command]
-    if signs := signs_of(others):
-        return list(still_there(signs))
-    if is_named and not request.only_shows and (request.accepts_loss or not has_loss):
+    if running := probe_members(others):
+        return list(still_running_lines(running))
+    if is_named and not request.is_dry_run and (request.accepts_loss or not has_loss):
         return []
     if not others:
         return ["To go on with this data; the old files are kept:", command]
@@ -222,7 +224,7 @@ def _advice(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> l
 # ---- texts
 
 
-def _shown(request: Request, survivor: QuorumLossRecovery, tree: OfflineTree) -> Iterator[str]:
+def _summary_lines(request: Request, survivor: QuorumLossRecovery, tree: OfflineTree) -> Iterator[str]:
     meta, state, command = survivor.meta, survivor.hard_state, survivor.last_command
     yield f"{request.path}: member {meta.member}, raft id {meta.raft_id}, of cluster {meta.cell}"
     yield f"term           {state.term}"

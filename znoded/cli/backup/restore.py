@@ -17,7 +17,7 @@ from znoded.backup.store import BackupError
 from znoded.cli.backup.file_sets import file_sets, is_server_directory
 from znoded.cli.backup.replacement import Replacement, check_owner, when_unlocked
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
-from znoded.cli.backup.usable_data import accept_loss_option, copy_usable, say, tree_report
+from znoded.cli.backup.usable_data import accept_loss_option, copy_usable, print_lines, tree_report
 from znoded.cli.output import print_json, printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.feature_level import UpgradeNeeded
@@ -79,9 +79,9 @@ def restore(
                 report, restored = [], _from_archive(BackupSource(file, identity, s3_endpoint), target, member)
     except MayLackWrites as error:
         options = {"--data-dir": data_dir, "--member": member, "--log-dir": log_dir}
-        given = [str(word) for option in options.items() if option[1] is not None for word in option]
-        command = shlex.join(["znoded", "restore", file, *given, *["--replace"] * replaces, "--accept-loss"])
-        say(error.report)
+        arguments = [str(word) for option in options.items() if option[1] is not None for word in option]
+        command = shlex.join(["znoded", "restore", file, *arguments, *["--replace"] * replaces, "--accept-loss"])
+        print_lines(error.report)
         raise click.ClickException(
             printable(f"cannot restore all of {file}: {error.faults}. To go on with what is left, run `{command}`")
         ) from error
@@ -91,7 +91,7 @@ def restore(
         raise click.ClickException(f"cannot restore {file}: {error}") from error
     except OSError as error:
         raise click.ClickException(f"cannot restore {file} into {data_dir}: {error}") from error
-    say(report)
+    print_lines(report)
     click.echo(f"restored {restored} into {data_dir}")
     click.echo("Start a standalone server on it, or all members of a cluster; the other data directories must be empty")
     click.echo("or restored too.")

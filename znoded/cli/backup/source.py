@@ -74,7 +74,7 @@ def _last_good(source: BackupSource, place: str) -> str:
                     _reader(*store.open(backup.name), source.identity, "check an older backup") as archive,
                 ):
                     deque(archive.chunks(), maxlen=0)
-                    return f"; the last good backup is {store.place_of(backup.name)}"
+                    return f"; the last good backup is {store.location_of(backup.name)}"
     return ""
 
 
@@ -83,7 +83,7 @@ def _reader(stream: Source, size_bytes: int | None, identity: str | None, verb: 
     with ExitStack() as held:
         held.enter_context(closing(stream))
         advance = held.enter_context(byte_progress(verb, size_bytes))
-        file = io.BufferedReader(_Counted(stream, advance))
+        file = io.BufferedReader(_CountingStream(stream, advance))
         read: Callable[[int], bytes] = file.read
         if file.peek().startswith(_AGE_MAGIC):
             if identity is None:
@@ -106,7 +106,7 @@ def _open(source: BackupSource) -> tuple[str, Source, int | None]:
     else:
         store = open_store(place, source.s3_endpoint)
         name = _newest(store)
-    return store.place_of(name), *store.open(name)
+    return store.location_of(name), *store.open(name)
 
 
 def _newest(store: Store) -> str:
@@ -114,12 +114,12 @@ def _newest(store: Store) -> str:
     if not newest:
         raise BackupError("there is no scheduled backup in it")
     if len(newest) > 1:
-        places = ", ".join(sorted(store.place_of(backup.name) for backup in newest.values()))
+        places = ", ".join(sorted(store.location_of(backup.name) for backup in newest.values()))
         raise BackupError(f"it has backups of {len(newest)} clusters; name one. The newest of each: {places}")
     return newest.popitem()[1].name
 
 
-class _Counted(io.RawIOBase):
+class _CountingStream(io.RawIOBase):
     """A raw stream that reports the size of each read to `advance`."""
 
     def __init__(self, stream: Source, advance: Callable[[int], None]) -> None:

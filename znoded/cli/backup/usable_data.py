@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import click
 
-from znoded.cli.backup.file_sets import FileSet, meta_if_whole
+from znoded.cli.backup.file_sets import FileSet, meta_if_intact
 from znoded.cli.output import printable
 from znoded.cli.progress import byte_progress
 from znoded.common.volume import paths_in
@@ -80,7 +80,7 @@ def tree_report(tree: Tree) -> Iterator[str]:
     yield f"resulting tree {len(tree.nodes)} znodes, {len(tree.sessions)} sessions, zxid {tree.zxid:#x}"
 
 
-def say(lines: Iterable[str]) -> None:
+def print_lines(lines: Iterable[str]) -> None:
     """Print lines, sanitizing unprintable characters, because the lines may quote damaged files."""
     for line in lines:
         click.echo(printable(line))
@@ -103,11 +103,11 @@ def _copy(source: FileSet, target: str, verb: str) -> UsableData:
             files.copy(path, os.path.join(target, name), advance)
     files.sync_directory(log_path)
     faults = [source.doubt] if source.doubt else []
-    if (meta := meta_if_whole(source.home)) is None:
+    if (meta := meta_if_intact(source.home)) is None:
         faults.append(f"{source.home}/meta is missing or damaged")
     position, damage = _usable_checkpoint(target)
     if damage:
-        faults.append(_about_source(damage, source, target))
+        faults.append(_with_source_paths(damage, source, target))
     log, known_index = Recovery(log_path, *position), source.last_index
     try:
         if log.empty and meta and meta.initialised:
@@ -115,7 +115,7 @@ def _copy(source: FileSet, target: str, verb: str) -> UsableData:
         log.read()
     except LogDamaged as error:
         if not source.doubt or not position[0]:
-            faults.append(_about_source(str(error), source, target))
+            faults.append(_with_source_paths(str(error), source, target))
     if faults or source.is_set_aside:  # up to version 0.6, a second repair mixed its segments with those of the first
         known_index = max(known_index, cut_log(log_path, *position))
         log = Recovery(log_path, *position)
@@ -144,7 +144,7 @@ def _verified_position(state_path: str) -> tuple[int, int]:
         return store.index, store.term
 
 
-def _about_source(text: str, source: FileSet, target: str) -> str:
+def _with_source_paths(text: str, source: FileSet, target: str) -> str:
     """Rewrite an error message about the copy in `target` so that it names the original files."""
     for part, folder in {os.path.dirname(name): os.path.dirname(path) for name, path in source.files.items()}.items():
         text = text.replace(os.path.join(target, part), folder)

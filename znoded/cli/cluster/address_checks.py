@@ -19,8 +19,8 @@ import click
 
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
-from znoded.common.addresses import Address, dialled, host_of, is_loopback, with_port
-from znoded.common.word_client import ask_word
+from znoded.common.addresses import Address, dial_address, host_of, is_loopback, with_port
+from znoded.common.word_client import send_word
 from znoded.status.health_warnings import HealthWarning
 from znoded.zab_raft.membership.server_lines import BadServers, Member, Role, parse_members, parse_operator_line
 
@@ -53,7 +53,7 @@ class Published(NamedTuple):
                 plain, secure = row["client_addresses"], row["secure_client_addresses"]
                 found.add_listeners(row["member"], plain, secure, row.get("client_addresses_take_tls", not secure))
                 if (own := found.listeners[row["member"]]) and (admin := urlsplit(row.get("admin_url", "")).netloc):
-                    own[dialled(admin, members[row["member"]].peer)] = set()
+                    own[dial_address(admin, members[row["member"]].peer)] = set()
         return found
 
     def add_listeners(self, number: int, plain: list[str], secure: list[str], is_unified: bool) -> None:
@@ -61,12 +61,12 @@ class Published(NamedTuple):
         peer = self.members[number].peer
         kinds = {each: {PLAIN, TLS} if is_unified else {PLAIN} for each in plain} | {each: {TLS} for each in secure}
         shared = [each for each in kinds if is_loopback(host_of(peer)) or not is_loopback(host_of(each))]
-        self.listeners[number] = {dialled(each, peer): kinds[each] for each in shared}
+        self.listeners[number] = {dial_address(each, peer): kinds[each] for each in shared}
 
     @property
     def addresses(self) -> dict[int, str]:
         """The addresses that Curator would connect to, by member number."""
-        return {number: dialled(each.client, each.peer) for number, each in self.members.items() if each.client}
+        return {number: dial_address(each.client, each.peer) for number, each in self.members.items() if each.client}
 
     def _kinds_in_use(self) -> set[str]:
         """Return the client kinds (PLAIN, TLS) that have a dedicated listener somewhere, or that all members accept."""
@@ -87,7 +87,7 @@ class Published(NamedTuple):
             elif number in self.closed:
                 yield number, f"{address} of member {number} is closed"
             else:
-                for kind in (clients or self._kinds_in_use()) - _listener_at(own, address):
+                for kind in (clients or self._kinds_in_use()) - _kinds_accepted_at(own, address):
                     yield number, f"{address} of member {number} takes no {kind} clients"
 
     def address_for(self, member: Member) -> str:
@@ -101,33 +101,33 @@ class Published(NamedTuple):
         others |= {self.members[n].peer: self.addresses[n] for n in self.addresses.keys() - self.closed}
         if not all(host_of(at) == host_of(peer) != host_of(member.peer) for peer, at in others.items()):
             return ""
-        alike = {with_port(member.peer, Address.parse(at).port) for at in others.values()}
-        return alike.pop() if len(alike) == 1 else ""
+        candidates = {with_port(member.peer, Address.parse(at).port) for at in others.values()}
+        return candidates.pop() if len(candidates) == 1 else ""
 
     def warnings(self) -> list[HealthWarning]:
         """Return one warning that lists all address faults and the command to fix them, or [] if there is no fault."""
         if not (faults := dict(self.faults())):
             return []
-        mended = [replace(self.members[n], client=self.address_for(self.members[n])) for n in faults]
+        fixed = [replace(self.members[n], client=self.address_for(self.members[n])) for n in faults]
         advice = "Run this, and keep the configuration files in step"
-        if not all(each.client for each in mended):
-            mended = [replace(self.members[n], client="") for n in self.addresses]
+        if not all(each.client for each in fixed):
+            fixed = [replace(self.members[n], client="") for n in self.addresses]
             advice = "Give every member an address that suits all clients. Or publish none, and then restart Curator"
-        lines = " ".join(f"'{each.line}'" for each in mended)
+        lines = " ".join(f"'{each.line}'" for each in fixed)
         found = f"Curator takes its hosts from /zookeeper/config, where {', '.join(faults.values())}"
         return [HealthWarning("addresses", printable(f"{found}. {advice}: znoded members add {lines}"))]
 
 
-def _listener_at(own: dict[str, set[str]], address: str) -> set[str]:
+def _kinds_accepted_at(listeners: dict[str, set[str]], address: str) -> set[str]:
     """Return the client kinds that a member's listener on the port of `address` accepts; both for an unknown port."""
-    by_port = {with_port(address, Address.parse(at).port): kinds for at, kinds in own.items()} | own
+    by_port = {with_port(address, Address.parse(at).port): kinds for at, kinds in listeners.items()} | listeners
     return by_port.get(address, {PLAIN, TLS})
 
 
-def _takes_tls(address: str) -> bool:
+def _accepts_tls(address: str) -> bool:
     """Return whether a TLS handshake with `address` gets as far as the server's certificate."""
     try:
-        ask_word(Address.parse(address), b"", PROBE_TIMEOUT_S, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        send_word(Address.parse(address), b"", PROBE_TIMEOUT_S, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     except OSError as error:
         return isinstance(error, ssl.SSLCertVerificationError)
     return True
@@ -149,7 +149,7 @@ def published_at_hosts(connection: Connection) -> Published:
     return Published({}, {})
 
 
-def probed(published: Published) -> Published:
+def probe_addresses(published: Published) -> Published:
     """Probe the published addresses of serving members, and return `published` with `closed` filled in.
 
     An address on which the member does not listen may still be forwarded to it, so only a probe can tell.
@@ -157,26 +157,26 @@ def probed(published: Published) -> Published:
     closed = []
     for number, address in published.addresses.items():
         own = published.listeners.get(number)
-        if own and {TLS} in own.values() and (plain := _listener_at(own, address)) == {PLAIN}:
-            plain |= {TLS} if _takes_tls(address) else set()  # port unification is not always reported
+        if own and {TLS} in own.values() and (plain := _kinds_accepted_at(own, address)) == {PLAIN}:
+            plain |= {TLS} if _accepts_tls(address) else set()  # port unification is not always reported
         if own is not None and address not in own:
             try:
-                ask_word(Address.parse(address), b"", PROBE_TIMEOUT_S)
+                send_word(Address.parse(address), b"", PROBE_TIMEOUT_S)
             except OSError as error:  # a host that is unreachable from here may be reachable for clients
                 if isinstance(error, ConnectionRefusedError) or host_of(address) in map(host_of, own):
                     closed.append(number)
     return published._replace(closed=closed)
 
 
-def fitted_lines(before: Published, lines: Sequence[str], leaving: Collection[int]) -> list[str]:
+def adjust_server_lines(before: Published, lines: Sequence[str], leaving: Collection[int]) -> list[str]:
     """Return the server lines of a membership change, adjusted so that all voters or none publish a client address.
 
     Raises BadServers for an invalid line, and ClickException if the first published addresses suit no client.
     """
-    given = list(map(parse_operator_line, lines))
+    requested = list(map(parse_operator_line, lines))
     members = {number: each for number, each in before.members.items() if number not in leaving}
-    members |= {each.number: each for each in given}
-    others = members.keys() - {each.number for each in given}
+    members |= {each.number: each for each in requested}
+    others = members.keys() - {each.number for each in requested}
     unmoved = {n for n, old in before.members.items() if n in members and host_of(old.peer) == host_of(members[n].peer)}
     after = Published(members, {n: own for n, own in before.listeners.items() if n in unmoved})
     clients = {}
@@ -187,16 +187,16 @@ def fitted_lines(before: Published, lines: Sequence[str], leaving: Collection[in
         clients = {n: after.address_for(members[n]) for n, _ in after.faults() if n not in after.addresses}
     elif others and not before.addresses:  # Curator would know only the new members
         clients = dict.fromkeys(after.addresses, "")
-    fitted = {n: replace(members[n], client=client) for n, client in clients.items() if client != members[n].client}
-    after = probed(after._replace(members=members | fitted))
+    adjusted = {n: replace(members[n], client=client) for n, client in clients.items() if client != members[n].client}
+    after = probe_addresses(after._replace(members=members | adjusted))
     faults, suits_nobody = dict(after.faults()), all(any(after.faults({kind})) for kind in (PLAIN, TLS))
     # Only the first list is refused: a later one may publish a new port just before the member restarts.
     if faults and suits_nobody and not before.addresses:
-        way_out = "give all members a right client address or none, in one command; --force takes the lines as written"
-        raise click.ClickException(f"Curator could not reconnect, since {', '.join(faults.values())}: {way_out}")
-    for each in fitted.values():
+        advice = "give all members a right client address or none, in one command; --force takes the lines as written"
+        raise click.ClickException(f"Curator could not reconnect, since {', '.join(faults.values())}: {advice}")
+    for each in adjusted.values():
         warn(f"using '{each.line}', since Curator needs the client addresses of all voters or of none (see --force)")
     for warning in after.warnings():
         warn(f"warning: {warning.message}")
-    kept = [line for line, each in zip(lines, given, strict=True) if each.number not in fitted]
-    return kept + [each.line for each in fitted.values()]
+    kept = [line for line, each in zip(lines, requested, strict=True) if each.number not in adjusted]
+    return kept + [each.line for each in adjusted.values()]

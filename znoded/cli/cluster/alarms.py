@@ -26,14 +26,14 @@ def alarms() -> None:
 @admin_options
 def list_(admin: AdminClient, as_json: bool) -> int:
     """Show who was found with a different state. Exits with 1 if there is an alarm."""
-    answer = admin.json("GET", "/alarms")
+    response = admin.json("GET", "/alarms")
     if as_json:
-        print_json(answer)
-    elif answer["alarms"]:
-        _print_alarms(answer["alarms"])
+        print_json(response)
+    elif response["alarms"]:
+        _print_alarms(response["alarms"])
     else:
         print_line("no alarms")
-    return int(bool(answer["alarms"]))
+    return int(bool(response["alarms"]))
 
 
 @alarms.command()
@@ -41,13 +41,13 @@ def list_(admin: AdminClient, as_json: bool) -> int:
 @admin_options
 def clear(admin: AdminClient, as_json: bool) -> None:
     """Clear all alarms of the cluster. Needs the operator token or the superuser."""
-    answer = admin.json("POST", "/alarms/clear")
+    response = admin.json("POST", "/alarms/clear")
     if as_json:
-        print_json(answer)
+        print_json(response)
         return
-    print_line(f"cleared {counted(len(answer['cleared']), 'alarm')}")
-    if answer["cleared"]:
-        _print_alarms(answer["cleared"])
+    print_line(f"cleared {counted(len(response['cleared']), 'alarm')}")
+    if response["cleared"]:
+        _print_alarms(response["cleared"])
 
 
 def _print_alarms(listed: list[dict[str, Any]]) -> None:

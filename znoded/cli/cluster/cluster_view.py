@@ -19,7 +19,7 @@ from znoded.cli.connection.kazoo_handler import CLOSED, cause_in
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
-from znoded.common.addresses import Address, dialled, host_of
+from znoded.common.addresses import Address, dial_address, host_of
 from znoded.status.health_warnings import ServerMetrics
 
 #: Maps `srvr` labels to `mntr` keys. `srvr` is needed because ZooKeeper disables `mntr` by default.
@@ -48,7 +48,7 @@ class MemberView:
     note: str = ""
     #: The znoded release, from `envi`. The `version` metric names the compatible ZooKeeper version instead.
     release: str | None = None
-    figures: dict[str, str] = field(default_factory=dict)
+    metrics: dict[str, str] = field(default_factory=dict)
     #: Whether this server is a proxy instead of a member.
     is_proxy: bool = False
     #: For a proxy, a warning that it risks being left without an upstream.
@@ -65,7 +65,7 @@ class MemberView:
     #: The server's own reason for not serving. `problem` includes this text.
     not_serving: str = ""
     #: Whether this command got no response from the client port. The server may still be healthy.
-    is_unasked: bool = False
+    is_unreachable: bool = False
 
     @property
     def name(self) -> str:
@@ -80,7 +80,7 @@ class MemberView:
     def count(self, key: str) -> int | None:
         """Return the metric `key` as an integer, or None if it is missing or not an integer."""
         with suppress(KeyError, ValueError):
-            return int(self.figures[key], 0)
+            return int(self.metrics[key], 0)
         return None
 
 
@@ -120,7 +120,7 @@ class ClusterView:
     term: int | None = None
     is_changing: bool = False
     #: The number of the member whose admin listener was queried.
-    asked: int | None = None
+    queried: int | None = None
     #: The metrics of all members and proxies.
     servers: list[ServerMetrics] = field(default_factory=list)
     #: Whether a host in the profile is not a member and does not respond: a stale entry, or a proxy that is down.
@@ -135,7 +135,7 @@ class ClusterView:
     @property
     def own(self) -> MemberView | None:
         """The member whose admin listener was queried."""
-        return next((each for each in self.members if each.number is not None and each.number == self.asked), None)
+        return next((each for each in self.members if each.number is not None and each.number == self.queried), None)
 
     @property
     def has_only_proxies(self) -> bool:
@@ -158,64 +158,64 @@ class ClusterView:
         return None if voters is None or synced is None else max(synced - voters // 2, 0)
 
 
-def figures_of(connection: Connection, address: tuple[str, int]) -> dict[str, str]:
+def fetch_metrics(connection: Connection, address: tuple[str, int]) -> dict[str, str]:
     """Fetch a server's metrics with `srvr` and `mntr`, keyed as in `mntr`. Raises OSError."""
     lines = dict(re.findall(r"^([\w /]+): (.*)$", connection.word(address, b"srvr"), re.MULTILINE))
-    figures = {key: lines[line] for line, key in _SRVR_KEYS.items() if line in lines}
-    figures |= zip(
+    metrics = {key: lines[line] for line, key in _SRVR_KEYS.items() if line in lines}
+    metrics |= zip(
         ("min_latency", "avg_latency", "max_latency"),
         re.findall(r"[\d.]+", lines.get("Latency min/avg/max", "")),
         strict=False,
     )
-    return figures | dict(re.findall(r"^zk_(\w+)\t(.*)$", connection.word(address, b"mntr"), re.MULTILINE))
+    return metrics | dict(re.findall(r"^zk_(\w+)\t(.*)$", connection.word(address, b"mntr"), re.MULTILINE))
 
 
-def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
+def fetch_view(connection: Connection, admin: AdminClient | None) -> ClusterView:
     """Fetch the cluster's state from `admin`, or else from `--hosts`, which may be ZooKeeper. Raises ClickException."""
     if admin is None:
         view = ClusterView([MemberView(None, address) for address in connection.addresses])
     else:
         try:
-            view = _surveyed(admin, connection.uses_tls)
+            view = _survey(admin, connection.uses_tls)
         except (LookupError, TypeError, AttributeError) as error:
             raise click.ClickException(f"{admin.url} is not the admin listener of a znoded member") from error
     others = [each for each in view.members if not each.is_surveyed]
     with ThreadPoolExecutor(len(view.members)) as pool:
-        list(pool.map(lambda member: _ask(connection, member), [each for each in others if not each.figures]))
+        list(pool.map(lambda member: _query(connection, member), [each for each in others if not each.metrics]))
     if admin is not None:
-        _find_older([each for each in others if each.mode and not each.figures], connection, admin)
-    view.servers += [ServerMetrics(each.name, each.figures) for each in others]
+        _find_older([each for each in others if each.mode and not each.metrics], connection, admin)
+    view.servers += [ServerMetrics(each.name, each.metrics) for each in others]
     _estimate_lags(view)
     return view
 
 
-def unreachable(connection: Connection, addresses: list[Address]) -> Iterator[MemberView]:
+def failing_hosts(connection: Connection, addresses: list[Address]) -> Iterator[MemberView]:
     """Query `addresses` and yield the servers that are down or unhealthy, such as a dead proxy that no member lists."""
     for address in addresses:
-        _ask(connection, host := MemberView(None, address))
+        _query(connection, host := MemberView(None, address))
         if host.problem:
             yield replace(host, is_voter=False)
 
 
-def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
+def _survey(admin: AdminClient, uses_tls: bool) -> ClusterView:
     """Build the cluster view from `GET /cluster`. A 0.5 server lacks that route, and supplies only the membership."""
     report = admin.json_if_found("GET", "/cluster")
     if report is None:
         return membership_of(admin)
     if report.get("members"):
-        view, servers = _listed(report), {each["name"]: each for each in report["servers"]}
+        view, servers = _parse_membership(report), {each["name"]: each for each in report["servers"]}
         for member, listed in zip(view.members, report["members"], strict=True):
             if (server := servers.get(member.name)) and server["state"] != "older":
-                _take_report(member, server)
-                _take_address(member, listed, uses_tls)
+                _apply_report(member, server)
+                _set_address(member, listed, uses_tls)
         if view.own is None:  # the queried member was removed
-            view.members.append(_outsider(report, uses_tls))
+            view.members.append(_unlisted_member(report, uses_tls))
     elif "members" in report or is_starting(report):
-        view = ClusterView([member := _outsider(report, uses_tls)], asked=member.number)
+        view = ClusterView([member := _unlisted_member(report, uses_tls)], queried=member.number)
     else:
         view = membership_of(admin)
         view.members[0].is_surveyed = view.term is None  # a standalone server or a proxy
-        _take_reason(view.members[0], "" if view.has_only_proxies else own_row(report).get("not_serving", ""))
+        _add_reason(view.members[0], "" if view.has_only_proxies else own_row(report).get("not_serving", ""))
     view.servers = list(map(ServerMetrics.from_report, report["servers"]))
     view.published = Published.from_report(report)
     return view
@@ -237,16 +237,16 @@ def own_reason(report: dict[str, Any]) -> str:
     return printable(own_row(report).get("not_serving") or _UNLISTED)
 
 
-def _outsider(report: dict[str, Any], uses_tls: bool) -> MemberView:
+def _unlisted_member(report: dict[str, Any], uses_tls: bool) -> MemberView:
     """Build the view of a responding member that is not in the member list: joining, awaiting a snapshot or removed."""
     own = own_row(report)
     member = MemberView(own["member"], None, is_voter=False)
-    _take_report(member, own | {"not_serving": own_reason(report), "metrics": {}})  # its tree is not the cluster's
-    _take_address(member, own | {"peer": ""}, uses_tls)
+    _apply_report(member, own | {"not_serving": own_reason(report), "metrics": {}})  # its tree is not the cluster's
+    _set_address(member, own | {"peer": ""}, uses_tls)
     return member
 
 
-def _take_reason(member: MemberView, reason: str) -> None:
+def _add_reason(member: MemberView, reason: str) -> None:
     if reason:
         member.not_serving = reason
         member.problem = "; ".join(filter(None, (member.problem, f"not serving: {reason}")))
@@ -257,26 +257,26 @@ def add_hosts_reasons(view: ClusterView, hosts: Mapping[Address, Server]) -> Non
     reasons = {each.member: each.not_serving for each in hosts.values() if not each.is_proxy}
     for member in view.members:
         if member.problem and not member.not_serving:
-            _take_reason(member, reasons.get(member.number, ""))
+            _add_reason(member, reasons.get(member.number, ""))
 
 
-def warn_of_outsiders(hosts: Mapping[Address, Server], shown: Container[int | None]) -> None:
+def warn_not_serving(hosts: Mapping[Address, Server], shown: Container[int | None]) -> None:
     """Warn about each member in `hosts` that is not serving. Skip the numbers in `shown`, whose reason is displayed."""
     for address, each in hosts.items():
         if each.not_serving and not each.is_proxy and each.member not in shown:
             warn(f"member {each.member} at {address} is not serving: {each.not_serving}")
 
 
-def _take_report(member: MemberView, server: dict[str, Any]) -> None:
+def _apply_report(member: MemberView, server: dict[str, Any]) -> None:
     member.is_surveyed, member.release = True, server.get("release")
-    member.figures = {key: str(value) for key, value in server.get("metrics", {}).items()}
+    member.metrics = {key: str(value) for key, value in server.get("metrics", {}).items()}
     member.note = server["error"] or ""
-    _take_reason(member, printable(server.get("not_serving", "")))
-    problem = _problem_in(member.figures) if member.figures or member.note else "not serving: starting or stopping"
+    _add_reason(member, printable(server.get("not_serving", "")))
+    problem = _problem_in(member.metrics) if member.metrics or member.note else "not serving: starting or stopping"
     member.problem = member.problem or problem
 
 
-def _take_address(member: MemberView, listed: dict[str, Any], uses_tls: bool) -> None:
+def _set_address(member: MemberView, listed: dict[str, Any], uses_tls: bool) -> None:
     plain, secure = listed["client_addresses"], listed["secure_client_addresses"]
     member.listens_at = next(iter(secure + plain if uses_tls else plain + secure), "")
     if member.address is None and member.listens_at and host_of(member.listens_at) == host_of(listed["peer"]):
@@ -299,13 +299,13 @@ def _find_older(members: list[MemberView], connection: Connection, admin: AdminC
             number = re.search(r"^serverId=(\d+)$", connection.word(address, b"conf"), re.MULTILINE)
             if number and (member := missing.get(int(number[1]))):
                 member.address = address
-                _ask(connection, member)
-    if all(each.figures for each in members):
+                _query(connection, member)
+    if all(each.metrics for each in members):
         return
     with suppress(click.ClickException, KeyError, TypeError, AttributeError):
-        asked, found = _number_of(admin), _single(admin)
-        if (member := missing.get(asked)) and asked == _number_of(admin):  # `admin` may have failed over
-            member.figures, member.release, member.note = found.figures, found.release, ""
+        queried, found = _number_of(admin), _fetch_server(admin)
+        if (member := missing.get(queried)) and queried == _number_of(admin):  # `admin` may have failed over
+            member.metrics, member.release, member.note = found.metrics, found.release, ""
             member.address = member.address or found.address
             member.problem = member.problem or found.problem
 
@@ -353,21 +353,21 @@ def _upstream(proxy: dict[str, Any]) -> str:
 
 def membership_of(admin: AdminClient) -> ClusterView:
     try:
-        answer = admin.json_if_found("GET", "/members")
+        response = admin.json_if_found("GET", "/members")
     except AdminError as error:
         if error.status == HTTPStatus.MISDIRECTED_REQUEST:
-            return ClusterView([_proxy(admin)])
+            return ClusterView([_fetch_proxy(admin)])
         raise
-    return ClusterView([_single(admin)]) if answer is None else _listed(answer)
+    return ClusterView([_fetch_server(admin)]) if response is None else _parse_membership(response)
 
 
-def _listed(answer: dict[str, Any]) -> ClusterView:
-    if not answer["members"]:
-        raise AdminError(f"member {answer['member']} is not serving: {_UNLISTED}")
+def _parse_membership(response: dict[str, Any]) -> ClusterView:
+    if not response["members"]:
+        raise AdminError(f"member {response['member']} is not serving: {_UNLISTED}")
     members = [
         MemberView(
             each["number"],
-            Address.parse(dialled(each["client"], each["peer"])) if each["client"] else None,
+            Address.parse(dial_address(each["client"], each["peer"])) if each["client"] else None,
             "leader"
             if each["leads"]
             else ("follower" if each["role"] == "voter" else "observer")
@@ -381,33 +381,33 @@ def _listed(answer: dict[str, Any]) -> ClusterView:
             priority=each.get("priority"),
             unfit=each.get("unfit", ""),
         )
-        for each in answer["members"]
+        for each in response["members"]
     ]
-    is_changing = any(each["phase"] != each["role"] for each in answer["members"])
-    return ClusterView(members, answer["term"], is_changing, answer["member"])
+    is_changing = any(each["phase"] != each["role"] for each in response["members"])
+    return ClusterView(members, response["term"], is_changing, response["member"])
 
 
-def _proxy(admin: AdminClient) -> MemberView:
-    view, own = _single(admin), admin.json("GET", "/proxies")["proxy"]
-    view.figures |= {"proxy_name": own["name"], "proxy_upstream": own["upstream"]}
+def _fetch_proxy(admin: AdminClient) -> MemberView:
+    view, own = _fetch_server(admin), admin.json("GET", "/proxies")["proxy"]
+    view.metrics |= {"proxy_name": own["name"], "proxy_upstream": own["upstream"]}
     view.warning = own.get("warning", "")
     view.is_proxy, view.is_voter, view.problem = True, False, own["fault"] or view.problem
     return view
 
 
-def _single(admin: AdminClient) -> MemberView:
+def _fetch_server(admin: AdminClient) -> MemberView:
     monitor, server = admin.json("GET", "/commands/monitor"), admin.json("GET", "/commands/srvr")
     settings = admin.json("GET", "/commands/conf")
     port = next((each for key in ("client_port", "secureClientPort") if (each := settings.get(key, -1)) > 0), -1)
-    figures = {key: str(value) for key, value in monitor.items()} | {"zxid": server.get("Zxid", "")}
-    problem = monitor["error"] or _problem_in(figures)
+    metrics = {key: str(value) for key, value in monitor.items()} | {"zxid": server.get("Zxid", "")}
+    problem = monitor["error"] or _problem_in(metrics)
     address = (admin.host, port) if port > 0 else None
     release = admin.json("GET", "/commands/envi").get("znoded.version")
-    mode = figures.get("server_state", "")
-    return MemberView(None, address, mode, problem=problem, release=release, figures=figures)
+    mode = metrics.get("server_state", "")
+    return MemberView(None, address, mode, problem=problem, release=release, metrics=metrics)
 
 
-def _ask(connection: Connection, member: MemberView) -> None:
+def _query(connection: Connection, member: MemberView) -> None:
     """Query a server's client port, and store the metrics or the failure in `member`.
 
     For a listed member, a failure is only a `note`: its client port may be unreachable from here, or need TLS.
@@ -416,38 +416,38 @@ def _ask(connection: Connection, member: MemberView) -> None:
         member.note = "no client address in its server line"
         return
     try:
-        member.figures = figures_of(connection, member.address)
+        member.metrics = fetch_metrics(connection, member.address)
         release = re.search(r"^znoded\.version=(.*)$", connection.word(member.address, b"envi"), re.MULTILINE)
         member.release = release[1] if release else None
-        member.is_proxy = member.number is None and _is_proxy(connection, member.address, member.figures)
+        member.is_proxy = member.number is None and _is_proxy(connection, member.address, member.metrics)
     except OSError as error:
         cause = cause_in(str(error.strerror or error))
     else:
-        cause = "" if member.figures else CLOSED
+        cause = "" if member.metrics else CLOSED
     if cause == CLOSED:
         cause = diagnosis(member.address, CLOSED, connection.tls_context)
     member.note = cause and f"client port: {cause}"
-    member.is_unasked = bool(cause) and not cause.startswith(NOT_SERVING)
+    member.is_unreachable = bool(cause) and not cause.startswith(NOT_SERVING)
     if member.number is None:
-        member.mode = member.figures.get("server_state", "")
+        member.mode = member.metrics.get("server_state", "")
         member.is_voter = member.mode != "observer" and not member.is_proxy
-        member.unfit = member.figures.get("unfit", "")
+        member.unfit = member.metrics.get("unfit", "")
         member.problem, member.note = member.note, ""
-    member.problem = member.problem or _problem_in(member.figures)
+    member.problem = member.problem or _problem_in(member.metrics)
 
 
-def _is_proxy(connection: Connection, address: tuple[str, int], figures: dict[str, str]) -> bool:
+def _is_proxy(connection: Connection, address: tuple[str, int], metrics: dict[str, str]) -> bool:
     """Return whether the server is a proxy. `conf` shows that even while the proxy is cut off. Raises OSError."""
-    if "proxy_name" in figures or figures.get("server_state") in ("leader", "follower", "standalone"):
-        return "proxy_name" in figures
+    if "proxy_name" in metrics or metrics.get("server_state") in ("leader", "follower", "standalone"):
+        return "proxy_name" in metrics
     return "proxy=true" in connection.word(address, b"conf").splitlines()
 
 
-def _problem_in(figures: dict[str, str]) -> str:
-    if figures.get("writes_accepted") == "0":
+def _problem_in(metrics: dict[str, str]) -> str:
+    if metrics.get("writes_accepted") == "0":
         return "refuses writes: disk full, or stopping"
-    if figures.get("stalled") == "1":
+    if metrics.get("stalled") == "1":
         return "stalled, or under repair"
-    if figures.get("server_state") != "read-only":
+    if metrics.get("server_state") != "read-only":
         return ""
-    return "read-only: cut off from the cluster" if "proxy_name" in figures else "read-only: no quorum"
+    return "read-only: cut off from the cluster" if "proxy_name" in metrics else "read-only: no quorum"

@@ -20,14 +20,14 @@ from click.core import ParameterSource
 from kazoo.exceptions import CancelledError
 from kazoo.protocol.states import KazooState
 
-from znoded.cli.cluster.cluster_view import ClusterView, MemberView, figures_of, look
+from znoded.cli.cluster.cluster_view import ClusterView, MemberView, fetch_metrics, fetch_view
 from znoded.cli.cluster.probe import run_probe
 from znoded.cli.cluster.status import why_unavailable
 from znoded.cli.cluster.transfer_leader import TRANSFER_TIMEOUT_S
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import connection_options
-from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
+from znoded.cli.connection.zk_client import ERRORS, Connection, checked_path, errors_for
 from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn
 from znoded.cli.seconds import Seconds
 from znoded.cli.subtree.tree_reader import LiveTree, Walk, child_path
@@ -181,13 +181,13 @@ def drill(
     if probe:
         return run_probe(connection, path, listen, interval_s, count, as_json)
     admin = connection.admin
-    before = look(connection, admin)
+    before = fetch_view(connection, admin)
     leader = _require_redundancy(before)
     with _clients(connection, child_path(path, f"znoded-drill-{secrets.token_hex(4)}")) as clients:
         time.sleep(WARM_UP_S)
         warn(f"{counted(len(clients), 'session')} hold locks and write; failing over from {leader.name}")
         start_s = time.monotonic()
-        successor = _transfer(admin) if command is None else _run(command, connection, admin, before, leader)
+        successor = _transfer(admin) if command is None else _fail_over(command, connection, admin, before, leader)
         observe_s = observe_s or connection.timeout_s + EXPIRY_MARGIN_S
         warn(f"{'no new leader' if successor is None else f'member {successor} leads'}; watching for {observe_s:g} s")
         time.sleep(observe_s)
@@ -229,7 +229,7 @@ def _require_redundancy(view: ClusterView) -> MemberView:
 def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
     """Yield one running drill client per host. Their sessions and znodes are removed on exit, even after an error."""
     hosts = connection.probed_addresses()
-    with connection.open(hosts, writes=True) as client, about(root):
+    with connection.open(hosts, writes=True) as client, errors_for(root):
         connection.require_same_cluster(client)
         connection.result(client.create_async(root))
         try:
@@ -267,7 +267,9 @@ def _transfer(admin: AdminClient) -> int | None:
     return number
 
 
-def _run(command: str, connection: Connection, admin: AdminClient, view: ClusterView, leader: MemberView) -> int | None:
+def _fail_over(
+    command: str, connection: Connection, admin: AdminClient, view: ClusterView, leader: MemberView
+) -> int | None:
     """Run the `--run` shell command, and return the new leader's number, or None on a timeout.
 
     Client ports are polled too, because the command may stop the member that serves `admin`.
@@ -284,11 +286,11 @@ def _run(command: str, connection: Connection, admin: AdminClient, view: Cluster
                 if (
                     is_other
                     and member.address
-                    and figures_of(connection, member.address).get("server_state") == "leader"
+                    and fetch_metrics(connection, member.address).get("server_state") == "leader"
                 ):
                     return member.number
         with suppress(AdminError):
-            if (now := look(connection, admin).leader) and now.number != leader.number:
+            if (now := fetch_view(connection, admin).leader) and now.number != leader.number:
                 return now.number
         time.sleep(POLL_S)
     return None
@@ -301,7 +303,7 @@ def _expired_since(connection: Connection, before: ClusterView) -> int | None:
         earlier = member.count(EXPIRED_KEY)
         if earlier is not None and member.address:
             with suppress(OSError, KeyError):
-                counts.append(int(figures_of(connection, member.address)[EXPIRED_KEY]) - earlier)
+                counts.append(int(fetch_metrics(connection, member.address)[EXPIRED_KEY]) - earlier)
     return max(0, *counts) if counts else None
 
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import click
 
-from znoded.cli.cluster.address_checks import Published, fitted_lines
-from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_of_outsiders
+from znoded.cli.cluster.address_checks import Published, adjust_server_lines
+from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_not_serving
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
-from znoded.cli.connection.options import admin_options, by_admin, connection_flags, connection_of, given_flags
+from znoded.cli.connection.options import admin_options, connection_flags, connection_of, given_flags, prefer_admin
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.output import json_option, print_json, printable, warn
@@ -42,29 +42,29 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
         context.default_map = {context.invoked_subcommand: {"as_json": as_json}}
         return 0
     try:
-        with with_remedy(by_admin(connection_of(given_flags()))) as connection:
+        with with_remedy(prefer_admin(connection_of(given_flags()))) as connection:
             client = connection.admin
             client.find()
     except click.BadParameter as error:
         if error.param_hint != "--admin":
             raise
         raise click.ClickException(f"{error.message}; --admin names the URL of a member's admin listener") from error
-    answer = client.json_if_found("GET", "/cluster")
-    if isinstance(answer, dict) and answer.get("servers"):
-        _explain_absences(answer, connection.cluster.servers)
-    if not isinstance(answer, dict) or "members" not in answer:  # 0.5, or not a member; `/members` says why
-        answer = _ask(client, "GET", None, TIMEOUT_S)
-    text = "\n".join(_lines(answer))
+    response = client.json_if_found("GET", "/cluster")
+    if isinstance(response, dict) and response.get("servers"):
+        _explain_absences(response, connection.cluster.servers)
+    if not isinstance(response, dict) or "members" not in response:  # 0.5, or not a member; `/members` says why
+        response = _request(client, "GET", None, TIMEOUT_S)
+    text = "\n".join(_lines(response))
     if as_json:
-        print_json({key: answer[key] for key in ("member", "leader", "term", "members")})
+        print_json({key: response[key] for key in ("member", "leader", "term", "members")})
     else:
         print(text)
     if incarnations and not as_json:
         print()
-        for member in answer["members"]:
+        for member in response["members"]:
             print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
-    has_fault = any(each["blocks"] or (strict and each.get("unfit")) for each in answer["members"])
-    return int(has_fault or not _has_leader(answer) or not answer["members"])
+    has_fault = any(each["blocks"] or (strict and each.get("unfit")) for each in response["members"])
+    return int(has_fault or not _has_leader(response) or not response["members"])
 
 
 def _explain_absences(report: dict[str, Any], hosts: Mapping[Address, Server]) -> None:
@@ -73,7 +73,7 @@ def _explain_absences(report: dict[str, Any], hosts: Mapping[Address, Server]) -
     Raises ClickException if the responding member is still starting, and so has no list.
     """
     number, listed = own_row(report)["member"], report.get("members", ())
-    warn_of_outsiders(hosts, {number, *(each["number"] for each in listed if each.get("not_serving"))})
+    warn_not_serving(hosts, {number, *(each["number"] for each in listed if each.get("not_serving"))})
     reason = f"member {number} is not serving: {own_reason(report)}"
     if is_starting(report):
         raise click.ClickException(reason)
@@ -119,35 +119,35 @@ def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json:
         for number in change.get("replace", []):  # get the same line if the leader has already replaced the member
             published.listeners.pop(number, None)
         with suppress(BadServers):  # leave it to the server to report a bad line
-            change["add"] = fitted_lines(published, change["add"], change.get("remove", []))
-    answer = _ask(admin, "POST", change, CHANGE_TIMEOUT_S)
+            change["add"] = adjust_server_lines(published, change["add"], change.get("remove", []))
+    response = _request(admin, "POST", change, CHANGE_TIMEOUT_S)
     try:
-        servers = "\n".join(answer["servers"])
+        servers = "\n".join(response["servers"])
     except (KeyError, TypeError) as error:
         raise click.ClickException(f"{admin.url} is not the admin listener of a cluster member") from error
     if as_json:
-        print_json(answer)
+        print_json(response)
     else:
         print(f"{servers}\n\n{next_step} Keep the configuration files in step with this list.")
 
 
-def _ask(admin: AdminClient, method: str, body: object, timeout_s: float) -> Any:
-    if (answer := admin.json_if_found(method, "/members", body, timeout_s)) is None:
+def _request(admin: AdminClient, method: str, body: object, timeout_s: float) -> Any:
+    if (response := admin.json_if_found(method, "/members", body, timeout_s)) is None:
         raise click.ClickException(f"{admin.url}/members answers 404: {NO_PAGE}")
-    return answer
+    return response
 
 
-def _has_leader(answer: Mapping[str, Any]) -> bool:
+def _has_leader(response: Mapping[str, Any]) -> bool:
     """Return whether a member list names a leader. Its `leader` field is 0 both for no leader and for member 0."""
-    return bool(answer["leader"]) or any(member["leads"] for member in answer["members"])
+    return bool(response["leader"]) or any(member["leads"] for member in response["members"])
 
 
-def _lines(answer: Mapping[str, Any]) -> Iterable[str]:
+def _lines(response: Mapping[str, Any]) -> Iterable[str]:
     """Yield the lines that `znoded members` prints. Raises ClickException if the response is not from a member."""
     try:
-        leads = f"member {answer['leader']} leads" if _has_leader(answer) else "no leader is known"
-        rows = _table(answer["members"])
-        first = f"member {answer['member']} answers; {leads}, in term {answer['term']}"
+        leads = f"member {response['leader']} leads" if _has_leader(response) else "no leader is known"
+        rows = _table(response["members"])
+        first = f"member {response['member']} answers; {leads}, in term {response['term']}"
     except (KeyError, TypeError) as error:
         raise click.ClickException(f"the server is not a cluster member: its response has no {error}") from error
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

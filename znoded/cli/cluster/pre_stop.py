@@ -140,14 +140,14 @@ def wait_until_spare(
     member: LocalMember, stateful_set: str, replicas: Callable[[], int | None], state_at: StateAt, timeout_s: float
 ) -> None:
     """Block until this pod's member can stop safely. Raises ClickException on a timeout or if it does not respond."""
-    began_s = led_s = time.monotonic()
-    said = ""
+    began_s = leader_seen_s = time.monotonic()
+    last_printed = ""
     while (wanted := replicas()) != 0 and "members" in (view := member.members()):
         if view["leader"]:
-            led_s = time.monotonic()
+            leader_seen_s = time.monotonic()
             if (step := next_step(view, stateful_set, wanted, state_at)) is None:
                 return
-        elif time.monotonic() - led_s > NO_LEADER_S:
+        elif time.monotonic() - leader_seen_s > NO_LEADER_S:
             return
         else:
             step = Step("no leader is known")
@@ -155,8 +155,8 @@ def wait_until_spare(
         why = f"{step.why}: {error}" if error else step.why
         if time.monotonic() - began_s > timeout_s:
             raise click.ClickException(f"stopping after {timeout_s:g} s, although {why}")
-        if why != said:
-            said = why
+        if why != last_printed:
+            last_printed = why
             click.echo(f"the stop waits: {why}")
         time.sleep(POLL_S)
     if wanted != 0:

@@ -14,7 +14,7 @@ import click
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
 
-from znoded.cli.connection.zk_client import Connection, about
+from znoded.cli.connection.zk_client import Connection, errors_for
 from znoded.cli.output import print_json, print_line, time_text
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.subtree.tree_reader import child_path
@@ -33,7 +33,7 @@ def take_lock(connection: Connection, lock: str) -> float:
     because it has no deadline while disconnected.
     """
     result, hosts = connection.result, connection.probed_addresses()
-    with connection.open(random.sample(hosts, len(hosts)), writes=True, waits=True) as client, about(lock):
+    with connection.open(random.sample(hosts, len(hosts)), writes=True, waits=True) as client, errors_for(lock):
         for tries_left in reversed(range(QUEUE_TRIES)):
             with suppress(NodeExistsError):
                 result(client.create_async(lock))

@@ -17,13 +17,13 @@ from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.cli.seconds import Seconds
 from znoded.common.units import counted
-from znoded.common.word_client import ask_word
+from znoded.common.word_client import send_word
 
-RATE_MOST = 500
+MAX_RATE = 500
 #: The timeout of one request. It exceeds a member's waits for a read, for the other members and for reconnects.
 STEP_TIMEOUT_S = 40.0
 PROBE_TIMEOUT_S = 1.0
-SESSIONS_NAMED = 3
+SESSIONS_SHOWN = 3
 
 #: The rows of a `POST /rebalance/count` response, by member number.
 Members = dict[int, Any]
@@ -36,7 +36,7 @@ class _Stopped(Exception):
 @click.command()
 @click.argument("members", metavar="[MEMBER]...", nargs=-1, type=click.IntRange(0, 255))
 @click.option(
-    "--rate", type=click.IntRange(1, RATE_MOST), default=20, show_default=True, help="The most connections a second."
+    "--rate", type=click.IntRange(1, MAX_RATE), default=20, show_default=True, help="The most connections a second."
 )
 @click.option(
     "--tolerance",
@@ -108,7 +108,7 @@ class _Run:
     ) -> None:
         self._admin = admin
         self._only = set(only)
-        self._rate = plan.step_most
+        self._rate = plan.max_step_size
         self._count_path = f"/rebalance/count?min_timeout_ms={round(min_timeout_s * 1000)}"
         self._ends_s = time.monotonic() + time_limit_s
         self._plan = plan
@@ -130,25 +130,25 @@ class _Run:
 
     def spread(self, shows_steps: bool) -> None:
         """Close connections step by step until the members are balanced. Raises _Stopped or AdminError."""
-        taking_part = [number for number, row in self.members.items() if not row["problem"]]
-        if len(taking_part) < min(2, len(self.members)):
+        included = [number for number, row in self.members.items() if not row["problem"]]
+        if len(included) < min(2, len(self.members)):
             raise _Stopped("fewer than two members can take part")
         if self._excess(self.members):
             self._refuse_silent_members()
         while step := self._plan.next_step(
-            {each: Load(self.members[each]["connections"], self.members[each]["movable"]) for each in taking_part}
+            {each: Load(self.members[each]["connections"], self.members[each]["movable"]) for each in included}
         ):
-            answer = self._move({"sessions": list(step)}, len(step))
-            self._plan.moved(step, answer["back"])
-            self._count_again(taking_part)
-            if missing := answer["missing"]:
-                named = ", ".join(missing[:SESSIONS_NAMED])
+            response = self._move({"sessions": list(step)}, len(step))
+            self._plan.record_step(step, response["back"])
+            self._recount(included)
+            if missing := response["missing"]:
+                named = ", ".join(missing[:SESSIONS_SHOWN])
                 raise _Stopped(f"{counted(len(missing), 'session')} did not come back ({named}); check those clients")
             if shows_steps:
-                counts = ", ".join(str(self.members[each]["connections"]) for each in taking_part)
-                warn(f"closed {counted(len(answer['back']), 'connection')}; the members have {counts}")
-        self._shed_api(taking_part)
-        if self._excess({each: self.members[each] for each in taking_part}):
+                counts = ", ".join(str(self.members[each]["connections"]) for each in included)
+                warn(f"closed {counted(len(response['back']), 'connection')}; the members have {counts}")
+        self._shed_api(included)
+        if self._excess({each: self.members[each] for each in included}):
             raise _Stopped(self._why_uneven())
 
     def _refuse_silent_members(self) -> None:
@@ -164,27 +164,27 @@ class _Run:
                         "it may lose its session; if no client can, name the other members"
                     )
 
-    def _shed_api(self, taking_part: list[int]) -> None:
+    def _shed_api(self, included: list[int]) -> None:
         """Close excess HTTP API connections, in one pass only: it is unknown where or whether they reconnect."""
-        left = Counter(self._excess({each: self.members[each] for each in taking_part}, "api_connections"))
+        left = Counter(self._excess({each: self.members[each] for each in included}, "api_connections"))
         while step := shares(left, self._rate):
             left -= Counter(step)
             self._api_closed_count += self._move({"api_connections": step}, sum(step.values()))["api_connections"]
-            self._count_again(taking_part)
+            self._recount(included)
 
     def _move(self, body: dict[str, object], count: int) -> Any:
         began_s, within_s = time.monotonic(), count / self._rate
         if began_s > self._ends_s:
             raise _Stopped("the time is over (--time-limit); run it again to go on")
         path = f"/rebalance/move?within_ms={round(within_s * 1000)}"
-        answer = self._admin.json("POST", path, body, STEP_TIMEOUT_S)
+        response = self._admin.json("POST", path, body, STEP_TIMEOUT_S)
         time.sleep(max(0.0, began_s + within_s - time.monotonic()))
-        return answer
+        return response
 
-    def _count_again(self, taking_part: list[int]) -> None:
+    def _recount(self, included: list[int]) -> None:
         """Refresh the counts. Raise _Stopped if a member failed: its clients move anyway, and the cluster is busy."""
         self.members = self._count()
-        for number in taking_part:
+        for number in included:
             if problem := self.members.get(number, {"problem": f"member {number} was removed"})["problem"]:
                 raise _Stopped(problem)
 
@@ -223,7 +223,7 @@ class _Run:
 
 def _is_silent(address: tuple[str, int]) -> bool:
     try:
-        ask_word(address, b"ruok", PROBE_TIMEOUT_S)
+        send_word(address, b"ruok", PROBE_TIMEOUT_S)
     except OSError as error:
         return not isinstance(error, ConnectionError | socket.gaierror)
     return False

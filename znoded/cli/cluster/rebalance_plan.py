@@ -14,11 +14,11 @@ from typing import NamedTuple
 #: Session categories, by what the session holds. Sessions of an earlier category are moved first.
 HOLDS = ("nothing", "ephemerals", "locks")
 #: A session with this score is no longer moved. Each close adds 1, and a reconnect to the same member adds 1 more.
-SCORE_MOST = 3
+MAX_SCORE = 3
 FIRST_STEP = 2
 #: A run is stuck after this many closes per other member without progress, spread over at least STUCK_STEPS steps.
-VAIN_CLOSES = 10
-VAIN_STEPS = 3
+STUCK_CLOSES = 10
+STUCK_STEPS = 3
 
 
 class Load(NamedTuple):
@@ -45,10 +45,10 @@ def excess(counts: Mapping[int, int], tolerance: float) -> dict[int, int]:
     return over if fullest > math.ceil(mean) else shares(over, lacking)
 
 
-def shares(wanted: Mapping[int, int], most: int) -> dict[int, int]:
+def shares(wanted: Mapping[int, int], limit: int) -> dict[int, int]:
     """Cut the per-member counts in `wanted` to a total of `limit`. Each unit goes to the largest remaining count."""
     left, taken = Counter(wanted), Counter[int]()
-    for _ in range(min(most, left.total())):
+    for _ in range(min(limit, left.total())):
         ((number, _count),) = left.most_common(1)
         left[number] -= 1
         taken[number] += 1
@@ -58,19 +58,19 @@ def shares(wanted: Mapping[int, int], most: int) -> dict[int, int]:
 class Plan:
     """Chooses the ZooKeeper connections that one rebalance run closes. Call `next_step` and `record_step` in turn."""
 
-    def __init__(self, tolerance: float, step_most: int, spares_ephemerals: bool) -> None:
+    def __init__(self, tolerance: float, max_step_size: int, spares_ephemerals: bool) -> None:
         #: Underloaded members to which no client has reconnected. Further balancing ignores these members.
         self.unreached: set[int] = set()
         self.closed_count = self.bounced_count = 0
         self.tolerance = tolerance
-        self.step_most = step_most
+        self.max_step_size = max_step_size
         self._holds = HOLDS[:1] if spares_ephemerals else HOLDS
-        self._step_size = min(FIRST_STEP, step_most)
+        self._step_size = min(FIRST_STEP, max_step_size)
         self._scores = Counter[str]()
         self._bounced: set[str] = set()
         self._reached: set[int | None] = set()
         self._best: dict[frozenset[int], float] = {}
-        self._vain_closes = self._vain_steps = 0
+        self._stuck_closes = self._stuck_steps = 0
 
     def next_step(self, loads: Mapping[int, Load]) -> dict[str, int]:
         """Return the sessions to disconnect next, each with its member's number; empty if nothing more can be done."""
@@ -79,9 +79,9 @@ class Plan:
             return {}
         mean = sum(counts.values()) / len(counts)
         self._note_progress(counts, mean)
-        offered = {number: self._in_order(loads[number].movable)[:count] for number, count in over.items()}
+        offered = {number: self._candidates(loads[number].movable)[:count] for number, count in over.items()}
         step = shares({number: len(sessions) for number, sessions in offered.items()}, self._step_size)
-        is_stuck = self._vain_closes >= VAIN_CLOSES * (len(counts) - 1) and self._vain_steps >= VAIN_STEPS
+        is_stuck = self._stuck_closes >= STUCK_CLOSES * (len(counts) - 1) and self._stuck_steps >= STUCK_STEPS
         if step and not is_stuck:
             return {session: number for number, count in step.items() for session in offered[number][:count]}
         unreached = {number for number, count in counts.items() if count < mean} - self._reached
@@ -91,17 +91,17 @@ class Plan:
         self._scores = Counter({each: self._scores[each] for each in self._bounced})
         return self.next_step(loads)
 
-    def moved(self, step: Mapping[str, int], back: Mapping[str, int | None]) -> None:
+    def record_step(self, step: Mapping[str, int], back: Mapping[str, int | None]) -> None:
         """Record the result of a step. `back` maps each reconnected session to its new member, or None for a proxy.
 
         Sessions of `step` that are not in `back` had already disconnected.
         """
-        self._vain_steps += 1
+        self._stuck_steps += 1
         self.closed_count += len(back)
         for session, source in step.items():
             self._scores[session] += 1
             # Clients that keep returning to the same member must not make the whole run look stuck.
-            self._vain_closes += session not in self._bounced
+            self._stuck_closes += session not in self._bounced
             if session in back and back[session] == source:
                 self._scores[session] += 1
                 self._bounced.add(session)
@@ -114,10 +114,10 @@ class Plan:
         spread, members = sum((count - mean) ** 2 for count in counts.values()), frozenset(counts)
         if spread < self._best.get(members, math.inf):
             if members in self._best:
-                self._step_size = min(2 * self._step_size, self.step_most)
+                self._step_size = min(2 * self._step_size, self.max_step_size)
             self._best[members] = spread
-            self._vain_closes = self._vain_steps = 0
+            self._stuck_closes = self._stuck_steps = 0
 
-    def _in_order(self, movable: Mapping[str, str]) -> Sequence[str]:
-        allowed = [each for each, holds in movable.items() if holds in self._holds and self._scores[each] < SCORE_MOST]
+    def _candidates(self, movable: Mapping[str, str]) -> Sequence[str]:
+        allowed = [each for each, holds in movable.items() if holds in self._holds and self._scores[each] < MAX_SCORE]
         return sorted(allowed, key=lambda each: (HOLDS.index(movable[each]), self._scores[each]))

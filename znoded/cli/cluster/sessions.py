@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import click
 
-from znoded.cli.cluster.cluster_view import look
+from znoded.cli.cluster.cluster_view import fetch_view
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options, connection_options
 from znoded.cli.connection.zk_client import Connection
@@ -34,7 +34,7 @@ def sessions(connection: Connection, session: str | None, as_json: bool) -> None
     found = [each for page in pages for each in page["sessions"]]
     unanswered = {name: why for page in pages for name, why in page.get("unanswered", {}).items()}
     if unanswered or any("unanswered" not in page for page in pages):
-        _ask_older_members(connection, admin, found)
+        _query_older_members(connection, admin, found)
     if any(each["address"] is None for each in found):
         for name, why in unanswered.items():
             warn(f"addresses may be missing: {name} {why}")
@@ -57,12 +57,12 @@ def _pages(admin: AdminClient, session: str | None) -> Iterator[Any]:
         query = {"after": page["sessions"][-1]["id"]}
 
 
-def _ask_older_members(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
+def _query_older_members(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
     """Fill in the client addresses of sessions at 0.5 members, which report addresses only through `cons`."""
     unknown = {each["id"]: each for each in found if each["address"] is None}
     numbers = {each["member"] for each in unknown.values()}
-    for member in look(connection, admin).members if unknown else ():
-        if member.number in numbers and member.address and member.figures and not member.is_surveyed:
+    for member in fetch_view(connection, admin).members if unknown else ():
+        if member.number in numbers and member.address and member.metrics and not member.is_surveyed:
             with suppress(OSError):
                 for address, session in _CONS_LINE.findall(connection.word(member.address, b"cons")):
                     if session in unknown:
@@ -83,8 +83,8 @@ def _row(session: Any) -> tuple[object, ...]:
 def expire_session(admin: AdminClient, session: str, as_json: bool) -> None:
     """Expire a SESSION (0x...), which frees its locks. Needs the operator token or the superuser."""
     query = urlencode({"id": session}, errors="replace")
-    answer = admin.json("POST", f"/sessions/expire?{query}", timeout_s=EXPIRE_TIMEOUT_S)
+    response = admin.json("POST", f"/sessions/expire?{query}", timeout_s=EXPIRE_TIMEOUT_S)
     if as_json:
-        print_json(answer)
+        print_json(response)
     else:
-        print_line(f"expired {answer['expired']}, which had {counted(answer['ephemeral_count'], 'ephemeral')}")
+        print_line(f"expired {response['expired']}, which had {counted(response['ephemeral_count'], 'ephemeral')}")

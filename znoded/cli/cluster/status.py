@@ -12,7 +12,7 @@ from typing import NamedTuple
 import click
 from rich.filesize import decimal
 
-from znoded.cli.cluster.address_checks import probed, published_at_hosts
+from znoded.cli.cluster.address_checks import probe_addresses, published_at_hosts
 from znoded.cli.cluster.cluster_view import (
     CellView,
     ClusterView,
@@ -20,10 +20,10 @@ from znoded.cli.cluster.cluster_view import (
     ProxyView,
     add_hosts_reasons,
     cells_of,
-    look,
+    failing_hosts,
+    fetch_view,
     proxies_of,
-    unreachable,
-    warn_of_outsiders,
+    warn_not_serving,
 )
 from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_loss, zone_summary
 from znoded.cli.connection.admin_client import AdminClient, AdminError
@@ -63,12 +63,12 @@ def upgrade_state(view: ClusterView) -> UpgradeState:
         too_late = any(0 < (each.count("feature_level_hold") or 0) < level for each in view.members)
         warning = f"the hold at {holders} is without effect; the feature level is {level}, and never goes down"
         return UpgradeState(level, "finalized", warning if too_late else "")
-    way_back = f"a rollback to znoded {first_release(level)} is possible"
+    rollback = f"a rollback to znoded {first_release(level)} is possible"
     if holders:
         finalize = "to finalize, restart without the hold, one server at a time"
-        return UpgradeState(level, "held", f"held at feature level {level} by {holders}, so {way_back}; {finalize}")
+        return UpgradeState(level, "held", f"held at feature level {level} by {holders}, so {rollback}; {finalize}")
     until = "only until all members are upgraded and connected"
-    return UpgradeState(level, "in progress", f"no member that answers has a hold, so {way_back} {until}")
+    return UpgradeState(level, "in progress", f"no member that answers has a hold, so {rollback} {until}")
 
 
 HEADINGS = (
@@ -103,25 +103,25 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     Without an admin listener it asks only the servers at --hosts, which may be ZooKeeper. If those are proxies, it
     exits with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
-    view, admin = _look(connection)
+    view, admin = _fetch_status(connection)
     warnings = health_warnings(view.servers, time.time())
-    warnings += probed(view.published or published_at_hosts(connection)).warnings()
+    warnings += probe_addresses(view.published or published_at_hosts(connection)).warnings()
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
     failed = [each for each in view.members if each.problem]
-    if advice := remedy(connection, "\n".join(each.problem for each in failed if each.is_unasked)):
+    if advice := remedy(connection, "\n".join(each.problem for each in failed if each.is_unreachable)):
         if connection.profile and not as_json and all("certificate" in each.problem for each in view.members):
             raise click.ClickException(f"cannot ask {failed[0].name}: {failed[0].problem}")
         warn(advice)
     all_serve = (leader is not None or view.has_only_proxies) and (
-        not failed or _are_unlisted(failed, connection, admin)
+        not failed or _are_outside_hosts(failed, connection, admin)
     )
     cells = cells_of(admin) if admin and view.has_only_proxies else []
     alarms = max(member.count("divergence_alarms") or 0 for member in view.members)
     is_sound = all_serve and not alarms and not any(cell.problem for cell in cells)
     is_healthy = is_sound and not any(map(_fault, view.members))
     exit_status = int(view.has_silent_outsider or not (is_healthy if strict else is_sound))
-    source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
+    source = leader if leader and leader.metrics else max(view.members, key=lambda member: len(member.metrics))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
     memory = {key: source.count(key) for key in _MEMORY}
@@ -170,27 +170,27 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     return exit_status
 
 
-def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
+def _fetch_status(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
     """Return the cluster view and the admin client that supplied it.
 
     If `--hosts` has only proxies or leads to no usable admin listener, return a view of those hosts and None.
     """
     named_by, cluster, admin = connection.named_by, connection.cluster, connection.admin
     try:
-        is_given = named_by is not NamedBy.HOSTS or admin.find(WORD_TIMEOUT_S).is_given
+        is_given = named_by is not NamedBy.HOSTS or admin.find(WORD_TIMEOUT_S).is_explicit
         members = [address for address, each in cluster.servers.items() if each.is_znoded and not each.is_proxy]
         if not is_given and not members:
-            return look(connection, None), None
-        view = look(connection, admin)
+            return fetch_view(connection, None), None
+        view = fetch_view(connection, admin)
     except (AdminError, click.BadParameter) as error:
         if named_by is not NamedBy.HOSTS:
             raise
-        view = look(connection, None)
+        view = fetch_view(connection, None)
         if any(each.cluster_id for each in cluster.servers.values()) and not (view.leader or view.has_only_proxies):
             warn(f"showing only --hosts, since {error.message}")
         return view, None
     if not is_given and view.term is None and view.own:
-        return _hosts_beside(view.own, connection), None
+        return _hosts_only_view(view.own, connection), None
     add_hosts_reasons(view, cluster.servers)
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
     former = _former_members(connection, view) if "hosts" in connection.from_profile else []
@@ -198,9 +198,11 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
     if connection.profile and "hosts" not in connection.from_profile:  # the user asks about these exact hosts
         members = [each for each in members if cluster.servers[each].has_leader]
     if has_hosts and not any(each.problem for each in view.members):
-        view.members += unreachable(connection, [each for each in connection.addresses if each not in members + former])
+        view.members += failing_hosts(
+            connection, [each for each in connection.addresses if each not in members + former]
+        )
     current = {address: each for address, each in cluster.servers.items() if address not in former}
-    warn_of_outsiders(current, {each.number for each in view.members if each.not_serving})
+    warn_not_serving(current, {each.number for each in view.members if each.not_serving})
     return view, admin
 
 
@@ -211,8 +213,8 @@ def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
     """
     path, servers = profile_path(connection.profile or ""), connection.cluster.servers
     former = [address for address, each in servers.items() if "was removed from the cluster" in each.not_serving]
-    is_of_init = path.is_file() and "--profile THIS_FILE" in read_text(str(path))
-    if is_of_init and view.leader and view.term and not any(each.is_proxy for each in servers.values()):
+    is_generated = path.is_file() and "--profile THIS_FILE" in read_text(str(path))
+    if is_generated and view.leader and view.term and not any(each.is_proxy for each in servers.values()):
         known = {each.peer_host for each in view.members}
         bundles = path.resolve().parent.glob("proxy-*/znoded.toml")
         proxies = "".join(read_text(str(each)) for each in bundles if os.access(each, os.R_OK))
@@ -223,9 +225,9 @@ def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
     return former
 
 
-def _hosts_beside(waiting: MemberView, connection: Connection) -> ClusterView:
+def _hosts_only_view(waiting: MemberView, connection: Connection) -> ClusterView:
     """Build a view of `--hosts` alone, for when the admin listener's member, `waiting`, has no member list."""
-    view = look(connection, None)
+    view = fetch_view(connection, None)
     addresses = [address for address, each in connection.cluster.servers.items() if each.member == waiting.number]
     for host in view.members:
         if host.address in addresses:
@@ -233,21 +235,21 @@ def _hosts_beside(waiting: MemberView, connection: Connection) -> ClusterView:
     return view
 
 
-def _are_unlisted(failed: list[MemberView], connection: Connection, admin: AdminClient | None) -> bool:
+def _are_outside_hosts(failed: list[MemberView], connection: Connection, admin: AdminClient | None) -> bool:
     """Return whether the failed members are all outside `--hosts`, and every server in `--hosts` is serving.
 
     A script may leave a member out of `--hosts` while that member is in maintenance.
     """
-    if admin is None or connection.named_by is not NamedBy.HOSTS or connection.profile or admin.find().is_given:
+    if admin is None or connection.named_by is not NamedBy.HOSTS or connection.profile or admin.find().is_explicit:
         return False
     serving = {address: each.member for address, each in connection.cluster.servers.items() if each.has_leader}
     if any(each.number in serving.values() or each.address in connection.addresses for each in failed):
         return False
-    return not any(unreachable(connection, [each for each in connection.addresses if serving.get(each) is None]))
+    return not any(failing_hosts(connection, [each for each in connection.addresses if serving.get(each) is None]))
 
 
 def _sizes(source: MemberView) -> Iterator[str]:
-    smallest_voter = ServerMetrics(source.name, source.figures).smallest_voter()
+    smallest_voter = ServerMetrics(source.name, source.metrics).smallest_voter()
     for name, key, setter in (("keyspace", "keyspace", ""), ("memory", "tree_memory", smallest_voter)):
         size, limit = source.count(f"{key}_bytes"), source.count(f"{key}_limit_bytes")
         if size is not None and limit:
@@ -293,7 +295,7 @@ def _print_reasons(reasons: Iterable[tuple[str, str | None]]) -> None:
 def _cells_headline(proxy: MemberView, cells: list[CellView], is_healthy: bool) -> str:
     served = sum(not cell.problem for cell in cells)
     health = "healthy" if is_healthy else "degraded" if served else "unavailable"
-    return f"{health}: proxy {proxy.figures['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
+    return f"{health}: proxy {proxy.metrics['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
 
 
 def _cell_row(cell: CellView) -> tuple[object, ...]:
@@ -315,8 +317,8 @@ def _proxy_headline(proxies: list[MemberView], is_healthy: bool) -> str:
     health = "healthy" if is_healthy else "degraded" if serving else "unavailable"
     if len(proxies) > 1:
         return f"{health}: {serving} of {len(proxies)} proxies serve"
-    figures = proxies[0].figures
-    name, upstream = figures.get("proxy_name", proxies[0].name), figures.get("proxy_upstream")
+    metrics = proxies[0].metrics
+    name, upstream = metrics.get("proxy_name", proxies[0].name), metrics.get("proxy_upstream")
     state = "does not serve" if not serving else f"follows {upstream}" if upstream else "serves"
     return f"{health}: proxy {name} {state}"
 
@@ -347,10 +349,10 @@ def why_unavailable(view: ClusterView) -> str:
     if (own := view.own) is None:
         return _why_no_host_leads(view.members)
     voters = [member for member in view.members if member.is_voter]
-    in_order, needed = sum(map(_can_vote, voters)), len(voters) // 2 + 1
+    can_vote, needed = sum(map(_can_vote, voters)), len(voters) // 2 + 1
     refusing = sum(not each.mode and HANDSHAKE_FAILS in each.problem for each in voters)
-    if own.mode and in_order + refusing < needed:
-        found = f"{in_order} of {counted(len(voters), 'voter')} in order"
+    if own.mode and can_vote + refusing < needed:
+        found = f"{can_vote} of {counted(len(voters), 'voter')} in order"
         return f"no quorum: {own.name} sees {found}, and {needed} are needed"
     return f"{own.name} is not serving: {own.not_serving}" if own.not_serving else "no leader"
 
@@ -362,27 +364,27 @@ def _can_vote(member: MemberView) -> bool:
 
 
 def _why_no_host_leads(hosts: list[MemberView]) -> str:
-    unasked = [each for each in hosts if each.is_unasked]
-    if len(unasked) == len(hosts):
-        first = max(unasked, key=lambda each: "certificate" in each.problem)
+    unreached = [each for each in hosts if each.is_unreachable]
+    if len(unreached) == len(hosts):
+        first = max(unreached, key=lambda each: "certificate" in each.problem)
         return f"no server could be asked, so the cluster's state is unknown: {first.name}: {first.problem}"
     if any(each.mode in ("follower", "observer") for each in hosts):
-        return "no leader among these servers: it is not in --hosts" + ", or could not be asked" * bool(unasked)
-    if refusing := next((each for each in unasked if "certificate" in each.problem), None):
+        return "no leader among these servers: it is not in --hosts" + ", or could not be asked" * bool(unreached)
+    if refusing := next((each for each in unreached if "certificate" in each.problem), None):
         return f"no leader among the servers that could be asked: {refusing.name}: {refusing.problem}"
-    first = next(each for each in hosts if not each.is_unasked)
+    first = next(each for each in hosts if not each.is_unreachable)
     return f"no leader among these servers: {first.name}: {first.problem}"
 
 
 def _reaches_quorum(view: ClusterView) -> bool:
     """Return whether the leader reaches a quorum. Assume so in a follower's view, which may lack the leader's links."""
     voters = [member for member in view.members if member.is_voter]
-    is_own_view = view.leader is not None and view.leader.number == view.asked
+    is_own_view = view.leader is not None and view.leader.number == view.queried
     return not is_own_view or sum(bool(member.mode) for member in voters) > len(voters) // 2
 
 
 def _row(member: MemberView) -> tuple[object, ...]:
-    figures, uptime_ms = member.figures, member.count("uptime")
+    metrics, uptime_ms = member.metrics, member.count("uptime")
     return (
         member.number,
         member.client,
@@ -391,17 +393,17 @@ def _row(member: MemberView) -> tuple[object, ...]:
         member.lag_entries,
         member.count("num_alive_connections"),
         member.count("watch_count"),
-        _latency(figures),
+        _latency(metrics),
         None if uptime_ms is None else rough_duration(uptime_ms // 1000),
-        f"znoded {member.release}" if member.release else figures.get("version", "").partition("-")[0][:24] or None,
+        f"znoded {member.release}" if member.release else metrics.get("version", "").partition("-")[0][:24] or None,
         _health(_fault(member), member.note),
     )
 
 
-def _latency(figures: dict[str, str]) -> str | None:
+def _latency(metrics: dict[str, str]) -> str | None:
     """Format the latency as "average/maximum" in ms. Older servers may round the maximum down below the average."""
     try:
-        average, maximum = float(figures["avg_latency"]), float(figures["max_latency"])
+        average, maximum = float(metrics["avg_latency"]), float(metrics["max_latency"])
         return f"{average:.1f}/{math.ceil(max(average, maximum))}"
     except (KeyError, ValueError, OverflowError):
         return None
@@ -421,7 +423,7 @@ def _fields(member: MemberView) -> dict[str, object]:
         "connections": member.count("num_alive_connections"),
         "watches": member.count("watch_count"),
         "uptime_ms": member.count("uptime"),
-        "version": member.figures.get("version"),
+        "version": member.metrics.get("version"),
         "znoded_version": member.release,
         "problem": member.problem or None,
         "note": member.note or None,

@@ -48,7 +48,7 @@ class _Source:
     report: Any = None
     error: str = ""
 
-    def ask(self, connection: Connection) -> None:
+    def fetch(self, connection: Connection) -> None:
         admin = connection.admin
         timeout_s = self.query["interval_ms"] / 1000 + TIMEOUT_S
         report = admin.json_if_found("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
@@ -58,15 +58,15 @@ class _Source:
             named["path"] = named["path"].removeprefix(connection.chroot) or "/"
         self.connection, self.report, self.error = connection, report, ""
 
-    def keep_asking(self) -> None:
+    def poll_forever(self) -> None:
         while True:
             try:
-                self.ask(self.connection)
+                self.fetch(self.connection)
             except click.ClickException as error:
                 self.error = error.message
                 time.sleep(1)
                 with suppress(click.ClickException):  # the cluster may have a new id, as after a recovery
-                    self.ask(self.connection.afresh())
+                    self.fetch(self.connection.fresh_copy())
 
 
 @click.command()
@@ -100,7 +100,7 @@ def top(
         "interval_ms": round(interval * 1000),
     }
     source = _Source(connection, query if depth is None else {**query, "depth": depth})
-    source.ask(connection)
+    source.fetch(connection)
     tree, path = PastTree(connection, connection.admin, None), checked_path(path)
     is_idle = not any(source.report["total"].values())
     absent = f"{path}: no such znode{path_hint(tree, path)}" if is_idle and is_missing(tree, path) else ""
@@ -154,7 +154,7 @@ def _missing(report: Any) -> list[str]:
 
 def _show_live(source: _Source, absent: str) -> None:
     """Show live reports until the user quits. `absent` is a "no such znode" warning, shown until the path has load."""
-    threading.Thread(target=source.keep_asking, daemon=True).start()
+    threading.Thread(target=source.poll_forever, daemon=True).start()
     sorts = {each[0]: each for each in SORTS}
     with suppress(KeyboardInterrupt), interrupted_by_sigterm(), full_screen() as screen:
         while True:
@@ -179,9 +179,9 @@ def _lines(report: Any, error: str, columns: int, height: int) -> list[Line]:
     paths, clients = _tables(report)
     if columns < NARROW_COLUMNS:
         clients = [[*row[:-3], row[-3] and row[-3][:NARROW_CELL], *row[-2:]] for row in clients]
-    room = max(4, height - len(lines) - 2)
-    paths = paths[: max(room // 2, room - len(clients))]
-    for table in (paths, clients[: room - len(paths)]):
+    free_rows = max(4, height - len(lines) - 2)
+    paths = paths[: max(free_rows // 2, free_rows - len(clients))]
+    for table in (paths, clients[: free_rows - len(paths)]):
         lines += [("", False), *((line, not index) for index, line in enumerate(_aligned(table)))]
     return lines
 

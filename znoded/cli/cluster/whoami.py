@@ -17,7 +17,7 @@ from znoded.common.addresses import Address
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.primitives import encode_int
 from znoded.tree.acl import SUPER
-from znoded.tree.tenants.policy import ASK_ROLES, MORE_ROLES, ROLES
+from znoded.tree.tenants.policy import MORE_ROLES, ROLES, ROLES_REQUEST
 
 
 @click.command()
@@ -55,7 +55,7 @@ def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
     roles: list[dict[str, str]] = []
     start: bytes | None = b"0"
     while start is not None:
-        page = who_am_i(connection, client, ASK_ROLES + encode_int(int(start)))
+        page = who_am_i(connection, client, ROLES_REQUEST + encode_int(int(start)))
         texts = ((role.decode(errors="replace"), path.decode(errors="replace")) for role, path in page)
         roles += [{"role": role, "path": path} for role, path in texts if role in ROLES]
         start = dict(page).get(MORE_ROLES)

@@ -86,7 +86,7 @@ class AdminClient:
         read: Callable[[Listener, HTTPResponse], T],
     ) -> T:
         failures: list[AdminError] = []
-        asked: set[object] = set()
+        tried: set[object] = set()
         is_change = method != "GET" and not path.startswith(REPEATABLE_POSTS)
         for (listener, cluster_id), connect_timeout_s in self._choices(min(timeout_s, self._timeout_s), failures):
             try:
@@ -97,9 +97,9 @@ class AdminClient:
             except AdminError as error:
                 failures.append(error)
                 continue
-            if (key := listener.url if server.member is None else server.member) in asked:
+            if (key := listener.url if server.member is None else server.member) in tried:
                 continue
-            asked.add(key)
+            tried.add(key)
             self._current = listener, cluster_id
             try:
                 response = listener.request(connection, method, path, body, timeout_s)
@@ -109,8 +109,8 @@ class AdminClient:
             except AdminError as error:
                 if not error.status and is_change:
                     raise AdminError(f"{error.message}; the change may have been made") from error
-                is_proxy = error.status == HTTPStatus.MISDIRECTED_REQUEST and not listener.is_given
-                if error.status in REFUSALS and listener.has_token and (failures or not listener.is_given):
+                is_proxy = error.status == HTTPStatus.MISDIRECTED_REQUEST and not listener.is_explicit
+                if error.status in REFUSALS and listener.has_token and (failures or not listener.is_explicit):
                     message = f"{error.message}; an operator token is good only at its own member"
                     failures.append(AdminError(message, error.status, error.code))
                 elif error.status in (0, HTTPStatus.SERVICE_UNAVAILABLE) or is_proxy:

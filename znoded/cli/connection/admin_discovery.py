@@ -39,7 +39,7 @@ class AdminDiscovery:
         self,
         *,
         cluster: Discovery,
-        given: Sequence[Listener],
+        explicit: Sequence[Listener],
         named_by: NamedBy,
         token_member: int | None,
         listener_at: Callable[[str], Listener],
@@ -47,7 +47,7 @@ class AdminDiscovery:
         open_session: OpenSession,
     ) -> None:
         self._cluster = cluster
-        self._given = given
+        self._explicit = explicit
         self._named_by = named_by
         self._token_member = token_member
         self._listener_at = listener_at
@@ -63,11 +63,11 @@ class AdminDiscovery:
         slow: dict[Future[Server], Listener] = {}
         second_best: list[tuple[tuple[bool, ...], Listener, str]] = []
 
-        def judged(answers: Iterable[Future[Server]]) -> Iterator[tuple[Listener, str]]:
-            for answer in answers:
-                listener = slow.pop(answer)
+        def select_best(futures: Iterable[Future[Server]]) -> Iterator[tuple[Listener, str]]:
+            for future in futures:
+                listener = slow.pop(future)
                 try:
-                    drawbacks = self._drawbacks(listener, server := answer.result())
+                    drawbacks = self._drawbacks(listener, server := future.result())
                 except AdminError as error:
                     failures.append(error)
                     continue
@@ -76,11 +76,11 @@ class AdminDiscovery:
                 else:
                     yield listener, server.cluster_id
 
-        def prompt(listeners: Iterable[Listener]) -> Iterator[Future[Server]]:
-            answers = {in_background(partial(_identity, each, timeout_s)): each for each in listeners}
-            slow.update(answers)
+        def probe(listeners: Iterable[Listener]) -> Iterator[Future[Server]]:
+            futures = {in_background(partial(_identity, each, timeout_s)): each for each in listeners}
+            slow.update(futures)
             deadline_s = time.monotonic() + DIAGNOSIS_TIMEOUT_S
-            return (each for each in answers if wait([each], deadline_s - time.monotonic()).done)
+            return (each for each in futures if wait([each], deadline_s - time.monotonic()).done)
 
         def remaining() -> Iterator[tuple[Listener, str]]:
             second_best.sort(key=lambda each: each[0])
@@ -88,17 +88,17 @@ class AdminDiscovery:
                 yield second_best.pop(0)[1:]
 
         if self._named_by in (NamedBy.HOSTS, NamedBy.BOTH):
-            self._cluster.ask_hosts(timeout_s if self._named_by is NamedBy.HOSTS else DIAGNOSIS_TIMEOUT_S)
-        yield from list(judged(prompt(self._given)))  # compare all their cluster ids before using any
+            self._cluster.query_hosts(timeout_s if self._named_by is NamedBy.HOSTS else DIAGNOSIS_TIMEOUT_S)
+        yield from list(select_best(probe(self._explicit)))  # compare all their cluster ids before using any
         if self._named_by is not NamedBy.ADMIN:
-            self._cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S if second_best else end_s - time.monotonic())
-        yield from judged(prompt(self._announced()))
+            self._cluster.query_hosts(DIAGNOSIS_TIMEOUT_S if second_best else end_s - time.monotonic())
+        yield from select_best(probe(self._advertised_listeners()))
         yield from remaining()
-        for answer in as_completed(list(slow)):
-            yield from judged([answer])
+        for future in as_completed(list(slow)):
+            yield from select_best([future])
             yield from remaining()
 
-    def _announced(self) -> Iterator[Listener]:
+    def _advertised_listeners(self) -> Iterator[Listener]:
         """Yield the admin listeners that the servers advertise, starting with servers that have a leader."""
         sources = sorted(self._cluster.sources.values(), key=lambda each: each.is_proxy)
         servers = sorted([*sources, *self._cluster.members], key=lambda each: not each.has_leader)
@@ -109,18 +109,18 @@ class AdminDiscovery:
     def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
         """Check a listener, and return its drawbacks as a sort key, worst first. Raise AdminError if it is unusable."""
         cluster = self._cluster
-        names_cluster = listener.is_given and self._named_by is not NamedBy.HOSTS
+        names_cluster = listener.is_explicit and self._named_by is not NamedBy.HOSTS
         try:
             is_proven = self._is_proven(listener, server, names_cluster)
         except OtherCluster as error:
             if names_cluster and self._named_by is not NamedBy.DEFAULTS:
                 raise
-            if listener.is_given and not names_cluster:
+            if listener.is_explicit and not names_cluster:
                 warn(f"not using {listener.url}: it belongs to another cluster than the hosts")
-                self._given = [each for each in self._given if each is not listener]
+                self._explicit = [each for each in self._explicit if each is not listener]
             raise AdminError(error.message) from error
         is_vouched = not server.cluster_id and is_vouched_for(listener, cluster.servers, self._token_member is not None)
-        origin = Origin.NAMED if names_cluster else Origin.GIVEN if listener.is_given else Origin.DISCOVERED
+        origin = Origin.NAMED if names_cluster else Origin.GIVEN if listener.is_explicit else Origin.DISCOVERED
         proof = Proof.CERTAIN if is_proven else Proof.VOUCHED if is_vouched else Proof.NONE
         verdict = trust(origin, proof, bool(cluster.pinned_id), self._plain_http(listener))
         if verdict is Trust.REFUSED:
@@ -129,7 +129,7 @@ class AdminDiscovery:
             listener.authorization = ""
         if is_proven and listener.url not in cluster.sources and not cluster.members:
             cluster.add(listener.url, _describe(listener, server))
-        if listener.is_given and (server.is_proxy or (self._named_by is NamedBy.ADMIN and len(self._given) == 1)):
+        if listener.is_explicit and (server.is_proxy or (self._named_by is NamedBy.ADMIN and len(self._explicit) == 1)):
             return ()  # the user wants this server's view
         return not is_proven, self._token_member not in (None, server.member), not server.has_leader
 

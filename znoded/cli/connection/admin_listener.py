@@ -25,7 +25,7 @@ from znoded.cli.output import printable
 from znoded.common.addresses import Address
 
 DEFAULT_URL = "http://127.0.0.1:8080"
-MAX_ANSWER_BYTES = 1 << 24
+MAX_RESPONSE_BYTES = 1 << 24
 TIMEOUT_S = 10.0
 #: POST routes that, like a GET, are safe to retry when no response arrives.
 REPEATABLE_POSTS = ("/znode/counters", "/rebalance/count", "/tenant-move/")
@@ -50,7 +50,7 @@ class Listener:
         self, url: str, authorization: str | None, tls: Sequence[TlsSettings], option: str, timeout_s: float = TIMEOUT_S
     ) -> None:
         """Parse `url`, whose scheme is optional, or raise click.BadParameter. The `tls` settings are tried in order."""
-        self.is_given, self._option = bool(option), option or "--admin"
+        self.is_explicit, self._option = bool(option), option or "--admin"
         try:
             parts = urlsplit(url if "://" in url else f"http://{url}")
             self._port = parts.port
@@ -89,7 +89,7 @@ class Listener:
                 connection = HTTPSConnection(self.host, self._port, timeout=timeout_s, context=tls.context())
             try:
                 with self._send(connection, "GET", "/cluster/id", None, {}) as response:
-                    return connection, parse_server(response.read(MAX_ANSWER_BYTES), self.host) or Server()
+                    return connection, parse_server(response.read(MAX_RESPONSE_BYTES), self.host) or Server()
             except BaseException:
                 connection.close()
                 raise
@@ -126,7 +126,7 @@ class Listener:
         if connection.sock is None:
             connection.connect()
         connection.sock.settimeout(connection.timeout)
-        if not self.is_given:  # the server's DNS rebinding check accepts any IP address, but not any name
+        if not self.is_explicit:  # the server's DNS rebinding check accepts any IP address, but not any name
             headers["Host"] = str(Address(*connection.sock.getpeername()[:2]))
         connection.request(method, self._prefix + path, body, headers)
         if method == "GET" or path.startswith(REPEATABLE_POSTS):
@@ -151,7 +151,7 @@ class Listener:
     def decode(self, response: HTTPResponse, path: str) -> Any:
         """Read and close a response, and return its decoded JSON. Raises AdminError."""
         with self._errors(path), closing(response):
-            return json.loads(response.read(MAX_ANSWER_BYTES))
+            return json.loads(response.read(MAX_RESPONSE_BYTES))
 
     def _ticket(self) -> str:
         from znoded.access.kerberos import KerberosFailure, negotiate_header
@@ -180,7 +180,7 @@ class Listener:
             return f"; {cause}"
         if isinstance(error, ssl.SSLError):
             return f"; {option}-cert gives a client certificate, if it requires one"
-        if not self.is_given:
+        if not self.is_explicit:
             return ""
         may_need_tls = not self.has_tls and isinstance(error, ConnectionResetError | BadStatusLine)
         return (

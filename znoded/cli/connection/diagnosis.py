@@ -7,30 +7,30 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from znoded.cli.connection.kazoo_handler import CLOSED, Problems, cause_in
+from znoded.cli.connection.kazoo_handler import CLOSED, ConnectErrors, cause_in
 from znoded.cli.connection.servers import parse_server
 from znoded.cli.output import printable
 from znoded.common.addresses import Address
-from znoded.common.word_client import ASK_MEMBERS, ask_word
+from znoded.common.word_client import MEMBERS_REQUEST, send_word
 
 DIAGNOSIS_TIMEOUT_S = 2.0
 NEEDS_TLS = "this port requires TLS; give --tls or --tls-ca"
 NOT_SERVING = "it is not serving"
 
 
-def connect_causes(addresses: list[Address], problems: Problems, context: ssl.SSLContext | None) -> str:
+def connect_causes(addresses: list[Address], problems: ConnectErrors, context: ssl.SSLContext | None) -> str:
     """Return a message that explains why Kazoo cannot open a session at these hosts."""
     seen = {each: problems.unresolved.get(each.host) or problems.causes.get(each, "no answer") for each in addresses}
-    return _explained(seen, context)
+    return _explain_all(seen, context)
 
 
 def failure_causes(failures: dict[Address, BaseException], context: ssl.SSLContext | None) -> str:
     """Return a message that explains why these hosts did not answer a four-letter word."""
     seen = {each: cause_in(str(getattr(error, "strerror", None) or error)) for each, error in failures.items()}
-    return _explained(seen, context)
+    return _explain_all(seen, context)
 
 
-def _explained(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
+def _explain_all(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
     """Diagnose each host, and return `HOST:PORT,...: cause; ...`. "Not serving", the likeliest cause, comes first."""
 
     def cause(address: Address) -> str:
@@ -44,11 +44,11 @@ def _explained(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
     return printable("; ".join(f"{','.join(hosts[text])}: {text}" for text in texts))
 
 
-def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | None) -> str:
+def diagnosis(address: tuple[str, int], symptom: str, context: ssl.SSLContext | None) -> str:
     """Probe a port with `srvr`, and return the likely cause of `symptom`. Servers drop clients without a reason."""
     answer = ""
     try:
-        answer = ask_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S, context)
+        answer = send_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S, context)
     except TimeoutError:
         with suppress(OSError):  # a TLS server waits for more than four bytes
             if not context and _speaks_tls(address):
@@ -60,22 +60,22 @@ def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | Non
     if "not currently serving" in answer or "Mode: read-only" in answer:
         return why_not_serving(address, context)
     if "not in the whitelist" in answer:
-        return f"{seen}, and does not allow srvr, which would tell why (see its log)"
+        return f"{symptom}, and does not allow srvr, which would tell why (see its log)"
     if "Mode: " in answer:
         causes = "no quorum, a connection limit, a required login, or older data than this client has seen"
-        return f"{seen}, although it runs: {causes} (see its log)"
+        return f"{symptom}, although it runs: {causes} (see its log)"
     with suppress(OSError):
-        if context and ask_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S):
+        if context and send_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S):
             return "this port does not use TLS; leave out the TLS options"
         if not context and _speaks_tls(address):
             return NEEDS_TLS
-    return f"{seen}: not a client port, a connection limit, or a refused client certificate (see its log)"
+    return f"{symptom}: not a client port, a connection limit, or a refused client certificate (see its log)"
 
 
 def why_not_serving(address: tuple[str, int], context: ssl.SSLContext | None) -> str:
     """Ask a server why it is not serving. ZooKeeper, znoded up to 0.6.0 and servers that forbid `conf` do not say."""
     with suppress(OSError):
-        server = parse_server(ask_word(address, ASK_MEMBERS, DIAGNOSIS_TIMEOUT_S, context).encode(), address[0])
+        server = parse_server(send_word(address, MEMBERS_REQUEST, DIAGNOSIS_TIMEOUT_S, context).encode(), address[0])
         if server and server.not_serving:
             return f"{NOT_SERVING}: {server.not_serving}"
     return f"{NOT_SERVING}: no quorum, or it is still starting or catching up (see its log)"

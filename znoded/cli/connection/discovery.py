@@ -10,11 +10,11 @@ from contextlib import suppress
 from functools import partial
 
 from znoded.cli.connection.old_releases import check_by_probe
-from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_server
+from znoded.cli.connection.servers import Dial, OtherCluster, Server, query_server
 from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.output import warn
 from znoded.common.addresses import Address
-from znoded.common.word_client import ASK_IDENTITY, ASK_MEMBERS, connect
+from znoded.common.word_client import IDENTITY_REQUEST, MEMBERS_REQUEST, connect
 from znoded.process.threads import in_background
 
 #: How long to wait for the other hosts after the first has answered.
@@ -37,7 +37,7 @@ class Discovery:
         self.recognized: set[Address] = set()
         #: The replacement cluster, if the latest connection was allowed only because rediscovery found that cluster.
         self._successor: Discovery | None = None
-        self._answers: dict[Address, Future[Server]] = {}
+        self._queries: dict[Address, Future[Server]] = {}
 
     @property
     def cluster_id(self) -> str:
@@ -68,37 +68,37 @@ class Discovery:
         self.check(name, server)
         self.sources = self.sources | {name: server}  # copy on write, since Kazoo's thread reads the dict
 
-    def ask_hosts(self, wait_s: float) -> None:
+    def query_hosts(self, wait_s: float) -> None:
         """Query all hosts in parallel for their identity, unless a host has already answered. Raises OtherCluster."""
         if not self.servers:
-            if all(each.done() and each.exception() for each in self._answers.values()):
-                self._answers = {each: in_background(partial(self._ask, each, self._tls())) for each in self._hosts}
-            answers = self._answers.values()
+            if all(each.done() and each.exception() for each in self._queries.values()):
+                self._queries = {each: in_background(partial(self._query, each, self._tls())) for each in self._hosts}
+            answers = self._queries.values()
             with suppress(TimeoutError):
                 if any(not each.exception() for each in as_completed(answers, min(wait_s, self._timeout_s))):
                     wait(answers, STRAGGLER_WAIT_S)
-        for address, server in without_remnants(_answered(self._answers), len(self._hosts)).items():
+        for address, server in without_remnants(_successful_results(self._queries), len(self._hosts)).items():
             self.add(str(address), server)
         for address, server in self.servers.items():
             with suppress(OSError):
                 dial = partial(connect, address, self._timeout_s, self._tls(), address.host)
                 check_by_probe(address, server, dial, self.cluster_id)
 
-    def _ask(self, address: Address, tls: ssl.SSLContext | None) -> Server:
+    def _query(self, address: Address, tls: ssl.SSLContext | None) -> Server:
         """Query all IP addresses of a host, and return the first identity. One name may resolve to all members."""
-        places = {Address(str(each[4][0]), address.port) for each in socket.getaddrinfo(*address)}
-        dials = (partial(connect, each, self._timeout_s, tls, address.host) for each in places)
-        answers = [in_background(partial(ask_server, dial, address.host, ASK_MEMBERS)) for dial in dials]
+        resolved = {Address(str(each[4][0]), address.port) for each in socket.getaddrinfo(*address)}
+        dials = (partial(connect, each, self._timeout_s, tls, address.host) for each in resolved)
+        answers = [in_background(partial(query_server, dial, address.host, MEMBERS_REQUEST)) for dial in dials]
         return next((each for each in as_completed(answers) if not each.exception()), answers[0]).result()
 
     def recognize(self, address: Address) -> None:
         """Query an advertised client port, and remember it if it reports this cluster's id. Raises OSError."""
-        if address not in self.recognized and self._ask(address, self._tls()).cluster_id == self.cluster_id:
+        if address not in self.recognized and self._query(address, self._tls()).cluster_id == self.cluster_id:
             self.recognized.add(address)
 
     def failures(self) -> dict[Address, BaseException]:
         """Return the error of each queried host that has not answered."""
-        silent = {address: each for address, each in self._answers.items() if address not in self.servers}
+        silent = {address: each for address, each in self._queries.items() if address not in self.servers}
         return {address: (each.done() and each.exception()) or TimeoutError() for address, each in silent.items()}
 
     def verify(self, address: Address, dial: Dial, rediscover: Callable[[Address], Discovery | None] | None) -> None:
@@ -109,7 +109,7 @@ class Discovery:
         self._successor = None
         if not self.cluster_id:
             return
-        server = ask_server(dial, address.host, ASK_IDENTITY)
+        server = query_server(dial, address.host, IDENTITY_REQUEST)
         try:
             self.check(str(address), server)
             check_by_probe(address, server, dial, self.cluster_id)
@@ -127,7 +127,7 @@ class Discovery:
         """Switch to the replacement cluster, if any, once it accepts the session. Until then the old one may return."""
         if found := self._successor:
             old_id = self.cluster_id
-            self.pinned_id, self.sources, self._answers = found.pinned_id, found.sources, found._answers
+            self.pinned_id, self.sources, self._queries = found.pinned_id, found.sources, found._queries
             warn(f"cluster {self.cluster_id or 'without an id'} has replaced cluster {old_id}")
 
 
@@ -138,7 +138,7 @@ def without_remnants(answers: dict[Address, Server], host_count: int) -> dict[Ad
     return kept if 2 * (len(answers) - len(kept)) < host_count else answers
 
 
-def _answered(answers: dict[Address, Future[Server]]) -> dict[Address, Server]:
+def _successful_results(answers: dict[Address, Future[Server]]) -> dict[Address, Server]:
     return {address: each.result() for address, each in answers.items() if each.done() and not each.exception()}
 
 

@@ -85,9 +85,9 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         self._silent_handshakes = 0 if ready[0] else self._silent_handshakes + 1
         return ready
 
-    def _handshake_s(self, most_s: float) -> float:
+    def _handshake_s(self, max_s: float) -> float:
         """Return the handshake timeout. It doubles with a timeout at any host, since a slow leader delays all hosts."""
-        return doubled(FIRST_CONNECT_TIMEOUT_S, self._silent_handshakes, most_s) if self._host_count > 1 else most_s
+        return doubled(FIRST_CONNECT_TIMEOUT_S, self._silent_handshakes, max_s) if self._host_count > 1 else max_s
 
     def spawn(self, function: Callable[..., object], *arguments: object, **options: object) -> Any:
         """Run `function` on a thread, suppressing Kazoo's errors. `ConnectErrors` already has them from the log."""
@@ -136,7 +136,7 @@ class _Result(AsyncResult):  # type: ignore[misc]
         return super().get(block, timeout)
 
 
-class Problems(logging.Handler):
+class ConnectErrors(logging.Handler):
     """A log handler that collects the causes of connection and login failures from Kazoo's log."""
 
     def __init__(self, handler: Handler) -> None:

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import click
 
 from znoded.cli.connection.admin_listener import AdminError, Listener
-from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_port
+from znoded.cli.connection.servers import Dial, OtherCluster, Server, query_port
 from znoded.cli.output import session_text
 from znoded.common.addresses import Address, is_loopback
 from znoded.common.kazoo_types import KazooLike
@@ -21,9 +21,9 @@ FIRST_WITH_PROBE = (0, 4, 0)
 def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str) -> None:
     """Probe an old release's client port, and raise OtherCluster if it does not know `cluster_id`. Raises OSError."""
     if cluster_id and server.release >= FIRST_WITH_PROBE:
-        from znoded.server.cluster_probe import question_for
+        from znoded.server.cluster_probe import probe_request
 
-        if b"\nMode: " in ask_port(dial, question_for(cluster_id)):
+        if b"\nMode: " in query_port(dial, probe_request(cluster_id)):
             raise OtherCluster(f"the other options (cluster {cluster_id})", str(address))
 
 

@@ -85,14 +85,14 @@ def given_flags(context: click.Context | None = None) -> dict[str, Any]:
     return flags
 
 
-def _keep(context: click.Context, option: click.Parameter, value: object) -> None:
+def _store_flag(context: click.Context, option: click.Parameter, value: object) -> None:
     if value not in (None, False, ()):
         given_flags(context)[str(option.name)] = value
 
 
 def connection_flags(*left_out: str) -> Callable[[Any], Any]:
     """Return a decorator that adds the connection flags to a command or group. `given_flags` returns their values."""
-    option = partial(click.option, cls=ConnectionOption, expose_value=False, callback=_keep)
+    option = partial(click.option, cls=ConnectionOption, expose_value=False, callback=_store_flag)
     options = []
     for name, (text, settings) in zip(FLAGS, _OPTIONS.values(), strict=True):
         if name in ("profile", "auth", *_ADDRESSES):
@@ -133,8 +133,8 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
     rest = {key: value for key, value in stored.items() if key not in logins}
     anonymous = Connection(**_overlaid(rest, flags), named_by=connection.named_by)
     own = Connection(**rest, named_by=_named_by(rest))
-    cluster_id = own.ask_cluster_id()
-    proof = Proof.CERTAIN if cluster_id and cluster_id == anonymous.ask_cluster_id() else Proof.NONE
+    cluster_id = own.query_cluster_id()
+    proof = Proof.CERTAIN if cluster_id and cluster_id == anonymous.query_cluster_id() else Proof.NONE
     if trust(Origin.OUTSIDE_PROFILE, proof, is_pinned=False) is Trust.LOGIN:
         return replace(connection, cluster_id=cluster_id, profile_cluster=own)
     warn(f"not sending the login of profile {name}: the flags may name a different cluster; --auth gives a login")
@@ -152,20 +152,20 @@ def _overlaid(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, A
 
 def _named_by(*sources: Mapping[str, Any]) -> NamedBy:
     for source in sources:
-        if given := {each for each in _ADDRESSES if source.get(each) is not None}:
-            return NamedBy.BOTH if given == _ADDRESSES else NamedBy.HOSTS if "hosts" in given else NamedBy.ADMIN
+        if present := {each for each in _ADDRESSES if source.get(each) is not None}:
+            return NamedBy.BOTH if present == _ADDRESSES else NamedBy.HOSTS if "hosts" in present else NamedBy.ADMIN
     return NamedBy.DEFAULTS
 
 
-def by_hosts(connection: Connection) -> Connection:
+def prefer_hosts(connection: Connection) -> Connection:
     """Return the connection for a session-only command, preferring the hosts, even the default, to ZNODED_ADMIN."""
     if not (connection.is_admin_variable and connection.admin_urls):
         return connection
-    hosts, is_found = connection.afresh(named_by=NamedBy.HOSTS), False
+    hosts, is_found = connection.fresh_copy(named_by=NamedBy.HOSTS), False
     if not connection.is_named_by_admin_variable:
         return hosts
     with suppress(OtherCluster):  # the hosts may not match --data-dir or --cluster-id
-        hosts.ask_cluster_id()
+        hosts.query_cluster_id()
     if not hosts.cluster.servers:
         return connection
     with suppress(OtherCluster):
@@ -178,7 +178,7 @@ def by_hosts(connection: Connection) -> Connection:
     return hosts
 
 
-def by_admin(connection: Connection) -> Connection:
+def prefer_admin(connection: Connection) -> Connection:
     """Return the connection for an admin-only command, preferring ZNODED_ADMIN or `--data-dir` to ZNODED_HOSTS."""
     is_hosts_variable = connection.hosts and connection.is_admin_variable and "hosts" not in given_flags()
     if is_hosts_variable and (connection.admin_urls or connection.token_dir):
@@ -186,7 +186,7 @@ def by_admin(connection: Connection) -> Connection:
             connection.admin.find()
         except (AdminError, OtherCluster) as error:
             named_by = NamedBy.ADMIN if connection.admin_urls else NamedBy.DEFAULTS
-            connection = connection.afresh(hosts=None, named_by=named_by)
+            connection = connection.fresh_copy(hosts=None, named_by=named_by)
             if not connection.admin_if_found():
                 raise
             warn(f"using {connection.admin.url} and not ZNODED_HOSTS: {error.message}")
@@ -211,7 +211,7 @@ def session_options(command: Command) -> Command:
     @connection_options
     @wraps(command)
     def with_hosts(connection: Connection, **others: Any) -> int | None:
-        return command(connection=by_hosts(connection), **others)
+        return command(connection=prefer_hosts(connection), **others)
 
     return with_hosts
 
@@ -222,7 +222,7 @@ def admin_options(command: Command) -> Command:
     @connection_options
     @wraps(command)
     def with_client(connection: Connection, **others: Any) -> int | None:
-        return command(admin=by_admin(connection).admin, **others)
+        return command(admin=prefer_admin(connection).admin, **others)
 
     return with_client
 
@@ -235,7 +235,7 @@ def _complete_path(context: click.Context, _parameter: click.Parameter, typed: s
     parent, _, start = typed.rpartition("/")
     try:
         with redirect_stderr(io.StringIO()):  # a warning would garble the line being typed
-            connection = by_hosts(connection_of(given_flags(context) | {"timeout_s": 2.0}))
+            connection = prefer_hosts(connection_of(given_flags(context) | {"timeout_s": 2.0}))
         with connection.open() as client:
             names = connection.result(client.get_children_async(checked_path(parent or "/")))
     except click.ClickException:

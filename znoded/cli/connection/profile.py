@@ -68,13 +68,13 @@ def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, An
 
 def _server_profile(config: Any, directory: Path) -> dict[str, object]:
     """Derive a profile for connecting to a server from that server's configuration. Raises ValueError or OSError."""
-    from znoded.config.values import places_of  # imported late: these modules load slowly
+    from znoded.config.values import bind_addresses  # imported late: these modules load slowly
     from znoded.net.tls.certificate_hosts import host_names
     from znoded.net.tls.key_stores import pem_certificates
 
     try:
         tls = config["client"]["tls"]
-        port, interface = places_of(tls["listen"])[0]
+        port, interface = bind_addresses(tls["listen"])[0]
         names = host_names(next(pem_certificates((directory / tls["certificate"]).read_bytes())))
         own = config.get("cluster", {}).get("members", {}).get(str(config.get("member")), {})
         named = host_of(own.get("peer") or config.get("proxy", {}).get("name", ""))
@@ -95,9 +95,9 @@ def is_installed_default(default: Address) -> bool:
     with suppress(ValueError, LookupError, TypeError, OSError):
         config: Any = read_tables(INSTALLED)
         _server_profile(config, Path(INSTALLED).parent)
-        from znoded.config.values import places_of  # slow, so only where a server is installed
+        from znoded.config.values import bind_addresses  # slow, so only where a server is installed
 
-        if any(place.port == default.port for place in places_of(config["client"]["listen"])):
+        if any(place.port == default.port for place in bind_addresses(config["client"]["listen"])):
             return False
         with suppress(ConnectionRefusedError), socket.create_connection(default, DIAGNOSIS_TIMEOUT_S):
             return False

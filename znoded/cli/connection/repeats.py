@@ -79,12 +79,12 @@ def wait_for_reconnect(connection: Connection, client: KazooLike) -> None:
         time.sleep(0.02)
 
 
-def when_available(connection: Connection, ask: Callable[[], T]) -> T:
+def when_available(connection: Connection, request: Callable[[], T]) -> T:
     """Return the result of an admin read, retrying until the timeout while it gets a 503, as during an election."""
     deadline_s = time.monotonic() + connection.timeout_s
     while True:
         try:
-            return ask()
+            return request()
         except AdminError as error:
             if error.status != HTTPStatus.SERVICE_UNAVAILABLE or time.monotonic() >= deadline_s:
                 raise

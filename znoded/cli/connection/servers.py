@@ -14,8 +14,8 @@ import click
 
 from znoded.cli.output import printable
 from znoded.common.addresses import Address, is_ip_address
-from znoded.common.feature_level import release_in
-from znoded.common.word_client import answer_parts
+from znoded.common.feature_level import parse_release
+from znoded.common.word_client import response_chunks
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
@@ -101,18 +101,18 @@ def _from_entry(entry: Any, host: str) -> Server:
     )
 
 
-def ask_server(dial: Dial, host: str, question: bytes) -> Server:
+def query_server(dial: Dial, host: str, request: bytes) -> Server:
     """Query a client port for the server's identity. ZooKeeper and znoded 0.5 answer as to `srvr`. Raises OSError."""
     # Retry once: a member that loses its leader closes all connections, even while it gathers this response.
-    answer = ask_port(dial, question) or ask_port(dial, question)
-    if server := parse_server(answer, host):
+    response = query_port(dial, request) or query_port(dial, request)
+    if server := parse_server(response, host):
         return server
-    has_leader = b"\nMode: " in answer
-    release = release_in(answer)
+    has_leader = b"\nMode: " in response
+    release = parse_release(response)
     if has_leader and not release:
         return Server(is_zookeeper=True)
-    lines = ask_port(dial, b"envi").decode(errors="replace").splitlines()
-    if not answer and not lines:
+    lines = query_port(dial, b"envi").decode(errors="replace").splitlines()
+    if not response and not lines:
         raise ConnectionResetError(0, "connection broken")
     environment = dict(line.partition("=")[::2] for line in lines)
     listeners, path = {}, ""
@@ -130,10 +130,10 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     )
 
 
-def ask_port(dial: Dial, question: bytes) -> bytes:
+def query_port(dial: Dial, request: bytes) -> bytes:
     """Send a request to a client port, and read until EOF or a reset. ZooKeeper resets if it has unread bytes."""
-    answer = bytearray()
+    response = bytearray()
     with dial() as stream, suppress(ConnectionError):
-        for part in answer_parts(stream, question, stream.gettimeout() or 0):
-            answer += part
-    return bytes(answer)
+        for part in response_chunks(stream, request, stream.gettimeout() or 0):
+            response += part
+    return bytes(response)

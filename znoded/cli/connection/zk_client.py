@@ -28,7 +28,7 @@ from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listene
 from znoded.cli.connection.credentials import authorization_of, operator_token, token_owner
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NOT_SERVING, connect_causes, failure_causes
 from znoded.cli.connection.discovery import Discovery
-from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems, dialled_by
+from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, ConnectErrors, Handler, dialled_by
 from znoded.cli.connection.old_releases import session_route
 from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.tls_settings import Store, TlsSettings
@@ -38,7 +38,7 @@ from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.addresses import Address, is_loopback
 from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.common.login_schemes import DIGEST, OPERATOR, SASL
-from znoded.common.word_client import ask_word
+from znoded.common.word_client import send_word
 from znoded.process.threads import in_background
 from znoded.tree.moves.state import NOTICES, Phase
 from znoded.tree.paths import check_path
@@ -52,7 +52,7 @@ WORD_TIMEOUT_S = 3.0
 #: How often a long-running command diagnoses an outage while it is disconnected.
 OUTAGE_NOTICE_S = 10
 #: Connecting fails early after this many refusals in total, once every host has failed.
-REFUSALS_PER_HOST = 4
+MAX_REFUSALS = 4
 #: Requests in flight at once.
 WINDOW = 128
 CONNECTION_LOST = (exceptions.ConnectionLoss, exceptions.SessionExpiredError, exceptions.SessionMovedError)
@@ -96,7 +96,7 @@ def failure(path: str, error: BaseException) -> RequestFailed:
 
 
 @contextmanager
-def about(path: str) -> Iterator[None]:
+def errors_for(path: str) -> Iterator[None]:
     """Convert Kazoo's errors in the block into RequestFailed, with a one-line message that names `path`."""
     try:
         yield
@@ -153,15 +153,15 @@ class Connection:
     @property
     def addresses(self) -> list[Address]:
         """Each host and port of `hosts`."""
-        return [Address(*each) for each in self._parsed()[0]]
+        return [Address(*each) for each in self._parse_hosts()[0]]
 
     @cached_property
     def chroot(self) -> str:
         """The chroot at the end of `hosts`; empty if there is none."""
-        chroot = checked_path(self._parsed()[1] or "/")
+        chroot = checked_path(self._parse_hosts()[1] or "/")
         return "" if chroot == "/" else chroot
 
-    def _parsed(self) -> tuple[list[tuple[str, int]], str | None]:
+    def _parse_hosts(self) -> tuple[list[tuple[str, int]], str | None]:
         hosts = DEFAULT_HOSTS if self.hosts is None else self.hosts
         try:
             addresses, chroot = collect_hosts(hosts)
@@ -205,17 +205,17 @@ class Connection:
         """Whether any server has identified itself as znoded, not ZooKeeper. Opening a session queries the servers."""
         return any(each.is_znoded for each in self.cluster.sources.values())
 
-    def ask_cluster_id(self) -> str:
+    def query_cluster_id(self) -> str:
         """Query the servers for the cluster's id. Return "" if none reports an id within a short timeout."""
         if self.named_by is not NamedBy.ADMIN:
-            self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
+            self.cluster.query_hosts(DIAGNOSIS_TIMEOUT_S)
         else:
             self.admin_if_found()
         return self.cluster.cluster_id
 
-    def afresh(self, **changes: Any) -> Connection:
+    def fresh_copy(self, **changes: Any) -> Connection:
         """Return a copy with `changes` applied that discovers its cluster from scratch. Raises ClickException."""
-        profile_id = self.profile_cluster and self.profile_cluster.afresh().ask_cluster_id()
+        profile_id = self.profile_cluster and self.profile_cluster.fresh_copy().query_cluster_id()
         copy = replace(self, cluster_id=profile_id or self.cluster_id, **changes)
         vars(copy).update(_tls=self._tls)  # the TLS files may be pipes, which can be read only once
         return copy
@@ -223,10 +223,10 @@ class Connection:
     def _rediscover(self, everywhere: list[Address], dialled: Address) -> Discovery | None:
         """Rediscover the cluster, whose id a recovery, restore or growth changes. None if the hosts disagree."""
         with suppress(click.ClickException):
-            fresh = self.afresh()
-            if not fresh.ask_cluster_id() and dialled in self.cluster.recognized:  # the configured hosts are gone
-                fresh = self.afresh(hosts=",".join(map(str, everywhere)), named_by=NamedBy.HOSTS)
-                fresh.ask_cluster_id()
+            fresh = self.fresh_copy()
+            if not fresh.query_cluster_id() and dialled in self.cluster.recognized:  # the configured hosts are gone
+                fresh = self.fresh_copy(hosts=",".join(map(str, everywhere)), named_by=NamedBy.HOSTS)
+                fresh.query_cluster_id()
             return fresh.cluster
         return None
 
@@ -282,10 +282,10 @@ class Connection:
     @cached_property
     def _admin_discovery(self) -> AdminDiscovery:
         urls = DEFAULT_URL if self.named_by is NamedBy.DEFAULTS else self.admin_urls
-        given = [] if urls is None else [self._listener(each.strip(), self.admin_option) for each in urls.split(",")]
+        explicit = [] if urls is None else [self._listener(each.strip(), self.admin_option) for each in urls.split(",")]
         return AdminDiscovery(
             cluster=self.cluster,
-            given=given,
+            explicit=explicit,
             named_by=self.named_by,
             token_member=token_owner(self.token_dir).member,
             listener_at=self._listener,
@@ -342,7 +342,7 @@ class Connection:
             self.admin_if_found()  # raises if --hosts and --admin are different clusters
         tries_default_hosts = tries_default_hosts and self.is_admin_variable and not self.token_dir
         if self.named_by is not NamedBy.ADMIN or self.hosts or tries_default_hosts:
-            cluster.ask_hosts(FIRST_CONNECT_TIMEOUT_S)
+            cluster.query_hosts(FIRST_CONNECT_TIMEOUT_S)
         if self.named_by is not NamedBy.ADMIN or self.hosts or cluster.servers:
             return self.addresses
         if addresses := [each for server in cluster.sources.values() for each in server.addresses(self._port_kind)]:
@@ -419,7 +419,7 @@ class Connection:
                 session = self._as_operator(everywhere, waits)
             with session as client:
                 if not at and addresses == self.addresses and not self.cluster.servers:  # hosts were slow or down
-                    self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
+                    self.cluster.query_hosts(DIAGNOSIS_TIMEOUT_S)
                 if self.named_by is NamedBy.ADMIN and self.cluster.servers:
                     with suppress(AdminError):
                         self.require_same_cluster(client)
@@ -462,7 +462,7 @@ class Connection:
             raise click.ClickException("a Kerberos login needs libraries: pip install 'znoded[kerberos]'")
         verify = partial(self.cluster.verify, rediscover=partial(self._rediscover, everywhere) if waits else None)
         handler = Handler(lambda: self.tls_context, verify, len(everywhere), self.timeout_s)
-        problems = Problems(handler)
+        problems = ConnectErrors(handler)
         logger = logging.Logger("kazoo", logging.WARNING)
         logger.addHandler(problems)
         hosts = ",".join(map(str, addresses))
@@ -476,15 +476,15 @@ class Connection:
             **logins,
         )
         client.add_listener(lambda state: self.cluster.on_connected() if state == KazooState.CONNECTED else None)
-        is_over = threading.Event()
+        is_closed = threading.Event()
         if not any(each.has_leader for each in self.cluster.sources.values()):
             client.hosts = everywhere
         try:
-            with about(hosts):
+            with errors_for(hosts):
                 self._connect(client, addresses, problems)
                 client.hosts = everywhere
                 if waits:
-                    in_background(partial(self._report_outages, client, problems, is_over))
+                    in_background(partial(self._report_outages, client, problems, is_closed))
                     for address in set(everywhere) - self.cluster.servers.keys():
                         in_background(partial(self.cluster.recognize, address))
                 yield client
@@ -501,12 +501,12 @@ class Connection:
                 raise self._with_cause(client, addresses, problems, error) from error.error
             raise
         finally:
-            is_over.set()
+            is_closed.set()
             closing = threading.Thread(target=_close, args=(client,), daemon=True)
             closing.start()
             closing.join(CLOSE_TIMEOUT_S if client.connected else 0)
 
-    def _connect(self, client: KazooLike, addresses: list[Address], problems: Problems) -> None:
+    def _connect(self, client: KazooLike, addresses: list[Address], problems: ConnectErrors) -> None:
         is_live = client.start_async()
         deadline_s = time.monotonic() + self.timeout_s
         while not is_live.wait(0.05):
@@ -514,13 +514,13 @@ class Connection:
                 raise exceptions.AuthFailedError
             has_all_failed = len(problems.causes) + len(problems.unresolved) >= len(addresses)
             is_hopeless = has_all_failed and not {CLOSED, "no answer"} & {*problems.causes.copy().values()}
-            if (is_hopeless and problems.refusals >= REFUSALS_PER_HOST) or time.monotonic() >= deadline_s:
+            if (is_hopeless and problems.refusals >= MAX_REFUSALS) or time.monotonic() >= deadline_s:
                 raise click.ClickException(f"cannot connect to {connect_causes(addresses, problems, self.tls_context)}")
 
-    def _report_outages(self, client: KazooLike, problems: Problems, is_over: threading.Event) -> None:
+    def _report_outages(self, client: KazooLike, problems: ConnectErrors, is_closed: threading.Event) -> None:
         """Print the cause of a lasting disconnect, and print it again whenever it changes."""
         reported, lost_s = "", 0
-        while not is_over.wait(1):
+        while not is_closed.wait(1):
             lost_s += 1  # count iterations, not clock time: a pause of this process is no outage
             if client.connected:
                 reported, lost_s = "", 0
@@ -531,7 +531,7 @@ class Connection:
                 reported = causes
 
     def _with_cause(
-        self, client: KazooLike, addresses: list[Address], problems: Problems, failed: RequestFailed
+        self, client: KazooLike, addresses: list[Address], problems: ConnectErrors, failed: RequestFailed
     ) -> RequestFailed:
         if isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
             deadline_s = time.monotonic() + DIAGNOSIS_TIMEOUT_S
@@ -542,9 +542,9 @@ class Connection:
             causes = connect_causes(addresses, problems, self.tls_context)
             if NOT_SERVING in causes or not client.connected:
                 return RequestFailed(failed.path, failed.error, f"{causes}; a write may have been applied")
-        return self.explained(client, failed)
+        return self.explain_move(client, failed)
 
-    def explained(self, client: KazooLike, failed: RequestFailed) -> RequestFailed:
+    def explain_move(self, client: KazooLike, failed: RequestFailed) -> RequestFailed:
         """Return a clearer error if a tenant move caused the failure, or else `failed`.
 
         A server rejects requests to a moving or moved tenant with error codes that usually mean something else.
@@ -570,7 +570,7 @@ class Connection:
 
     def word(self, address: tuple[str, int], word: bytes) -> str:
         """Send a four-letter word to a server, and return the response. Raises OSError."""
-        return ask_word(address, word, min(self.timeout_s, WORD_TIMEOUT_S), self.tls_context)
+        return send_word(address, word, min(self.timeout_s, WORD_TIMEOUT_S), self.tls_context)
 
 
 def _close(client: KazooLike) -> None:

@@ -18,19 +18,19 @@ from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import connection_options, given_flags, path_argument
 from znoded.cli.connection.repeats import when_available
-from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, about
+from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, errors_for
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.change import fits_one_multi
 from znoded.cli.subtree.change_size import revert_bytes
-from znoded.cli.subtree.conditional_writes import BATCH_BYTES, SEQUENCE_STEPS_MOST, Writer
+from znoded.cli.subtree.conditional_writes import BATCH_BYTES, MAX_SEQUENCE_STEPS, Writer
 from znoded.cli.subtree.dump_writer import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit
 from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, Point, history_reach, point_of
-from znoded.cli.subtree.plan import WAY_IN, Difference, Plan, Refusal, State, only_deleted, stat_of
+from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Plan, Refusal, State, only_deleted, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary, warn_of_stop
 from znoded.cli.subtree.present import read_paths, read_subtree
 from znoded.cli.subtree.tree_reader import (
@@ -70,7 +70,7 @@ ALLOW_REUSE = "--allow-sequence-reuse"
     "--max-sequence-steps",
     metavar="N",
     type=click.IntRange(0),
-    default=SEQUENCE_STEPS_MOST,
+    default=MAX_SEQUENCE_STEPS,
     show_default=True,
     help="Refuse if a sequence counter is farther behind. Each step is two writes.",
 )
@@ -117,7 +117,7 @@ def revert(
             *(["--s3-endpoint", s3_endpoint] if s3_endpoint else []),
         ]
     undo, has_begun = None, False
-    with _lost_member(connection, lambda: has_begun), connection.open(writes=True) as client, about(path):
+    with _explain_failure(connection, lambda: has_begun), connection.open(writes=True) as client, errors_for(path):
         live = LiveTree(connection, client)
         with _before_the_first_write(history):
             when_available(connection, partial(connection.require_same_cluster, client))
@@ -167,21 +167,21 @@ def revert(
             top = posixpath.commonpath(list(footprint.paths) or [path])
             notice.begin("to undo this", top, footprint, ["--skip-denied"] * skip_denied)
 
-            def again() -> str | None:
+            def resume_command() -> str | None:
                 if backup is None and limit.keeps(revision) is False:
                     return None
                 options = [*source, *(only_arguments(only) if only else ()), *flags, *counters.options]
                 return revert_command(connection, history.url, path, options)
 
             # The history also holds the change that is reverted, which is about as large.
-            saved = _save(difference) if backup is None and not limit.has_room(2 * change_bytes) else None
+            saved = _save(difference) if backup is None and not limit.can_hold(2 * change_bytes) else None
             with notice.checked_afterwards():
                 _write(
                     live,
                     plan,
                     difference,
                     notice,
-                    again=again,
+                    resume_command=resume_command,
                     has_copy=bool(saved) or backup not in (None, "-"),
                 )
             if saved:
@@ -196,7 +196,7 @@ def revert(
 
 
 @contextmanager
-def _lost_member(connection: Connection, has_begun: Callable[[], bool]) -> Iterator[None]:
+def _explain_failure(connection: Connection, has_begun: Callable[[], bool]) -> Iterator[None]:
     """Add to a failed request's message that nothing was changed, if so, and advice for a member that is down."""
     try:
         yield
@@ -222,8 +222,8 @@ def _before_the_first_write(history: AdminClient) -> Iterator[None]:
             reason, is_too_old = error.reason, True
             with suppress(AdminError):
                 reason += f" ({history_reach(history)})"
-        way_out = "another member may keep more, and --from-backup takes an older state" if is_too_old else ""
-        raise Refusal(reason, way_out) from error
+        advice = "another member may keep more, and --from-backup takes an older state" if is_too_old else ""
+        raise Refusal(reason, advice) from error
 
 
 def _read_again(present: PastTree, live: LiveTree, root: str) -> State:
@@ -252,7 +252,7 @@ def _states(
         if deletions.has_hidden:
             reason = f"{path}: permission denied: ACLs hide changes that may be deletions from this identity"
             if not skip_denied:
-                raise Refusal(reason, f"{WAY_IN}; --skip-denied brings back the others")
+                raise Refusal(reason, f"{AUTH_ADVICE}; --skip-denied brings back the others")
             warn(reason)
     now = read_subtree(present, path)
     if then and not now and path != "/":
@@ -262,7 +262,7 @@ def _states(
         parents = {each.path: each for each in old if each.stat or deletions}
         for each in missing:
             if each not in parents:
-                raise Refusal(f"the parent {each} is missing, and this identity may not read what it was", WAY_IN)
+                raise Refusal(f"the parent {each} is missing, and this identity may not read what it was", AUTH_ADVICE)
         then = dict(sorted(parents.items())) | then
     return then, now
 
@@ -293,12 +293,12 @@ def _difference(
 class _Counters:
     """Decides how far the sequence counters are advanced."""
 
-    def __init__(self, history: AdminClient, connection: Connection, steps_most: int, may_reuse: bool) -> None:
+    def __init__(self, history: AdminClient, connection: Connection, max_steps: int, may_reuse: bool) -> None:
         self._history = history
         self._connection = connection
-        self._steps_most = steps_most
+        self._max_steps = max_steps
         self._may_reuse = may_reuse
-        self.options = [] if steps_most == SEQUENCE_STEPS_MOST else ["--max-sequence-steps", str(steps_most)]
+        self.options = [] if max_steps == MAX_SEQUENCE_STEPS else ["--max-sequence-steps", str(max_steps)]
         self.options += [ALLOW_REUSE] if may_reuse else []
 
     def plan(self, difference: Difference, revision: int, *, is_backup: bool) -> None:
@@ -307,11 +307,11 @@ class _Counters:
         For a backup, which may come from another cluster, the whole history is searched for deleted znodes' counters.
         """
         replaced = difference.replaced
-        highest, oldest = self._highest(replaced, 0 if is_backup else revision)
-        difference.keep_counters(highest, self._steps_most)
+        highest, oldest = self._fetch_highest(replaced, 0 if is_backup else revision)
+        difference.plan_counters(highest, self._max_steps)
         behind = Counter({path: wanted - reached for path, (reached, wanted) in difference.counters.items()})
         for path, count in behind.most_common():  # largest first: its suggested limit covers the rest
-            if count > self._steps_most:
+            if count > self._max_steps:
                 advice = f"--max-sequence-steps {count} advances it, with two writes for each step"
                 self._give_up(f"{path}: its sequence counter would be {count} behind", advice)
                 del difference.counters[path]
@@ -320,21 +320,23 @@ class _Counters:
         elif oldest > revision and difference.created:
             warn(f"sequence numbers given out between the backup and revision {oldest} are unknown, and may repeat")
 
-    def _highest(self, paths: Sequence[str], after: int) -> tuple[dict[str, int], int | None]:
+    def _fetch_highest(self, paths: Sequence[str], after: int) -> tuple[dict[str, int], int | None]:
         """Fetch deleted znodes' highest sequence counters, and the history's oldest revision (None on znoded 0.4)."""
         connection, found, oldest = self._connection, dict[str, int](), 0
-        for part in _parts([server_path(connection, path) for path in paths]):
+        for part in _path_batches([server_path(connection, path) for path in paths]):
             body = {"paths": part, "after": after}
-            ask = partial(self._history.json_if_found, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
-            if (answer := when_available(connection, ask)) is None:
+            request = partial(self._history.json_if_found, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
+            if (reply := when_available(connection, request)) is None:
                 return {}, None
-            oldest = answer["oldest_revision"]
+            oldest = reply["oldest_revision"]
             if after and oldest > after:
                 raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(self._history)}")
-            for key, counter in answer["counters"].items():
+            for key, counter in reply["counters"].items():
                 path = key.removeprefix(connection.chroot) or "/"
                 if counter is None:
-                    self._give_up(f"{path}: this identity may not read the sequence counter that it had later", WAY_IN)
+                    self._give_up(
+                        f"{path}: this identity may not read the sequence counter that it had later", AUTH_ADVICE
+                    )
                 else:
                     found[path] = counter
         return found, oldest
@@ -345,7 +347,7 @@ class _Counters:
         warn(f"{reason}, so its numbers may repeat")
 
 
-def _parts(paths: Sequence[str]) -> Iterator[list[str]]:
+def _path_batches(paths: Sequence[str]) -> Iterator[list[str]]:
     part: list[str] = []
     size_bytes = 0
     for path in paths:
@@ -425,7 +427,7 @@ def _write(
     difference: Difference,
     notice: UndoNotice,
     *,
-    again: Callable[[], str | None],
+    resume_command: Callable[[], str | None],
     has_copy: bool,
 ) -> None:
     """Execute the revert's writes. The undo of a move is a single transaction, if it fits.
@@ -444,7 +446,7 @@ def _write(
         notice.correct(writer.written)
         if writer.done and not has_copy:
             _save(difference)
-        if command := again():
+        if command := resume_command():
             print_command(live.connection, "to do the rest", command)
         else:
             warn("the history no longer has the old state, so this command cannot be repeated")

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 
 import click
 
-from znoded.cli.connection.options import by_hosts
-from znoded.cli.connection.zk_client import Connection, about
+from znoded.cli.connection.options import prefer_hosts
+from znoded.cli.connection.zk_client import Connection, errors_for
 from znoded.cli.lock import holder_process, watchdog
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes import (
@@ -77,8 +77,8 @@ class LeasedCommand:
                 raise CommandStopped(self._reason)
             reports = self._start(lease.token)
         try:
-            self._caller.step_aside()
-            report = self._renew_until_over(lease, reports)
+            self._caller.leave_group()
+            report = self._renew_until_done(lease, reports)
         finally:
             self.kill(NO_WATCHDOG)
         if not report or report[0] == watchdog.Report.STOPPED:
@@ -132,7 +132,7 @@ class LeasedCommand:
             os.close(pipe)
         return reports
 
-    def _renew_until_over(self, lease: Lease, reports: int) -> bytes:
+    def _renew_until_done(self, lease: Lease, reports: int) -> bytes:
         """Keep extending the watchdog's deadlines, and return its final report; empty if the watchdog was killed."""
         poll = select.poll()
         poll.register(reports, select.POLLIN)
@@ -215,9 +215,9 @@ class LockHolder:
             stop_waiting()
 
         caller.listen(on_signal, on_killed)
-        connection = by_hosts(self.connection)
+        connection = prefer_hosts(self.connection)
         # Stay with the given hosts: dialling an unreachable member would use up the lease's remaining time.
-        with connection.open(any_member=not connection.hosts, writes=True, waits=True) as client, about(self.path):
+        with connection.open(any_member=not connection.hosts, writes=True, waits=True) as client, errors_for(self.path):
             fenced = (FencedReadLock if self.is_shared else FencedLock)(
                 client,
                 self.path,

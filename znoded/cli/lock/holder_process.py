@@ -65,13 +65,13 @@ class Caller:
 
         threading.Thread(target=work, daemon=True).start()
 
-    def step_aside(self) -> None:
+    def leave_group(self) -> None:
         """Leave the caller's process group, to keep running after Ctrl-Z, and close the inherited descriptors.
 
         Call this only after the command has inherited those descriptors.
         """
         os.setpgid(0, 0)
-        watchdog.let_go_of(self.descriptors)
+        watchdog.redirect_to_null(self.descriptors)
 
     def detach(self, status: int) -> None:
         """Make `znoded lock` exit with `status` while the holder process keeps running."""
@@ -79,7 +79,7 @@ class Caller:
 
     def finish_after(self, outcome: Outcome, clean_up: Callable[[], object]) -> NoReturn:
         """Make `znoded lock` exit now. Then run `clean_up`, which SIGTERM may interrupt, and exit this process."""
-        self.step_aside()
+        self.leave_group()
         self._report(outcome, is_detached=True)
         self._report(Outcome(outcome.status), is_detached=False)
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
@@ -140,12 +140,12 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
         report = await_report()
         status, message, is_detached = report or (*if_killed, False)
         if is_detached:
-            _go_on_in_background(lambda: (await_report() or if_killed)[1])
+            _continue_in_background(lambda: (await_report() or if_killed)[1])
         else:
             os.waitpid(holder, 0)
         if not report:
             watchdog.kill_descendants(spared)
-        _tell(message)
+        _print_warning(message)
         for number, is_from_terminal in received:
             # A shell goes on with its script after Ctrl-C unless its child dies of SIGINT.
             if status == watchdog.SIGNALLED + number or (number == signal.SIGINT and is_from_terminal):
@@ -153,21 +153,21 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
     return status
 
 
-def _go_on_in_background(await_message: Callable[[], str]) -> None:
+def _continue_in_background(await_message: Callable[[], str]) -> None:
     """Fork a child that keeps forwarding the process group's signals to the job after this process exits."""
     if os.fork():
         return
     try:
         mode = os.fstat(_STDERR).st_mode
         may_keep = {_STDERR} if stat.S_ISREG(mode) or stat.S_ISCHR(mode) else set()
-        watchdog.let_go_of({*watchdog.inherited_descriptors()} - may_keep)
+        watchdog.redirect_to_null({*watchdog.inherited_descriptors()} - may_keep)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)
-        _tell(await_message())
+        _print_warning(await_message())
     finally:
         os._exit(0)
 
 
-def _tell(message: str) -> None:
+def _print_warning(message: str) -> None:
     if message:
         with suppress(OSError):
             warn(message)
@@ -202,14 +202,14 @@ def _signals_to(receive: OnSignal, numbers: Collection[int]) -> Iterator[None]:
 
     `numbers` must be blocked already, and must include SIGWINCH, which wakes the thread at the end.
     """
-    mutex, is_over = threading.Lock(), False
+    mutex, is_done = threading.Lock(), False
 
     def work() -> None:
         while True:
             sent = signal.sigwaitinfo(numbers)
             receive(sent.si_signo, sent.si_code > 0 and sent.si_signo in _TERMINAL_SIGNALS)
             with mutex:
-                if is_over:
+                if is_done:
                     return
 
     thread = threading.Thread(target=work, daemon=True)
@@ -218,6 +218,6 @@ def _signals_to(receive: OnSignal, numbers: Collection[int]) -> Iterator[None]:
         yield
     finally:
         with mutex:
-            is_over = True
+            is_done = True
             signal.pthread_kill(thread.ident or 0, signal.SIGWINCH)
         thread.join()

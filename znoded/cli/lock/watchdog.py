@@ -79,10 +79,10 @@ def adopt_orphans(adopts: bool) -> None:
 def restore_locale() -> None:
     """Restore the original LC_CTYPE for the command. Python overrides it in the C locale, as under cron."""
     with open("/proc/self/environ", "rb") as environment:
-        given = dict(entry.partition(b"=")[::2] for entry in environment.read().split(b"\0"))
+        original = dict(entry.partition(b"=")[::2] for entry in environment.read().split(b"\0"))
     os.environb.pop(b"LC_CTYPE", None)
-    if b"LC_CTYPE" in given:
-        os.environb[b"LC_CTYPE"] = given[b"LC_CTYPE"]
+    if b"LC_CTYPE" in original:
+        os.environb[b"LC_CTYPE"] = original[b"LC_CTYPE"]
 
 
 def reserve_standard_descriptors() -> None:
@@ -102,7 +102,7 @@ def inherited_descriptors() -> list[int]:
     return found
 
 
-def let_go_of(descriptors: Collection[int]) -> None:
+def redirect_to_null(descriptors: Collection[int]) -> None:
     """Point the descriptors at /dev/null, which closes their files but keeps their numbers in use."""
     with open(os.devnull, "r+b") as nothing:
         for descriptor in descriptors:
@@ -265,7 +265,7 @@ class _Watchdog:
             _execute(self._command, self._group, self._blocked, ends)
         with suppress(OSError):  # the child makes the same call, and either may run first
             os.setpgid(self._pid, self._group)
-        let_go_of(inherited_descriptors())
+        redirect_to_null(inherited_descriptors())
 
     def _wait(self, until_s: float) -> None:
         """Wait for `until_s`, a child's exit or a message from the holder, and handle all pending messages."""
@@ -279,11 +279,11 @@ class _Watchdog:
         with suppress(BlockingIOError):
             while self._orders is not None:
                 if order := os.read(self._orders, ORDER.size):
-                    self._obey(*ORDER.unpack(order))
+                    self._handle_order(*ORDER.unpack(order))
                 else:
                     self._orders = None
 
-    def _obey(self, number: int, is_from_terminal: bool, term_s: float, kill_s: float) -> None:
+    def _handle_order(self, number: int, is_from_terminal: bool, term_s: float, kill_s: float) -> None:
         if self._paused and number in (signal.SIGINT, signal.SIGQUIT, signal.SIGTERM):
             self._grace_s = 0  # a paused command cannot handle the signal, and must not run
         if not number:

@@ -101,9 +101,9 @@ def report(response: dict[str, Any], as_json: bool, *lines: str) -> None:
         click.echo("\n".join(lines))
 
 
-def failed_lines(response: dict[str, Any], plain: str) -> list[str]:
+def failed_lines(response: dict[str, Any], fallback_key: str) -> list[str]:
     """Format a response's failed checks. Fall back to the list at `fallback_key`, which is all that 0.3 sends."""
-    return lines_of(response.get("failed_checks", {})) or response[plain]
+    return lines_of(response.get("failed_checks", {})) or response[fallback_key]
 
 
 def waived_lines(response: dict[str, Any]) -> list[str]:
@@ -119,23 +119,23 @@ def verdict_lines(response: dict[str, Any]) -> list[str]:
     return [*lines, "verification failed" if response["problems"] else "verification passed"]
 
 
-def rehearsal_lines(seen: dict[str, Any]) -> list[str]:
+def rehearsal_lines(stats: dict[str, Any]) -> list[str]:
     """Format a verification's statistics on the ZooKeeper writes and clients that the cluster has observed."""
     rows = [("writes rehearsed", "none yet")]
-    if seen["writes"]:
-        since = datetime.fromtimestamp(seen["since_ms"] / 1000, UTC)
+    if stats["writes"]:
+        since = datetime.fromtimestamp(stats["since_ms"] / 1000, UTC)
         rows = [
-            ("writes rehearsed", f"{seen['writes']} since {since:%Y-%m-%d %H:%M:%S} UTC"),
-            ("peak write rate", f"{seen['peak_writes_per_second']} per second"),
-            ("largest request", f"{seen['largest_request_bytes']} bytes, for {seen['largest_request_path']}"),
+            ("writes rehearsed", f"{stats['writes']} since {since:%Y-%m-%d %H:%M:%S} UTC"),
+            ("peak write rate", f"{stats['peak_writes_per_second']} per second"),
+            ("largest request", f"{stats['largest_request_bytes']} bytes, for {stats['largest_request_path']}"),
         ]
-    clients = [f"{count} at {host}" for host, count in seen["clients_by_address"].items()]
-    if more := seen["addresses"] - len(clients):
+    clients = [f"{count} at {host}" for host, count in stats["clients_by_address"].items()]
+    if more := stats["addresses"] - len(clients):
         clients.append(f"and {more} more addresses")
-    if unknown := seen["clients_without_address"]:
+    if unknown := stats["clients_without_address"]:
         clients.append(f"{unknown} of unknown address (an old server tells it only if cons is in its whitelist)")
     rows.append(("clients", ", ".join(clients) or "none"))
-    for each in seen["short_timeouts"]:
+    for each in stats["short_timeouts"]:
         where = f" at {each['address']}" if each["address"] else ""
         rows.append(("short timeout", f"{each['timeout_ms']} ms, session {each['session']}{where}"))
     return [f"{name + ':':18}{text}" for name, text in rows]

@@ -79,7 +79,7 @@ def _check_confirmation(plan: Plan, options: Options, work_dir: WorkDir) -> None
 
 def _plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     ports, offer = plan.ports, plan.offer
-    clients = " and ".join(address_of(place, "*") for place in (offer.plain, offer.secure) if place)
+    clients = " and ".join(address_of(address, "*") for address in (offer.plain, offer.secure) if address)
     start = f"run: {options.start_command}" if options.start_command else "start the member without a supervisor"
     last_port = plan.first_port + port_count(len(plan.servers)) - 1
     yield f"server.{plan.server} of {len(plan.servers)} becomes member {plan.table['member']}"
@@ -97,7 +97,7 @@ def _plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     yield f"5. Fence ZooKeeper, cut over, and run: {options.stop_command or '--stop-command'}"
     yield f"6. Move ZooKeeper's myid and data to *{ASIDE}*; version-2/{FENCE} keeps it from starting"
     for edit in plan.edits:
-        yield from _difference(edit.path, edit.before, edit.after)
+        yield from _diff_lines(edit.path, edit.before, edit.after)
     yield from _client_lines(plan)
     yield from (f"note: {note}" for note in plan.notes)
     if options.start_command:
@@ -132,10 +132,10 @@ def _undo_lines(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
     yield "2. In turn, the leader last: make the edits below, close the member's client ports, restart ZooKeeper"
     yield f"3. Stop the member, and rename {work_dir.path}"
     for edit in plan.edits if work_dir.has(Mark.EDITING) else ():
-        yield from _difference(edit.path, edit.after, edit.before)
+        yield from _diff_lines(edit.path, edit.after, edit.before)
 
 
-def _difference(path: str, before: str, after: str) -> Iterator[str]:
+def _diff_lines(path: str, before: str, after: str) -> Iterator[str]:
     """Yield a unified diff. Context lines are omitted, because they may contain passwords."""
     for line in difflib.unified_diff(before.splitlines(), after.splitlines(), path, path, n=0, lineterm=""):
         yield "".join(filter(str.isprintable, line))
@@ -150,7 +150,7 @@ class Terminal:
     def __init__(self) -> None:
         self.has_terminal = self.is_lost = False
 
-    def say(self, text: str) -> None:
+    def echo(self, text: str) -> None:
         click.echo(text)
 
     def warn(self, text: str) -> None:
@@ -166,34 +166,34 @@ class Terminal:
         return signals.was_terminated()
 
     def show_verdict(self, verdict: dict[str, Any]) -> None:
-        self.say("\n".join(f"  {line}" for line in verdict_lines(verdict)))
+        self.echo("\n".join(f"  {line}" for line in verdict_lines(verdict)))
 
     def show_done(self, plan: Plan, unused: list[str], *, is_supervised: bool, is_finished: bool) -> None:
         directories = " and ".join(plan.member_directories)
         serve = f"znoded serve --config {shlex.quote(plan.config_path)}"
         if unused:
-            self.say(f"Not run, because an earlier run had done that step: {', '.join(unused)}.")
+            self.echo(f"Not run, because an earlier run had done that step: {', '.join(unused)}.")
         if not is_supervised:
-            self.say(
+            self.echo(
                 "NOT READY FOR A REBOOT: no supervisor runs the member, so nothing starts it after a reboot or a crash."
             )
-            self.say(f"  1. Install and enable a unit that runs: {serve}")
-            self.say("  2. Repeat this command with --start-command, which hands the member to that unit.")
-            self.say("  3. Disable ZooKeeper's unit (systemctl disable zookeeper).")
+            self.echo(f"  1. Install and enable a unit that runs: {serve}")
+            self.echo("  2. Repeat this command with --start-command, which hands the member to that unit.")
+            self.echo("  3. Disable ZooKeeper's unit (systemctl disable zookeeper).")
         else:
-            self.say(f"For a reboot, enable the member's unit (systemctl enable znoded), which runs: {serve}")
-            self.say("Disable ZooKeeper's unit (systemctl disable zookeeper).")
-        self.say(f"The member's data is in {directories}; never move or delete a directory above it.")
+            self.echo(f"For a reboot, enable the member's unit (systemctl enable znoded), which runs: {serve}")
+            self.echo("Disable ZooKeeper's unit (systemctl disable zookeeper).")
+        self.echo(f"The member's data is in {directories}; never move or delete a directory above it.")
         if not is_finished:
-            self.say(f"You can go back with --undo until you run: znoded migrate finish {plan.admin_options}")
+            self.echo(f"You can go back with --undo until you run: znoded migrate finish {plan.admin_options}")
 
     def show_undone(self, plan: Plan, work_dir: Path, renamed: Path) -> None:
         """Print the follow-up instructions after an undo. The log directory got the same suffix as `renamed`."""
         left = [str(renamed), *([] if Path(plan.data_dir).is_relative_to(work_dir) else [plan.data_dir])]
         left += [plan.log_dir + renamed.name.removeprefix(work_dir.name)] if plan.log_dir else []
-        self.say("For a reboot, enable ZooKeeper's unit again (systemctl enable zookeeper).")
-        self.say("Disable the member's unit, if it has one (systemctl disable znoded).")
-        self.say(f"When the undo has ended on every machine, you may delete {' and '.join(left)}.")
+        self.echo("For a reboot, enable ZooKeeper's unit again (systemctl enable zookeeper).")
+        self.echo("Disable the member's unit, if it has one (systemctl disable znoded).")
+        self.echo(f"When the undo has ended on every machine, you may delete {' and '.join(left)}.")
 
 
 class _Output:
@@ -216,7 +216,7 @@ class _Output:
 
 
 @contextmanager
-def _outliving_the_terminal(must_go_on: Callable[[], bool]) -> Iterator[Terminal]:
+def _outliving_the_terminal(must_continue: Callable[[], bool]) -> Iterator[Terminal]:
     """Yield a `Terminal` whose output never fails. SIGHUP raises KeyboardInterrupt unless `must_continue()`."""
     terminal = Terminal()
     with suppress(OSError), open(os.ctermid(), "rb"):
@@ -224,19 +224,19 @@ def _outliving_the_terminal(must_go_on: Callable[[], bool]) -> Iterator[Terminal
 
     def hang_up(*_: object) -> None:
         terminal.is_lost = True
-        if not must_go_on():
+        if not must_continue():
             raise KeyboardInterrupt
 
     before = signal.getsignal(signal.SIGHUP)
     if before != signal.SIG_IGN:  # leave SIGHUP ignored under nohup
         signal.signal(signal.SIGHUP, hang_up)
     try:
-        with redirect_stdout(_guarded(sys.stdout)), redirect_stderr(_guarded(sys.stderr)):
+        with redirect_stdout(_ignore_errors(sys.stdout)), redirect_stderr(_ignore_errors(sys.stderr)):
             yield terminal
     finally:
         signal.signal(signal.SIGHUP, before)
 
 
-def _guarded(stream: TextIO | None) -> TextIO | None:
+def _ignore_errors(stream: TextIO | None) -> TextIO | None:
     """Wrap a standard stream to ignore write errors. Pass None through: the process started without that stream."""
     return stream and cast(TextIO, _Output(stream))

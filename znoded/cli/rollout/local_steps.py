@@ -20,10 +20,10 @@ from znoded.cli.server.init import init
 from znoded.cli.server.pki import write_file
 from znoded.installer.facts import DEPLOYED, LEARNER, Deployment
 from znoded.rollout.backups import LATEST, kept_name
-from znoded.rollout.membership import has_line
+from znoded.rollout.membership import matches_line
 from znoded.rollout.steps import Action
 
-_IF_SICK = "If a roll-out would mend a server, run `systemctl stop znoded` there first."
+_REPAIR_HINT = "If a roll-out would mend a server, run `systemctl stop znoded` there first."
 
 
 @dataclass(frozen=True)
@@ -37,7 +37,7 @@ class LocalStep:
     profile: str
 
 
-def carry_out(directory: Path, step: LocalStep) -> None:
+def run_step(directory: Path, step: LocalStep) -> None:
     """Run one roll-out step. A wait step checks its condition only once. Raises ClickException on failure."""
     match Action[step.action]:
         case Action.GENERATE:
@@ -52,10 +52,10 @@ def carry_out(directory: Path, step: LocalStep) -> None:
                 path.unlink(missing_ok=True)
             _run(init, str(directory), "--update")
         case _:
-            _with_cluster(directory, step, Survey(directory / step.profile, step.listed))
+            _run_cluster_step(directory, step, Survey(directory / step.profile, step.listed))
 
 
-def _with_cluster(directory: Path, step: LocalStep, survey: Survey) -> None:
+def _run_cluster_step(directory: Path, step: LocalStep, survey: Survey) -> None:
     match action := Action[step.action]:
         case Action.WAIT_LEADER:
             _check_leader(step, survey)
@@ -70,7 +70,7 @@ def _with_cluster(directory: Path, step: LocalStep, survey: Survey) -> None:
         case Action.WAIT_HEALTHY:
             _check_serving(step, survey)
             if _run(status, **survey.flags(step.cluster_id)):
-                raise click.ClickException(f"The cluster is not healthy. {_IF_SICK}")
+                raise click.ClickException(f"The cluster is not healthy. {_REPAIR_HINT}")
         case Action.BACKUP:
             save_backup(directory, survey.flags(step.cluster_id))
         case _:
@@ -92,14 +92,14 @@ def _check_leader(step: LocalStep, survey: Survey) -> None:
         survey.members(max(formed, default="") or step.cluster_id)
     except click.ClickException as error:
         advice = "Start deleted members that the quorum needs. If half of the voters are lost, see `znoded recover -h`."
-        raise click.ClickException(f"{error.message}\n{_IF_SICK} {advice}") from error
+        raise click.ClickException(f"{error.message}\n{_REPAIR_HINT} {advice}") from error
 
 
 def _check_serving(step: LocalStep, survey: Survey) -> None:
     for server in step.servers:
         serves = survey.cluster_of(server) or server.number in survey.serving_members(step.cluster_id)
         if server.addresses and not serves:
-            raise click.ClickException(f"{survey.fault(server)}. Repair it, or take the edit back. {_IF_SICK}")
+            raise click.ClickException(f"{survey.fault(server)}. Repair it, or take the edit back. {_REPAIR_HINT}")
 
 
 def save_backup(directory: Path, flags: dict[str, str]) -> None:
@@ -118,7 +118,7 @@ def _change_member(action: Action, server: Target, cluster_id: str, survey: Surv
     if line is None:
         if member:
             _run(members, "remove", str(server.number), **flags)
-    elif not has_line(member, line):
+    elif not matches_line(member, line):
         text = f"server.{line.number}={line.peer}" + ":observer" * (line.role == LEARNER)
         is_replaced = action is Action.REPLACE and member and member.line.peer != line.peer
         command = ["replace", str(line.number)] if is_replaced else ["add"]

@@ -99,7 +99,7 @@ def _with_installed(target: Target, machine: Machine | None) -> Target:
 
 
 def _state(directory: Path, request: Request, targets: Mapping[str, Target], machines: Mapping[str, Machine]) -> State:
-    serves, clusters = _ask_servers(directory, request, targets)
+    serves, clusters = _query_servers(directory, request, targets)
     servers = tuple(
         Server(
             name,
@@ -125,7 +125,7 @@ def _state(directory: Path, request: Request, targets: Mapping[str, Target], mac
     )
 
 
-def _ask_servers(
+def _query_servers(
     directory: Path, request: Request, targets: Mapping[str, Target]
 ) -> tuple[dict[str, str], dict[str, Membership]]:
     """Query the running servers. Return (server name -> cluster id, cluster id -> membership).

@@ -13,7 +13,7 @@ import click
 
 from znoded.cli.output import print_json
 from znoded.cli.rollout.decoding import decode
-from znoded.cli.rollout.local_steps import LocalStep, carry_out
+from znoded.cli.rollout.local_steps import LocalStep, run_step
 from znoded.cli.rollout.playbook_plan import Request, playbook_plan
 from znoded.cli.rollout.targets import packed_bundle, read_targets
 from znoded.cli.server.cluster_directory import PROGRAM, deleted_servers, read_cluster
@@ -85,7 +85,7 @@ def plan(directory: Path) -> None:
 @_directory
 def step(directory: Path) -> None:
     """Take the step on standard input."""
-    carry_out(directory, _read_input(LocalStep))
+    run_step(directory, _read_input(LocalStep))
 
 
 def _version(directory: Path) -> str:

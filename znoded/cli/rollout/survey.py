@@ -10,11 +10,11 @@ from typing import Any
 import click
 
 from znoded.cli.connection.options import connection_of
-from znoded.cli.connection.servers import Server, ask_server
+from znoded.cli.connection.servers import Server, query_server
 from znoded.cli.connection.zk_client import WORD_TIMEOUT_S
 from znoded.cli.rollout.targets import Target
 from znoded.common.addresses import Address
-from znoded.common.word_client import ASK_IDENTITY, connect
+from znoded.common.word_client import IDENTITY_REQUEST, connect
 from znoded.installer.facts import Member
 from znoded.process.threads import in_background
 from znoded.rollout.state import LiveMember, Membership
@@ -31,16 +31,16 @@ class Survey:
         connection = connection_of({"profile": self._profile})
         addresses = [*connection.addresses, *(Address.parse(each) for server in servers for each in server.addresses)]
         dials = {each: partial(connect, each, WORD_TIMEOUT_S, connection.tls_context, each.host) for each in addresses}
-        answers = {
-            str(address): in_background(partial(ask_server, dial, address.host, ASK_IDENTITY))
+        responses = {
+            str(address): in_background(partial(query_server, dial, address.host, IDENTITY_REQUEST))
             for address, dial in dials.items()
         }
         self._serving: dict[str, Server] = {}
         self._faults: dict[str, str] = {}
-        for address, answer in answers.items():
-            if error := answer.exception():
+        for address, response in responses.items():
+            if error := response.exception():
                 self._faults[address] = str(error)
-            elif (server := answer.result()).has_leader and server.cluster_id and not server.not_serving:
+            elif (server := response.result()).has_leader and server.cluster_id and not server.not_serving:
                 self._serving[address] = server
             else:
                 self._faults[address] = server.not_serving or "it has no leader"
@@ -51,8 +51,8 @@ class Survey:
 
     def cluster_of(self, server: Target) -> str:
         """Return the id of the cluster that a server serves at one of its own addresses; empty if it does not."""
-        answers = (self._serving[each] for each in server.addresses if each in self._serving)
-        return next((each.cluster_id for each in answers if each.member == server.number), "")
+        responses = (self._serving[each] for each in server.addresses if each in self._serving)
+        return next((each.cluster_id for each in responses if each.member == server.number), "")
 
     def fault(self, server: Target) -> str:
         """Return an error message that says why `server` is not serving at each of its addresses."""

@@ -63,7 +63,7 @@ def packed_bundle(directory: Path, server: Target) -> str:
     """Return a server's bundle as a base64 tar archive. A deleted server's bundle gets the current installer."""
     files = {each.name: each.read_bytes() for each in (directory / server.name).iterdir() if each.is_file()}
     if server.is_deleted:
-        files[INSTALLER] = bundles.installer(server.name, bundles.packaged).encode()
+        files[INSTALLER] = bundles.installer(server.name, bundles.read_template).encode()
     elif b"znoded.installer" not in files[INSTALLER]:
         path = f"{server.name}/{INSTALLER}"
         raise click.ClickException(f"{path} is an edited one of an earlier release; delete it, or merge {path}.new")

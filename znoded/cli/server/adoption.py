@@ -67,7 +67,7 @@ def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
     return servers
 
 
-def adopted(pki: Pki) -> str:
+def derive_cluster_file(pki: Pki) -> str:
     """Return the text of a `cluster.toml` that reproduces the settings of the existing bundles."""
     configs = read_configs(pki.bundles)
     servers = listed_servers(pki, configs)

@@ -17,7 +17,7 @@ from znoded.cli.server.pki import ANY_PROXY, CA, METRICS_CA
 from znoded.common.addresses import Address, is_ip_address, is_loopback
 from znoded.config import Config
 from znoded.config.fields import OnProxy, declared_as
-from znoded.config.values import places_of
+from znoded.config.values import bind_addresses
 
 CLIENT_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 8080, 7000, 2380
 ADMIN, PROMETHEUS = "admin", "prometheus"
@@ -33,7 +33,7 @@ Members = Mapping[int, Mapping[str, object]]
 Keys = dict[tuple[str, ...], Any]
 
 
-def packaged(name: str) -> str:
+def read_template(name: str) -> str:
     """Return the text of the file `conf/NAME`, from the checkout or the installed package."""
     path = Path(__file__).parents[3] / "conf" / name
     if not path.exists():
@@ -295,6 +295,6 @@ def _addresses(cluster: Cluster, kind: str, *table: str) -> dict[str, str]:
     """Return the address of the first listener in the config table `table` for each server of `kind`, by bundle."""
     addresses = {}
     for server in sorted(getattr(cluster, GROUPS[kind]).values()):
-        if places := places_of(keys_of(cluster, server).get((*table, "listen"), [])):
+        if places := bind_addresses(keys_of(cluster, server).get((*table, "listen"), [])):
             addresses[server.bundle] = str(Address(server.names[0], places[0].port))
     return addresses

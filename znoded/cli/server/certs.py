@@ -83,16 +83,18 @@ def certs(
         return
     has_names = bool(hosts or proxies or clients)
     if renew or not has_names:
-        wanted = _existing(pki, [*(names[0] for names in (*hosts, *proxies)), *(clients or ())])
+        wanted = _find_certificates(pki, [*(names[0] for names in (*hosts, *proxies)), *(clients or ())])
     else:
-        wanted = _to_add(pki, hosts, proxies, DEFAULT_CLIENTS if hosts and clients is None else clients or [])
+        wanted = _certificates_to_add(
+            pki, hosts, proxies, DEFAULT_CLIENTS if hosts and clients is None else clients or []
+        )
         pki.check_can_sign(filter(pki.needs_key, wanted))
         if clients and pki.has_bundles and (directory / CLUSTER_FILE).exists():
             _list_clients(directory, clients)
     if not pki.has(CA):
         pki.add_ca(CA)
         click.echo(f"{pki.path(CA)}: the CA; keep {CA}.key away from the members")
-    pki.copy_list()
+    pki.sync_crls()
     if legacy_pkcs12 is not None:
         pki.set_pkcs12_encoding(legacy_pkcs12)
         click.echo(f"{directory}: .p12 files now use {'3DES and SHA-1' if legacy_pkcs12 else 'AES and SHA-256'}")
@@ -100,7 +102,7 @@ def certs(
     for name, names in wanted.items():
         if pki.needs_key(name):
             if not has_names:
-                click.echo(_as_revoked(directory, name))
+                click.echo(_revoked_message(directory, name))
                 continue
             state = " (a new key in place of the revoked one)" if pki.has(name) else ""
             pki.add(name, names, days)
@@ -142,7 +144,7 @@ def _revoke(directory: Path, named: list[str]) -> None:
     if not all(named):
         raise click.BadParameter("a name is empty", param_hint="--revoke")
     for name in named:
-        found = _existing(pki, [name])
+        found = _find_certificates(pki, [name])
         if name not in found and len(found) > 1:
             raise click.ClickException(f"{name} is a host of {', '.join(found)}; name the one to revoke")
         names += [name] if name in found else found
@@ -150,7 +152,7 @@ def _revoke(directory: Path, named: list[str]) -> None:
         update_installer(bundle)
     pki.revoke(names)
     for name in dict.fromkeys(names):
-        click.echo(_as_revoked(directory, name))
+        click.echo(_revoked_message(directory, name))
     if pki.path(CA, "previous").exists():
         click.echo("warning: the keys from before `--new-ca sign` stay valid until `--new-ca finish`", err=True)
     if pki.has_bundles:
@@ -161,14 +163,14 @@ def _revoke(directory: Path, named: list[str]) -> None:
     click.echo("None needs a restart, but releases before 0.7 do not look for this file: upgrade them.")
 
 
-def _as_revoked(directory: Path, name: str) -> str:
+def _revoked_message(directory: Path, name: str) -> str:
     pki = Pki(directory)
     option = "--hosts" if pki.hosts_of(name) else "--clients"
     command = shlex.join(["znoded", "certs", str(directory), "--renew", option, name])
     return f"{pki.path(name)}: its key is revoked; for a new one: {command}"
 
 
-def _existing(pki: Pki, named: list[str]) -> dict[str, list[str]]:
+def _find_certificates(pki: Pki, named: list[str]) -> dict[str, list[str]]:
     """Return {name: hosts} for the certificates that match a name or host in `named`, or for all if it is empty."""
     everyone = {name: pki.hosts_of(name) for name in pki.holders()}
     if unknown := set(named).difference(everyone, *everyone.values()):
@@ -176,7 +178,9 @@ def _existing(pki: Pki, named: list[str]) -> dict[str, list[str]]:
     return {name: hosts for name, hosts in everyone.items() if not named or {name, *hosts}.intersection(named)}
 
 
-def _to_add(pki: Pki, hosts: list[list[str]], proxies: list[list[str]], clients: list[str]) -> dict[str, list[str]]:
+def _certificates_to_add(
+    pki: Pki, hosts: list[list[str]], proxies: list[list[str]], clients: list[str]
+) -> dict[str, list[str]]:
     """Validate the certificates that the options request, and return them as {name: hosts}."""
     wanted = {f"member-{number}": names for number, names in enumerate(hosts, 1)}
     wanted |= {f"proxy-{number}": [*names, ANY_PROXY] for number, names in enumerate(proxies, 1)}

@@ -26,7 +26,7 @@ from znoded.config.proxy_file import parse_proxy
 from znoded.config.schema import DEFAULT_PRIORITY
 from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
-from znoded.config.values import Problem, place_of
+from znoded.config.values import Problem, bind_address
 from znoded.config.znoded_data import holds_its_log
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.contexts import TlsFilesError, make_contexts
@@ -105,7 +105,7 @@ def _summary(config: Config) -> Iterator[str]:
     if workers := config.client.workers:
         yield f"{counted(workers, 'worker')} on the client ports; each holds its own copy of the tree"
     yield "Listens for"
-    rows = [(*_protection(key, endpoint, config), _where(endpoint)) for key, endpoint in listeners(config)]
+    rows = [(*_protection(key, endpoint, config), _address_text(endpoint)) for key, endpoint in listeners(config)]
     width = max(len(where) for _, _, where in rows)
     for name, protection, where in rows:
         yield f"  {name:<11}  {where:<{width}}  {protection}"
@@ -140,8 +140,8 @@ def _cells_summary(config: Config) -> Iterator[str]:
 
 
 def _route_row(route: RouteConfig) -> tuple[str, str]:
-    given = {"port": route.port, "server name": route.server_name, "certificate": route.certificate}
-    conditions = " and ".join(f"{kind} {value}" for kind, value in given.items() if value)
+    criteria = {"port": route.port, "server name": route.server_name, "certificate": route.certificate}
+    conditions = " and ".join(f"{kind} {value}" for kind, value in criteria.items() if value)
     return conditions, f"cell {route.cell}" if route.cell else f"the cell of tenant {route.tenant or ANY_TENANT}"
 
 
@@ -176,8 +176,8 @@ def _placement(config: Config) -> Iterator[str]:
         yield f"The cluster {summary}"
 
 
-def _where(endpoint: str) -> str:
-    place = place_of(endpoint)
+def _address_text(endpoint: str) -> str:
+    place = bind_address(endpoint)
     if place is None:
         return endpoint
     if not place.interface:
@@ -195,10 +195,10 @@ def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
         table = None
     is_mixed = table is not None and table.port_unification and not is_tls_port
     transport = "TLS or unencrypted" if is_mixed else "TLS" if table or endpoint.startswith("ssl:") else "unencrypted"
-    needs_certificate = table is not None and table.asks_for == "need" and not is_mixed
+    needs_certificate = table is not None and table.auth_mode == "need" and not is_mixed
     holder = {"cluster": "member", "proxy": "proxy"}.get(name, "client")
     proofs = [f"{holder} certificate required"] if needs_certificate else []
-    if table and table.asks_for != "none" and (table.crl or table.crl_distribution_points):
+    if table and table.auth_mode != "none" and (table.crl or table.crl_distribution_points):
         transport += ", revocation checked"
     if name in ("cluster", "proxy"):
         secret = config.cell.secret_file or config.cell.secret or (name == "proxy" and config.proxy.secret_file)

@@ -16,7 +16,7 @@ import click
 
 from znoded.cli.output import printable, warn
 from znoded.cli.server import bundles
-from znoded.cli.server.adoption import adopted
+from znoded.cli.server.adoption import derive_cluster_file
 from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, PROMETHEUS
 from znoded.cli.server.cluster_file import CLUSTER_FILE, Cluster, Server, parse_cluster
 from znoded.cli.server.generated_files import GeneratedFiles, checksum
@@ -94,7 +94,7 @@ def plan_update(directory: Path) -> Update:
     if not (directory / CLUSTER_FILE).exists():
         configs = [f"{each.name}/{CONFIG_FILE}" for each in pki.bundles]
         files.changes = {f"{name}.adopted": files.text(name) for name in configs}
-        files.changes |= {DEPLOYED: files.text(DEPLOYED) or "\n", CLUSTER_FILE: adopted(pki)}
+        files.changes |= {DEPLOYED: files.text(DEPLOYED) or "\n", CLUSTER_FILE: derive_cluster_file(pki)}
     cluster = read_cluster(directory, files.changes.get(CLUSTER_FILE, ""))
     wanted = wanted_certificates(pki, cluster.servers.values(), [*cluster.operators, *cluster.clients])
     holders = pki.holders()
@@ -152,9 +152,9 @@ def warn_of_keys(directory: Path, planned: Update) -> None:
 
 def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
     """Render all generated files of the cluster directory, and return their text by path. Nothing is written."""
-    silent = [n for n, each in cluster.entries.items() if not each.get("client") and each.get("role") != "learner"]
-    if silent and any(each.get("client") for each in cluster.entries.values()):
-        warn(f"warning: Curator would not use member {silent[0]}: give every member a `client` address, or none")
+    unpublished = [n for n, each in cluster.entries.items() if not each.get("client") and each.get("role") != "learner"]
+    if unpublished and any(each.get("client") for each in cluster.entries.values()):
+        warn(f"warning: Curator would not use member {unpublished[0]}: give every member a `client` address, or none")
     pki = Pki(directory)
     # The 0.7 playbook uninstalls every `removed` host, even if this directory is a copy that describes another cluster.
     peers = {each["peer"] for each in cluster.entries.values()}
@@ -164,7 +164,7 @@ def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
         if peers.intersection(parse_configuration(read(directory / name / CONFIG_FILE)).other_peers)
     }
     cas = {name: pki.path(name).read_text() for name in (CA, METRICS_CA)}
-    return bundles.generate(cluster, removed, cas, bundles.packaged)
+    return bundles.generate(cluster, removed, cas, bundles.read_template)
 
 
 def deleted_servers(directory: Path, cluster: Cluster) -> dict[str, str]:
@@ -199,7 +199,7 @@ def make_keys(directory: Path, wanted: Mapping[str, list[str]], days: int) -> No
             pki.change_hosts(name, hosts, days)
         if not is_bundle:
             pki.add_pkcs12(name)
-    pki.copy_list()
+    pki.sync_crls()
 
 
 def write(

@@ -156,8 +156,8 @@ def with_added(text: str, servers: Iterable[Server] = (), **names: Iterable[str]
         line.update({"host": "+".join(server.names), **server.keys})
         document.setdefault(GROUPS[server.kind], {})
         document[GROUPS[server.kind]][str(server.number)] = line
-    for role, given in names.items():
-        for name in given:
+    for role, added in names.items():
+        for name in added:
             if name not in (*document["operators"], *document.setdefault("clients", [])):
                 document[role].append(name)
     return tomlkit.dumps(document)

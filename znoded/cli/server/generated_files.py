@@ -14,14 +14,14 @@ from pathlib import Path
 import click
 
 from znoded.cli.output import warn
-from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, installer, packaged
+from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, installer, read_template
 from znoded.cli.server.pki import PUBLIC, write_file
 from znoded.common.addresses import host_of
 from znoded.common.input_files import read_text
 
 RECORD = "generated.json"
 #: The SHA-256 checksums of the installer, alert rules and dashboard of 0.6.0, which wrote no generated.json.
-_OF_0_6 = (
+_CHECKSUMS_0_6 = (
     "165c7aef5a2101a3dcfe4d1f9b8b7abe997716a9b6b81f31828844f58088099d",
     "bbe4240e55feb25ab2e7122f6915fe387a8a731c9084c5f7bd9d055fbbbb1314",
     "12af69a69e17a363c75ebf0bac70ba02e3421d4a365aff152580e02e60c72673",
@@ -37,15 +37,15 @@ def _text(path: Path) -> str:
     return read_text(str(path), fallback="latin-1") if path.exists() else ""
 
 
-def _is_of_0_6(path: Path) -> bool:
+def _is_from_0_6(path: Path) -> bool:
     text = _text(path)
-    return checksum(text.replace(path.parent.name, "@NAME@") if path.name == INSTALLER else text) in _OF_0_6
+    return checksum(text.replace(path.parent.name, "@NAME@") if path.name == INSTALLER else text) in _CHECKSUMS_0_6
 
 
 def update_installer(bundle: Path) -> None:
     """Replace an unedited 0.6.0 installer, which would overwrite a newer revocation list with an older one."""
-    if _is_of_0_6(bundle / INSTALLER):
-        write_file(bundle / INSTALLER, installer(bundle.name, packaged).encode(), 0o755)
+    if _is_from_0_6(bundle / INSTALLER):
+        write_file(bundle / INSTALLER, installer(bundle.name, read_template).encode(), 0o755)
 
 
 class GeneratedFiles:
@@ -76,7 +76,7 @@ class GeneratedFiles:
     def is_edited(self, name: str) -> bool:
         """Return whether a file was edited by hand since it was generated or adopted into `cluster.toml`."""
         text = self.text(name)
-        is_ours = checksum(text) == self._record.get(name) or _is_of_0_6(self._directory / name)
+        is_ours = checksum(text) == self._record.get(name) or _is_from_0_6(self._directory / name)
         return not is_ours and text not in ("", self.text(f"{name}.adopted"))
 
     def update(self, name: str, new: str, hosts: Collection[str] = ()) -> None:

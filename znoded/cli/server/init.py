@@ -98,8 +98,8 @@ def _add(
     old |= {each.bundle: each for each in by_hand}
     if not hosts and not old:
         raise click.UsageError("Missing option '--hosts'.")
-    named = _numbered(pki, "member", hosts, zones, old.values())
-    named += _numbered(pki, "proxy", proxies, zones[len(hosts) :], old.values())
+    named = _assign_numbers(pki, "member", hosts, zones, old.values())
+    named += _assign_numbers(pki, "proxy", proxies, zones[len(hosts) :], old.values())
     is_first_run = not any(pki.has(each.stem) for each in directory.glob("*.toml"))
     clients = [FIRST_CLIENT] if clients is None and is_first_run else clients or []
     unlisted = [each for each in named if each.bundle not in old]
@@ -151,13 +151,15 @@ def _zones(text: str | None, hosts: int, proxies: int) -> list[str]:
     return zones + [""] * proxies
 
 
-def _numbered(pki: Pki, kind: str, given: list[list[str]], zones: list[str], old: Collection[Server]) -> list[Server]:
+def _assign_numbers(
+    pki: Pki, kind: str, hosts: list[list[str]], zones: list[str], old: Collection[Server]
+) -> list[Server]:
     """Return a numbered `Server` per host. A known host keeps its number; a new host gets the next never-used one."""
-    check_hosts([names[0] for names in given])
+    check_hosts([names[0] for names in hosts])
     known = {each.names[0]: each for each in old if each.kind == kind}
     number = max((each.number for each in known.values()), default=0)
     servers = []
-    for names, zone in zip(given, zones, strict=False):
+    for names, zone in zip(hosts, zones, strict=False):
         if server := known.get(names[0]):
             if kind == "member" and zone and zone != server.keys.get("zone"):
                 raise click.ClickException(f"{server.bundle} exists with another zone or none; edit {CLUSTER_FILE}")

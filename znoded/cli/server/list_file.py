@@ -18,7 +18,7 @@ def with_revoked(
 ) -> list[RevocationList]:
     """Return `lists` with this CA's CRLs merged into one that also revokes `revoked`, and expires with the CA."""
     now = datetime.now(UTC)
-    own = [each for each in lists if each.is_of(ca.certificate)]
+    own = [each for each in lists if each.is_signed_by(ca.certificate)]
     # If a certificate has two entries, keep the entry that has a key id.
     old = sorted((entry for each in own for entry in each.parsed), key=_has_key)
     entries = {entry.serial_number: entry for entry in old}

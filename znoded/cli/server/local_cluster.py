@@ -17,13 +17,13 @@ import click
 
 from znoded.cli.output import print_line, printable, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
-from znoded.common.addresses import PORT_MOST, Address
+from znoded.common.addresses import MAX_PORT, Address
 from znoded.common.platforms import lock_file
 from znoded.common.units import counted
 from znoded.config import Config
 from znoded.config.loading import read_toml
 from znoded.config.toml_writing import to_toml
-from znoded.config.values import place_of
+from znoded.config.values import bind_address
 from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
 from znoded.testing.local_cluster import LocalCluster, Ports
 from znoded.testing.ports import HOST, free_port
@@ -88,8 +88,8 @@ def _refuse_what_members_cannot_share(config: Config) -> None:
 
 def _ports(option: str, endpoints: Sequence[str], count: int) -> list[int]:
     """Return one port per member, counting up from the port of the single endpoint. Port 0 picks free ports."""
-    place = place_of(endpoints[0]) if len(endpoints) == 1 and endpoints[0].startswith("tcp:") else None
-    if place is None or place.interface not in ("", HOST, "localhost") or place.port + count - 1 > PORT_MOST:
+    place = bind_address(endpoints[0]) if len(endpoints) == 1 and endpoints[0].startswith("tcp:") else None
+    if place is None or place.interface not in ("", HOST, "localhost") or place.port + count - 1 > MAX_PORT:
         raise click.ClickException(
             f"with --members, {option} must be one address {HOST}:PORT: the members take the ports from PORT upwards, "
             "or any free ones for 0"

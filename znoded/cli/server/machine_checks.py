@@ -19,7 +19,7 @@ from znoded.common.volume import KEEP_LOG_FILE, contents_of
 from znoded.config import Config
 from znoded.config.checks import listeners
 from znoded.config.loopback import loopback_warning
-from znoded.config.values import Place, place_of
+from znoded.config.values import BindAddress, bind_address
 from znoded.config.znoded_data import holds_its_log, is_znoded_directory
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import find_meta
@@ -47,25 +47,25 @@ def machine_findings(config: Config) -> list[Finding]:
 
 def _storage(config: Config) -> Iterator[Finding]:
     is_new = not is_znoded_directory(config.data_dir)
-    yield _locked_directory("data_dir", config.data_dir, is_needed=True, is_new=is_new)
-    yield Finding("data_dir", _why_not_own(config))
+    yield _check_directory("data_dir", config.data_dir, is_needed=True, is_new=is_new)
+    yield Finding("data_dir", _member_mismatch(config))
     stays = holds_its_log(config.data_dir) or os.path.exists(os.path.join(config.data_dir, KEEP_LOG_FILE))
     if config.log.dir and not stays and os.path.realpath(config.log.dir) != os.path.realpath(config.data_dir):
-        yield _locked_directory("log.dir", os.path.join(config.log.dir, "znoded"), is_needed=is_new, is_new=is_new)
+        yield _check_directory("log.dir", os.path.join(config.log.dir, "znoded"), is_needed=is_new, is_new=is_new)
     if config.backup and "://" not in (destination := config.backup.destination):
-        answers = [f"{destination} does not answer"]
-        probe = threading.Thread(target=lambda: answers.append(_why_not_directory(destination)), daemon=True)
+        results = [f"{destination} does not answer"]
+        probe = threading.Thread(target=lambda: results.append(_why_unwritable(destination)), daemon=True)
         probe.start()
         probe.join(BACKUP_TIMEOUT_S)
-        yield Finding("backup.destination", answers[-1] and f"every backup will fail: {answers[-1]}")
+        yield Finding("backup.destination", results[-1] and f"every backup will fail: {results[-1]}")
     if config.cell.dynamic_file and config.tree.reconfig:
-        why = _why_not_directory(os.path.dirname(config.cell.dynamic_file), is_made=False)
+        why = _why_unwritable(os.path.dirname(config.cell.dynamic_file), is_made=False)
         yield Finding("cluster.dynamic_file", why and f"it will not follow the membership: {why}")
 
 
-def _locked_directory(key: str, path: str, *, is_needed: bool, is_new: bool) -> Finding:
+def _check_directory(key: str, path: str, *, is_needed: bool, is_new: bool) -> Finding:
     """Check access to a data or log directory. After a restore run as root, root often owns its files."""
-    if why := _why_not_directory(path):
+    if why := _why_unwritable(path):
         return Finding(key, why, is_needed and (is_new or not os.access(Path(path, "lock"), os.W_OK)))
     if os.path.exists(meta := Path(path, "meta")) and not os.access(meta, os.R_OK):
         return Finding(key, f"this user cannot read {meta}; {_CHOWN}", is_needed)
@@ -83,7 +83,7 @@ def _entries(path: Path) -> list[Path]:
         return []
 
 
-def _why_not_own(config: Config) -> str:
+def _member_mismatch(config: Config) -> str:
     try:
         meta = find_meta(config.data_dir)
     except (DirectoryError, OSError) as error:
@@ -101,12 +101,12 @@ def _audit(config: Config) -> Iterator[Finding]:
     if (path := config.audit.file) is None:
         return
     if not os.path.exists(path):
-        yield Finding("audit.file", _why_not_directory(os.path.dirname(os.path.realpath(path)), is_made=False), True)
+        yield Finding("audit.file", _why_unwritable(os.path.dirname(os.path.realpath(path)), is_made=False), True)
     elif os.path.isdir(path):
         yield Finding("audit.file", f"{path} is a directory", True)
     elif not os.access(path, os.W_OK):
         yield Finding("audit.file", f"this user cannot write {path}", True)
-    elif os.path.isfile(path) and not os.path.islink(path) and (why := _why_not_directory(os.path.dirname(path))):
+    elif os.path.isfile(path) and not os.path.islink(path) and (why := _why_unwritable(os.path.dirname(path))):
         yield Finding("audit.file", f"it will not be rotated: {why}")
 
 
@@ -119,7 +119,7 @@ def _listeners(config: Config) -> Iterator[Finding]:
     has_run = not config.is_proxy and (is_znoded_directory(config.data_dir) or config.migrate is not None)
     for key, endpoint in listeners(config):
         is_needed = not (key == "admin.listen" and config.admin.optional) and config.migrate is None
-        if (place := place_of(endpoint)) and (error := _bind_error(place)):
+        if (place := bind_address(endpoint)) and (error := _bind_error(place)):
             port, number = f"port {place.port} of {place.interface or 'this machine'}", getattr(error, "errno", None)
             if number != errno.EADDRINUSE:
                 yield Finding(key, f"{port} cannot be opened: {error}", is_needed and number == errno.EACCES)
@@ -130,10 +130,10 @@ def _listeners(config: Config) -> Iterator[Finding]:
             if os.path.isdir(path) or os.path.isfile(path):
                 yield Finding(key, f"{path} exists, and is not a socket", is_needed)
             is_made = any(each.is_relative_to(path.parent) for each in made)
-            yield Finding(key, _why_not_directory(str(path.parent), is_made=is_made), is_needed)
+            yield Finding(key, _why_unwritable(str(path.parent), is_made=is_made), is_needed)
 
 
-def _bind_error(place: Place) -> Exception | None:
+def _bind_error(place: BindAddress) -> Exception | None:
     """Try to bind a listener's port. Return the first error, or None if any address of its interface can be bound."""
     try:
         found = socket.getaddrinfo(place.interface or "0.0.0.0", place.port, type=socket.SOCK_STREAM)
@@ -151,7 +151,7 @@ def _bind_error(place: Place) -> Exception | None:
     return errors[0]
 
 
-def _why_not_directory(path: str, *, is_made: bool = True) -> str:
+def _why_unwritable(path: str, *, is_made: bool = True) -> str:
     """Return why no file can be created in a directory, or "". `is_made` means that the server creates it if needed."""
     nearest = next(each for each in (Path(path), *Path(path).parents) if not is_made or os.path.lexists(each))
     try:

@@ -144,30 +144,32 @@ class Pki:
         if not self.has(name):
             return True
         cas, own = self._issuers(self._issuer_of(name)), self._certificate(name)
-        return any(each.revokes(own) and any(map(each.is_of, cas)) for each in _lists_in(self._list_files))
+        return any(each.revokes(own) and any(map(each.is_signed_by, cas)) for each in _crls_in(self._crl_files))
 
     def revoke(self, names: Sequence[str]) -> None:
         """Add the named keys to every copy of the revocation list. Their files remain until new keys replace them."""
         with self._locked():
-            lists = _lists_in(self._list_files)
+            lists = _crls_in(self._crl_files)
             for ca in CA, METRICS_CA:
                 revoked = [self._certificate(name) for name in names if self._issuer_of(name) == ca]
                 if revoked or (ca == CA and not names):
                     lists = with_revoked(lists, self._pair(ca), revoked)
-            lists.sort(key=lambda each: not each.is_of(self._certificate(CA)))  # some programs read only the first
-            for path in self._list_files:
+            lists.sort(
+                key=lambda each: not each.is_signed_by(self._certificate(CA))
+            )  # some programs read only the first
+            for path in self._crl_files:
                 write_file(path, lists_pem(lists))
 
-    def copy_list(self) -> None:
+    def sync_crls(self) -> None:
         """Rewrite each ca.crl that lacks a revoked key, as in a new bundle or after an interrupted `revoke`."""
-        keys = _keys_in(self._list_files)
-        for path in self._list_files:
-            if _keys_in([path]) != keys:
+        keys = _revoked_keys_in(self._crl_files)
+        for path in self._crl_files:
+            if _revoked_keys_in([path]) != keys:
                 with self._locked():
-                    write_file(path, lists_pem(_lists_in(self._list_files)))
+                    write_file(path, lists_pem(_crls_in(self._crl_files)))
 
     @property
-    def _list_files(self) -> list[Path]:
+    def _crl_files(self) -> list[Path]:
         """The paths of all copies of ca.crl. All are read, since a copy may be lost or hold the operator's own CRL."""
         return [folder / LIST_FILE for folder in (self._directory, *self.bundles)]
 
@@ -262,7 +264,7 @@ class Pki:
                 self.add(name, self.hosts_of(name), days)
         for name in self.holders():  # an interrupted run may have written a certificate but not its .p12
             self._update_pkcs12(name)
-        if (lists := _lists_in(self._list_files)) and not any(each.is_of(self._certificate(CA)) for each in lists):
+        if (lists := _crls_in(self._crl_files)) and not any(each.is_signed_by(self._certificate(CA)) for each in lists):
             self.revoke([])  # add an empty CRL: a port whose `crl` has no list from a trusted CA rejects everyone
 
     def drop_previous_ca(self) -> None:
@@ -310,14 +312,14 @@ class Pki:
         extensions: list[x509.ExtensionType] = [END_CONSTRAINTS, END_USAGE, uses]
         if hosts:
             extensions.append(x509.SubjectAlternativeName(map(_general_name, hosts)))
-        until = self._until(ca, days)
+        until = self._valid_until(ca, days)
         self._write(name, issue(name, self._pair(ca), *extensions, until=until, with_key_ids=True, key=key))
         self._update_pkcs12(name)
 
     def renew(self, name: str, days: int) -> None:
         """Renew a certificate. Its key is unchanged and not needed, so a server never reloads a mismatched pair."""
         ca = self._issuer_of(name)
-        certificate = renewed(self._certificate(name), self._pair(ca), self._until(ca, days))
+        certificate = renewed(self._certificate(name), self._pair(ca), self._valid_until(ca, days))
         write_file(self.path(name), certificate_pem(certificate))
         self._update_pkcs12(name)
 
@@ -373,7 +375,7 @@ class Pki:
         store = pkcs12.serialize_key_and_certificates(name.encode(), key, certificate, chain, encryption)
         write_file(self.path(name, "p12"), store, PRIVATE)
 
-    def _until(self, ca: str, days: int) -> datetime:
+    def _valid_until(self, ca: str, days: int) -> datetime:
         if self.expiry(ca) < datetime.now(UTC):
             raise click.ClickException(f"{self.path(ca)} has expired; replace it with `znoded certs --new-ca`")
         return min(datetime.now(UTC) + timedelta(days=days), self.expiry(ca))
@@ -408,7 +410,7 @@ class Pki:
         """Return all certificates in the file NAME.SUFFIX. In a CA's file, the signing certificate comes first."""
         with suppress(ValueError):
             return x509.load_pem_x509_certificates(read_pem_or_der(str(self.path(name, suffix))))
-        raise _foreign(self.path(name, suffix))
+        raise _foreign_file_error(self.path(name, suffix))
 
     def _key(self, name: str) -> ec.EllipticCurvePrivateKey:
         if not self.path(name, "key").exists():
@@ -417,7 +419,7 @@ class Pki:
             key = load_pem_private_key(read_pem_or_der(str(self.path(name, "key"))), None)
             if isinstance(key, ec.EllipticCurvePrivateKey):
                 return key
-        raise _foreign(self.path(name, "key"))
+        raise _foreign_file_error(self.path(name, "key"))
 
 
 def _new_ca(name: str) -> Pair:
@@ -426,7 +428,7 @@ def _new_ca(name: str) -> Pair:
     return issue(subject, None, CA_CONSTRAINTS, CA_USAGE, until=until, with_key_ids=True)
 
 
-def _lists_in(paths: Sequence[Path]) -> list[RevocationList]:
+def _crls_in(paths: Sequence[Path]) -> list[RevocationList]:
     try:
         lists = {each.signature: each for path in paths if path.exists() for each in read_lists(str(path))}
     except ValueError as error:
@@ -434,13 +436,13 @@ def _lists_in(paths: Sequence[Path]) -> list[RevocationList]:
     return list(lists.values())
 
 
-def _keys_in(paths: Sequence[Path]) -> set[bytes]:
-    return {key for each in _lists_in(paths) for key in each.keys}
+def _revoked_keys_in(paths: Sequence[Path]) -> set[bytes]:
+    return {key for each in _crls_in(paths) for key in each.keys}
 
 
 def _general_name(host: str) -> x509.GeneralName:
     return x509.IPAddress(ipaddress.ip_address(host)) if is_ip_address(host) else x509.DNSName(host)
 
 
-def _foreign(path: Path) -> click.ClickException:
+def _foreign_file_error(path: Path) -> click.ClickException:
     return click.ClickException(f"{path} was not made by `znoded certs`; use another directory")

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 LOOPBACK_CLIENT = "127.0.0.1:2181"
 #: The default data directory with `--members`. It differs from a single server's, so both can be tried in one folder.
 CLUSTER_DIRECTORY = "znoded-cluster"
-MEMBERS_MOST = 9
+MAX_MEMBERS = 9
 
 
 def _flag(option: ServerOption) -> Callable[[Any], Any]:
@@ -32,13 +32,13 @@ def _flag(option: ServerOption) -> Callable[[Any], Any]:
     return click.option(*names, metavar=option.metavar, help=option.help, multiple=option.is_repeatable)
 
 
-def _arguments(given: Mapping[str, Any]) -> list[str]:
+def _arguments(flags: Mapping[str, Any]) -> list[str]:
     """Convert click's option values into command-line arguments for the twistd plugins."""
-    if not (given["config"] or given.get("zoo_cfg") or given["client"]):
-        given = {**given, "client": LOOPBACK_CLIENT}
+    if not (flags["config"] or flags.get("zoo_cfg") or flags["client"]):
+        flags = {**flags, "client": LOOPBACK_CLIENT}
     return [
         f"--{name.replace('_', '-')}={value}"
-        for name, values in given.items()
+        for name, values in flags.items()
         for value in (values if isinstance(values, tuple) else [values])
         if value is not None
     ]
@@ -62,10 +62,10 @@ def _single_server(options: Options) -> MultiService:
 @click.option(
     "--members",
     metavar="N",
-    type=click.IntRange(1, MEMBERS_MOST),
+    type=click.IntRange(1, MAX_MEMBERS),
     help=f"Run a cluster of N processes on loopback, by default with its data in ./{CLUSTER_DIRECTORY}.",
 )
-def serve(members: int | None, **given: Any) -> None:
+def serve(members: int | None, **flags: Any) -> None:
     """Run a server, or a local cluster, until Ctrl-C.
 
     Without a configuration, clients connect to 127.0.0.1:2181, the web page is on 127.0.0.1:8080, and the data is in
@@ -76,25 +76,25 @@ def serve(members: int | None, **given: Any) -> None:
 
     options = service.Options()
     if members is None:
-        foreground.run(options, _arguments(given), _single_server)
+        foreground.run(options, _arguments(flags), _single_server)
         return
-    if given["zoo_cfg"]:
+    if flags["zoo_cfg"]:
         raise click.UsageError("--members cannot be used with --zoo-cfg, which describes one server")
     from znoded.cli.server.local_cluster import run_cluster
 
-    options.parseOptions(_arguments(given))  # type: ignore[no-untyped-call]
-    is_file = Path(given["config"] or "").is_file()  # a pipe cannot be read again, so its admin.edit stays as it is
-    written: Any = read_toml(given["config"]) if is_file else {}
-    is_unset = "edit" not in written.get("admin", {}) if is_file else not given["config"]
+    options.parseOptions(_arguments(flags))  # type: ignore[no-untyped-call]
+    is_file = Path(flags["config"] or "").is_file()  # a pipe cannot be read again, so its admin.edit stays as it is
+    written: Any = read_toml(flags["config"]) if is_file else {}
+    is_unset = "edit" not in written.get("admin", {}) if is_file else not flags["config"]
     admin = replace(options.config.admin, edit=True)
     config = replace(options.config, admin=admin) if is_unset else options.config
-    is_default = given["data_dir"] is None and options.config.data_dir == Config().data_dir
+    is_default = flags["data_dir"] is None and options.config.data_dir == Config().data_dir
     run_cluster(members, config, Path(CLUSTER_DIRECTORY if is_default else config.data_dir).absolute())
 
 
 @click.command()
 @stacked(*map(_flag, PROXY_OPTIONS))
-def proxy(**given: Any) -> None:
+def proxy(**flags: Any) -> None:
     """Run a proxy, which serves clients from a copy of a cluster's tree in memory.
 
     Without a configuration, clients connect to 127.0.0.1:2181, and the web page is on 127.0.0.1:8080.
@@ -102,4 +102,4 @@ def proxy(**given: Any) -> None:
     from znoded import proxy_service
     from znoded.daemon import foreground
 
-    foreground.run(proxy_service.Options(), _arguments(given), proxy_service.makeService)
+    foreground.run(proxy_service.Options(), _arguments(flags), proxy_service.makeService)

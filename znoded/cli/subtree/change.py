@@ -32,11 +32,11 @@ MULTI_BYTES = 0xFFFFF - 8
 SMALL_BYTES = 1000
 
 
-def keep_near_counters(difference: Difference, steps_most: int) -> None:
+def plan_near_counters(difference: Difference, max_steps: int) -> None:
     """Add sequence counter advances to `difference`. Skip, with a warning, any that need more than `max_steps`."""
-    difference.keep_counters({}, steps_most)
+    difference.plan_counters({}, max_steps)
     for path, (reached, wanted) in list(difference.counters.items()):
-        if (count := wanted - reached) > steps_most:
+        if (count := wanted - reached) > max_steps:
             warn(f"{path}: its sequence numbers will repeat; --max-sequence-steps {count} advances the counter")
             del difference.counters[path]
 
@@ -44,10 +44,10 @@ def keep_near_counters(difference: Difference, steps_most: int) -> None:
 def fits_one_multi(live: LiveTree, writer: Writer, plan: Plan) -> bool:
     """Return whether the server accepts all of a plan's writes, except setACLs, in one request."""
     size_bytes = writer.request_bytes(each for each in plan if each.action is not Action.SET_ACL)
-    return size_bytes <= MULTI_BYTES and _server_takes(live, size_bytes)
+    return size_bytes <= MULTI_BYTES and _server_accepts(live, size_bytes)
 
 
-def _server_takes(live: LiveTree, body_bytes: int) -> bool:
+def _server_accepts(live: LiveTree, body_bytes: int) -> bool:
     """Probe whether the server accepts a request of this size, by sending a padded `exists`.
 
     No server reports its limit. The probe is retried once, in case a failover dropped the connection.
@@ -81,22 +81,22 @@ class Change:
         if not self.fits:
             self.plan.deletes_last = difference.is_move
             largest = max(writes, key=lambda each: len(each.znode.value or b"") + len(each.znode.path))
-            if not _server_takes(self._live, size_bytes := self._writer.request_bytes([largest])):
+            if not _server_accepts(self._live, size_bytes := self._writer.request_bytes([largest])):
                 limit = "the server's limits.frame_bytes or jute.maxbuffer"
                 raise Refusal(f"{largest.znode.path}: its request of {size_bytes} bytes is larger than {limit}")
 
-    def write(self, doing: str, way_on: str) -> None:
+    def write(self, label: str, advice: str) -> None:
         """Execute the plan under the progress bar `label`. If it stops halfway, print what was done and `advice`."""
         sys.stdout.flush()
-        batch_bytes = None if self.fits else BATCH_BYTES if _server_takes(self._live, BATCH_BYTES) else SMALL_BYTES
+        batch_bytes = None if self.fits else BATCH_BYTES if _server_accepts(self._live, BATCH_BYTES) else SMALL_BYTES
         try:
-            with count_progress(doing, len(self.plan)) as advance:
+            with count_progress(label, len(self.plan)) as advance:
                 self._writer.run(self.plan, advance, batch_bytes)
         except (click.ClickException, KeyboardInterrupt) as error:
             if isinstance(error.__cause__, KazooTimeoutError):
                 warn("a tenant's rate can delay a large transaction; repeat the command with a longer --timeout")
             if self._writer.done:
                 warn_of_stop(self.plan, self._writer.done)
-                warn(way_on)
+                warn(advice)
             self.undo.correct(self._writer.written)
             raise

@@ -16,7 +16,7 @@ from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.conditional_writes import Action, Write
 from znoded.cli.subtree.plan import State
-from znoded.cli.subtree.sizes import Query, measured_by_server
+from znoded.cli.subtree.sizes import Query, fetch_sizes
 from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode, server_path
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
@@ -41,7 +41,7 @@ def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limi
         return total_bytes
     if listener is not None:
         with suppress(click.ClickException):
-            report = measured_by_server(tree.connection, listener, Query(root, 0, 1, ORDERS[0]))
+            report = fetch_sizes(tree.connection, listener, Query(root, 0, 1, ORDERS[0]))
             if not report["denied_count"]:  # the client port may allow more
                 return int(report["bytes"] + report["znodes"] * (total_bytes - values_bytes) / len(sample))
     with count_progress("measuring", None) as advance:
@@ -75,7 +75,7 @@ def record_bytes(tree: LiveTree, path: str) -> int:
 def _acl_bytes(acls: Sequence[Sequence[Any]], records_bytes: int) -> int:
     """Estimate the history bytes for these ACLs. Each distinct ACL is stored once per block of records."""
     per_block = max(1, min(BLOCK_CHANGES, len(acls) * BLOCK_BYTES // (records_bytes or 1)))
-    distinct = {(place // per_block, tuple(acl)) for place, acl in enumerate(acls)}
+    distinct = {(index // per_block, tuple(acl)) for index, acl in enumerate(acls)}
     return sum(len(encode_acl(stored_acl(acl))) for _, acl in distinct)
 
 

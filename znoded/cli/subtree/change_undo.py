@@ -21,7 +21,7 @@ from znoded.cli.subtree.history_limit import HistoryLimit
 from znoded.cli.subtree.plan import Difference, Plan, State, hides_hashes, stat_of
 from znoded.cli.subtree.present import Present
 from znoded.cli.subtree.tree_reader import Znode, parent_path, with_ancestors
-from znoded.cli.subtree.undo_command import command_line, corrected, print_command
+from znoded.cli.subtree.undo_command import command_line, narrow_footprint, print_command
 
 
 class ChangeUndo:
@@ -50,7 +50,7 @@ class ChangeUndo:
         if hidden := [path for path in difference.deleted if hides_hashes(difference.now[path])]:
             warn(f"an undo puts your identity in place of password hashes that you may not read, as for {hidden[0]}")
         size_bytes = revert_bytes(self._present.live, self._plan, difference.then, difference.now)
-        if history and not hidden and HistoryLimit(history, connection.timeout_s).has_room(size_bytes):
+        if history and not hidden and HistoryLimit(history, connection.timeout_s).can_hold(size_bytes):
             self._words = ["revert", posixpath.commonpath(list(paths)), "--to", str(self._present.revision)]
             self._admin_url = history.url
         else:
@@ -59,7 +59,7 @@ class ChangeUndo:
 
     def correct(self, written: set[str]) -> None:
         """After an interrupted change, print a new undo command that covers only the `written` paths."""
-        if self._words and (footprint := corrected(self._footprint, written)):
+        if self._words and (footprint := narrow_footprint(self._footprint, written)):
             self._print(footprint)
 
     def _print(self, footprint: Footprint) -> str:

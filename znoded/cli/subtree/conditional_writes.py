@@ -17,7 +17,7 @@ from kazoo import exceptions
 from kazoo.exceptions import EXCEPTIONS
 
 from znoded.cli.connection.repeats import MAX_REPEATS, BatchSize, wait_for_reconnect
-from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure
+from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, errors_for, failure
 from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import stored_acl, without_hashes
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
@@ -44,7 +44,7 @@ BATCH_WRITES = 500
 FIRST_BATCH_WRITES = 32
 BATCH_BYTES = 128 * 1024
 #: The default limit on how far a sequence counter is advanced. Each step has to create a child.
-SEQUENCE_STEPS_MOST = 100_000
+MAX_SEQUENCE_STEPS = 100_000
 
 _CONFLICTS = {
     exceptions.NodeExistsError: "created",
@@ -109,12 +109,12 @@ class Writer:
         self._create_op = Op.CREATE2 if tree.connection.is_znoded else Op.CREATE
         self.done: Counter[Action] = Counter()
         self._confirmed: set[str] = set()
-        self._unanswered: list[Write] = []
+        self._in_flight: list[Write] = []
 
     @property
     def written(self) -> set[str]:
         """The paths that were written, or may have been."""
-        return self._confirmed.union(each.znode.path for each in self._unanswered)
+        return self._confirmed.union(each.znode.path for each in self._in_flight)
 
     def run(
         self,
@@ -129,7 +129,7 @@ class Writer:
         pace = BatchSize(BATCH_WRITES, self._tree.connection.timeout_s)
         pace.size = FIRST_BATCH_WRITES
         for batch in self._batches(writes, pace, limit_bytes):
-            with about(batch[0].znode.path):
+            with errors_for(batch[0].znode.path):
                 self._write(batch)
             pace.adjust()
             advance(len(batch))
@@ -167,9 +167,9 @@ class Writer:
         while True:
             try:
                 connection.result(client.sync_async("/"))
-                if self._unanswered:
-                    batch, self._unanswered = self._not_applied(batch), []
-                batch = self._unanswered = self._checked(batch)
+                if self._in_flight:
+                    batch, self._in_flight = self._not_applied(batch), []
+                batch = self._in_flight = self._check_batch(batch)
                 if batch:
                     (self._set_acls if batch[0].action is Action.SET_ACL else self._commit)(batch)
                 return
@@ -180,7 +180,7 @@ class Writer:
                     raise
                 wait_for_reconnect(connection, client)
 
-    def _checked(self, batch: list[Write]) -> list[Write]:
+    def _check_batch(self, batch: list[Write]) -> list[Write]:
         """Raise ConcurrentChange if a znode has changed. Return the batch without writes to auto-removed znodes."""
         subjects = {
             parent_path(each.znode.path) if each.action is Action.CREATE else each.znode.path: each for each in batch
@@ -202,7 +202,7 @@ class Writer:
         operations = [(write, operation) for write in batch for operation in self._operations(write)]
         results = multi(self._tree.connection, self._tree.client, tuple(operation for _, operation in operations))
         if isinstance(error := results[-1], Exception):
-            self._unanswered = []
+            self._in_flight = []
             failed, _ = operations[len(results) - 1]
             if failed.may_be_swept and isinstance(error, exceptions.NoNodeError):
                 self._swept.add(failed.znode.path)
@@ -293,7 +293,7 @@ class Writer:
         before = [self._stats.get(write.znode.path) for write, _ in applied]
         for write, stat in applied:
             self._confirm(write, stat)
-        self._unanswered = []
+        self._in_flight = []
         for (write, stat), read in zip(applied, before, strict=True):
             if stat and read and write.action is Action.SET_VALUE:
                 _require_same(write.znode.path, read, stat._replace(mzxid=read.mzxid))

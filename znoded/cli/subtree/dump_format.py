@@ -15,7 +15,7 @@ from znoded.tree.paths import check_path
 
 FORMAT = "znoded-dump"
 VERSION = 1
-SEQUENCE_MOST = (1 << 31) - 1
+MAX_SEQUENCE = (1 << 31) - 1
 MAX_FILE_BYTES = 4 << 30
 CHUNK_BYTES = 1 << 20
 #: The limit on parents that a dump omits: a base amount, plus an allowance for each listed znode.
@@ -85,7 +85,7 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
         raise BadDump(str(error)) from error
     del content
     try:
-        document = json.loads(text, object_pairs_hook=_without_repeats)
+        document = json.loads(text, object_pairs_hook=_reject_duplicate_keys)
     except json.JSONDecodeError as error:
         is_cut = text and (error.pos >= len(text) or error.msg.startswith("Unterminated"))
         cause = "the file is cut short" if is_cut else error.msg
@@ -120,14 +120,16 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
     denied = [path for path, entry in entries.items() if _is_denied(entry)]
     for path in denied:
         del entries[path]
-    return Dump([entries[path] for path in sorted(entries, key=tree_order)], _implied(entries), denied, is_partial)
+    return Dump(
+        [entries[path] for path in sorted(entries, key=tree_order)], _implied_parents(entries), denied, is_partial
+    )
 
 
 def _is_denied(entry: Entry) -> bool:
-    return entry.is_ephemeral and (entry.value == DENIED_VALUE or entry.next_sequence == SEQUENCE_MOST)
+    return entry.is_ephemeral and (entry.value == DENIED_VALUE or entry.next_sequence == MAX_SEQUENCE)
 
 
-def _implied(entries: Mapping[str, Entry]) -> set[str]:
+def _implied_parents(entries: Mapping[str, Entry]) -> set[str]:
     """Return the unlisted ancestors of persistent entries. The depth limit applies only where some are unlisted."""
     max_parents = MAX_IMPLIED_PARENTS + PARENTS_PER_ENTRY * len(entries)
     expansion = Expansion("parents that the dump leaves out", max_parents, PARENTS_PER_ENTRY * sum(map(len, entries)))
@@ -141,7 +143,7 @@ def _implied(entries: Mapping[str, Entry]) -> set[str]:
     return implied
 
 
-def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     for key, value in pairs:
         if key in fields:
@@ -172,8 +174,8 @@ def _entry(fields: Any, root: str, with_acls: bool) -> Entry:
     is_ephemeral, next_sequence = fields.get("ephemeral", False), fields.get("next_sequence", 0)
     if not isinstance(is_ephemeral, bool):
         raise BadDump('"ephemeral" must be true or false')
-    if type(next_sequence) is not int or not 0 <= next_sequence <= SEQUENCE_MOST:
-        raise BadDump(f'"next_sequence" must be a whole number from 0 to {SEQUENCE_MOST}')
+    if type(next_sequence) is not int or not 0 <= next_sequence <= MAX_SEQUENCE:
+        raise BadDump(f'"next_sequence" must be a whole number from 0 to {MAX_SEQUENCE}')
     acl = _acl(fields["acl"]) if with_acls and "acl" in fields else ()
     return Entry(path[len(root) :], _value(fields), acl, is_ephemeral, next_sequence)
 

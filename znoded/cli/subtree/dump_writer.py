@@ -10,7 +10,7 @@ from typing import TextIO
 
 from znoded.cli.output import value_fields
 from znoded.cli.subtree.acl_text import entry_text
-from znoded.cli.subtree.dump_format import DENIED_VALUE, FORMAT, SEQUENCE_MOST, VERSION
+from znoded.cli.subtree.dump_format import DENIED_VALUE, FORMAT, MAX_SEQUENCE, VERSION
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.tree.znode import created_count
 
@@ -39,7 +39,7 @@ def temporary_dump(purpose: str, root: str, znodes: Iterable[tuple[Znode, bool]]
 
 def _fields(znode: Znode, with_acl: bool) -> dict[str, object]:
     if (stat := znode.stat) is None:
-        return {"path": znode.path, **value_fields(DENIED_VALUE), "ephemeral": True, "next_sequence": SEQUENCE_MOST}
+        return {"path": znode.path, **value_fields(DENIED_VALUE), "ephemeral": True, "next_sequence": MAX_SEQUENCE}
     fields: dict[str, object] = {"path": znode.path, **value_fields(znode.value)}
     if with_acl:
         fields["acl"] = [entry_text(entry) for entry in znode.acl]

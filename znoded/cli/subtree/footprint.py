@@ -134,7 +134,7 @@ def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str
 
 def parse_footprint(text: str) -> Footprint:
     """Read a footprint from the value of `--only`, or from the file that it names. Raises BadParameter."""
-    way_out = "without --only, the command also takes back what others have written"
+    advice = "without --only, the command also takes back what others have written"
     try:
         if not text.startswith(PREFIX):
             with Path(text).open() as file:
@@ -142,9 +142,9 @@ def parse_footprint(text: str) -> Footprint:
         packed = base64.urlsafe_b64decode(text.removeprefix(PREFIX))
         return Footprint(**json.loads(zlib.decompressobj().decompress(packed, MAX_DECODED_BYTES)))
     except OSError as error:
-        raise click.BadParameter(printable(f"cannot read {text}: {error.strerror}; {way_out}")) from error
+        raise click.BadParameter(printable(f"cannot read {text}: {error.strerror}; {advice}")) from error
     except (ValueError, TypeError, zlib.error) as error:
-        raise click.BadParameter(f"it is cut off, or not from an undo command; {way_out}") from error
+        raise click.BadParameter(f"it is cut off, or not from an undo command; {advice}") from error
 
 
 only_option = click.option(

@@ -8,7 +8,7 @@ from typing import Any
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server
-from znoded.tree.history.log import BLOCK_BYTES, SEGMENT_BYTES, SEGMENTS_LEAST
+from znoded.tree.history.log import BLOCK_BYTES, MIN_SEGMENTS, SEGMENT_BYTES
 
 #: The minimum of `history.bytes`. Assumed for a server that does not report its limit, such as znoded 0.5.
 MIN_LIMIT_BYTES = 1 << 20
@@ -21,14 +21,14 @@ class HistoryLimit:
         """Fetch the limit from the admin listener, falling back to what `server` reported on its client port."""
         self._listener = listener
         self._timeout_s = timeout_s
-        answer, server = self._ask(DIAGNOSIS_TIMEOUT_S), server or Server()
-        self._known_bytes: int | None = answer.get("history_limit_bytes") if answer else server.history_limit_bytes
-        self.is_of_proxy = bool(answer.get("is_proxy") if answer else server.is_proxy)
+        reply, server = self._fetch_status(DIAGNOSIS_TIMEOUT_S), server or Server()
+        self._known_bytes: int | None = reply.get("history_limit_bytes") if reply else server.history_limit_bytes
+        self.is_of_proxy = bool(reply.get("is_proxy") if reply else server.is_proxy)
         self.size_bytes = self._known_bytes or MIN_LIMIT_BYTES
 
-    def has_room(self, change_bytes: int) -> bool:
+    def can_hold(self, change_bytes: int) -> bool:
         """Return whether the history can hold the change, with a margin because old segments are dropped whole."""
-        return change_bytes <= self.size_bytes - min(SEGMENT_BYTES, self.size_bytes // SEGMENTS_LEAST) - BLOCK_BYTES
+        return change_bytes <= self.size_bytes - min(SEGMENT_BYTES, self.size_bytes // MIN_SEGMENTS) - BLOCK_BYTES
 
     def is_exceeded(self, change_bytes: int) -> bool:
         """Return whether the change is larger than the history's limit. False if the limit is unknown."""
@@ -47,10 +47,10 @@ class HistoryLimit:
 
     def keeps(self, revision: int) -> bool | None:
         """Ask the server whether its history still contains `revision`. Return None if it does not say."""
-        oldest = self._ask(self._timeout_s).get("oldest_revision")
+        oldest = self._fetch_status(self._timeout_s).get("oldest_revision")
         return None if oldest is None else oldest <= revision
 
-    def _ask(self, timeout_s: float) -> dict[str, Any]:
+    def _fetch_status(self, timeout_s: float) -> dict[str, Any]:
         if self._listener is not None:
             with suppress(AdminError):
                 return dict(self._listener.json("GET", "/znode/revision", timeout_s=timeout_s))

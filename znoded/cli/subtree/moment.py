@@ -22,7 +22,7 @@ _TIME_OF_DAY = re.compile(
     r"(?:(today|yesterday) (?:at )?)?(\d{1,2})((?::\d\d){1,2}(?:[.,]\d+)?)? ?([ap]m)? ?(z|[+-][\d:]+)?"
 )
 #: Time formats, without the zone name: those of `date`, git, systemd, HTTP and web server logs, and handwritten ones.
-_PRINTED = (
+_TIME_FORMATS = (
     "%a %b %d %H:%M:%S %Y",
     "%a %b %d %H:%M:%S %Y %z",
     "%a %b %d %I:%M:%S %p %Y",
@@ -73,7 +73,7 @@ def parse_moment(text: str, now: datetime) -> Moment | None:
     if (age_ms := _age_ms(text)) is not None:
         return Moment("age_ms", min(age_ms, _MAX_LONG))
     with suppress(ValueError, OverflowError, OSError):
-        return Moment("time_ms", max(0, round(_time(text, now).timestamp() * 1000)))
+        return Moment("time_ms", max(0, round(_parse_time(text, now).timestamp() * 1000)))
     return None
 
 
@@ -84,7 +84,7 @@ def _age_ms(text: str) -> int | None:
     return 0 if text == "now" else duration_ms(re.sub(r"^an? ", "1", text))
 
 
-def _time(text: str, now: datetime) -> datetime:
+def _parse_time(text: str, now: datetime) -> datetime:
     """Parse a Unix timestamp (`@SECONDS`), a time of day, or a date and time. Raises ValueError."""
     if text.startswith("@"):
         return datetime.fromtimestamp(float(text[1:]), UTC)
@@ -105,7 +105,7 @@ def _time(text: str, now: datetime) -> datetime:
             parsed = datetime.strptime(f"{now.year} {text}", f"%Y {form}").replace(tzinfo=zone)
             is_last_year = parsed.month > now.month + 6
             return _latest([parsed.replace(year=now.year - is_last_year)], now)
-    parsed = _dated(text)
+    parsed = _parse_dated(text)
     return _latest([parsed.replace(tzinfo=parsed.tzinfo or zone)], now)
 
 
@@ -119,9 +119,9 @@ def _without_zone_name(text: str) -> tuple[str, tzinfo | None]:
     return text, None
 
 
-def _dated(text: str) -> datetime:
+def _parse_dated(text: str) -> datetime:
     """Parse a time that includes a full date. Raises ValueError."""
-    for form in _PRINTED:
+    for form in _TIME_FORMATS:
         with suppress(ValueError):
             return datetime.strptime(text, form)
     text = re.sub(r"^(\d{4})/(\d\d)/", r"\1-\2-", text)
@@ -146,19 +146,21 @@ class Point(NamedTuple):
 def point_of(admin: AdminClient, moment: Moment) -> Point:
     """Resolve a moment to a revision. Raises ClickException for a time that is outside the history."""
     if moment.kind == "revision":
-        answer = admin.json_if_found("GET", f"/znode/revision?until={min(max(moment.number, 0), _MAX_LONG)}") or {}
-        if (until_ms := answer.get("until_ms")) is None:
+        reply = admin.json_if_found("GET", f"/znode/revision?until={min(max(moment.number, 0), _MAX_LONG)}") or {}
+        if (until_ms := reply.get("until_ms")) is None:
             return Point(moment.number)
-        return Point(moment.number, until_ms, f" (the state until {_time_and_age(until_ms, answer['now_ms'])})")
-    answer = admin.json_if_found("GET", f"/znode/revision?{moment.kind}={moment.number}")
-    if answer is None:
+        return Point(moment.number, until_ms, f" (the state until {_time_and_age(until_ms, reply['now_ms'])})")
+    reply = admin.json_if_found("GET", f"/znode/revision?{moment.kind}={moment.number}")
+    if reply is None:
         raise click.ClickException(f"{admin.url} takes only revisions: a time needs znoded 0.5")
-    if answer["revision"] is None:
-        asked = _in_both_zones(answer["time_ms"])
-        if answer["time_ms"] > answer["now_ms"]:
-            raise click.ClickException(f"{asked} is in the future: the server's time is {time_text(answer['now_ms'])}")
-        raise BeyondHistory(f"{asked} is too long ago: {_reach_text(answer)}")
-    return Point(answer["revision"], answer["time_ms"], f" ({_time_and_age(answer['time_ms'], answer['now_ms'])})")
+    if reply["revision"] is None:
+        requested = _in_both_zones(reply["time_ms"])
+        if reply["time_ms"] > reply["now_ms"]:
+            raise click.ClickException(
+                f"{requested} is in the future: the server's time is {time_text(reply['now_ms'])}"
+            )
+        raise BeyondHistory(f"{requested} is too long ago: {_reach_text(reply)}")
+    return Point(reply["revision"], reply["time_ms"], f" ({_time_and_age(reply['time_ms'], reply['now_ms'])})")
 
 
 @contextmanager
@@ -168,12 +170,12 @@ def revision_at(admin: AdminClient, moment: Moment) -> Iterator[int]:
         yield moment.number
         return
     point = point_of(admin, moment)
-    taken = f"at revision {point.revision}{point.when}"
+    resolved = f"at revision {point.revision}{point.when}"
     try:
         yield point.revision
     except click.ClickException as error:
-        raise click.ClickException(f"{error.message} [{taken}]") from error
-    warn(taken)
+        raise click.ClickException(f"{error.message} [{resolved}]") from error
+    warn(resolved)
 
 
 def _time_and_age(time_ms: int, now_ms: int) -> str:
@@ -196,6 +198,6 @@ def history_reach(admin: AdminClient) -> str:
     return _reach_text(admin.json("GET", "/znode/revision"))
 
 
-def _reach_text(answer: Any) -> str:
-    since = time_text(answer["oldest_time_ms"] + 999)  # rounded up, so that it is valid as input
-    return f"the history reaches back to {since}, revision {answer['oldest_revision']}"
+def _reach_text(reply: Any) -> str:
+    since = time_text(reply["oldest_time_ms"] + 999)  # rounded up, so that it is valid as input
+    return f"the history reaches back to {since}, revision {reply['oldest_revision']}"

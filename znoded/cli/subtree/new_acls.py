@@ -12,7 +12,7 @@ from kazoo.security import ACL
 from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import Rights, grants_more, is_open
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.plan import BLANK_STAT, Refusal
+from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, parent_path, with_ancestors
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
@@ -29,7 +29,7 @@ def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
         acl += [ACL(int(Perm.ALL), each.id) if each.perms else each for each in rights.own_entries()]
     if not acl:  # ZooKeeper before 3.7 has no whoAmI
         raise Refusal(f"the ACL above {path} cannot be read", "create it first, or give --auth with any digest login")
-    return Znode(path, BLANK_STAT, b"", acl)
+    return Znode(path, EMPTY_STAT, b"", acl)
 
 
 def warn_of_wider_acls(old: Mapping[str, Sequence[Any]], new: Mapping[str, Sequence[Any]]) -> None:

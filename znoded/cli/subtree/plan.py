@@ -23,15 +23,15 @@ T = TypeVar("T")
 #: A subtree's znodes by path, parents first. The children of an unreadable znode are missing.
 State = Mapping[str, Znode]
 #: The placeholder Stat of a znode that does not exist yet.
-BLANK_STAT = Stat(*[0] * len(Stat._fields))
-WAY_IN = "give --auth with an identity that may, or --data-dir to be the superuser"
+EMPTY_STAT = Stat(*[0] * len(Stat._fields))
+AUTH_ADVICE = "give --auth with an identity that may, or --data-dir to be the superuser"
 
 
 class Refusal(click.ClickException):
     """An error found before the first write, so that nothing has been changed."""
 
-    def __init__(self, reason: str, way_out: str = "") -> None:
-        super().__init__(printable(f"{reason}; nothing was changed" + (f"; {way_out}" if way_out else "")))
+    def __init__(self, reason: str, advice: str = "") -> None:
+        super().__init__(printable(f"{reason}; nothing was changed" + (f"; {advice}" if advice else "")))
 
 
 def stat_of(znode: Znode) -> Stat:
@@ -47,9 +47,9 @@ class Difference:
     """
 
     def __init__(self, then: State, now: State, *, skip_denied: bool) -> None:
-        self.left = dict(_hidden(then, now))
+        self.left = dict(_hidden_znodes(then, now))
         for path, reason in () if skip_denied else self.left.items():
-            raise Refusal(f"{path}: {reason}", f"{WAY_IN}; --skip-denied leaves it as it is")
+            raise Refusal(f"{path}: {reason}", f"{AUTH_ADVICE}; --skip-denied leaves it as it is")
         holding = [path for path, znode in now.items() if path in self.left or stat_of(znode).ephemeral_owner]
         self.now = now = without_subtrees(now, self.left)
         then = {
@@ -87,7 +87,7 @@ class Difference:
         """Return the `Znode.kind` (container or TTL) that a path will have. An existing znode keeps its kind."""
         return self.now.get(path, self.then[path]).kind
 
-    def keep_counters(self, highest: Mapping[str, int], steps_most: int) -> None:
+    def plan_counters(self, highest: Mapping[str, int], max_steps: int) -> None:
         """Compute which sequence counters must be advanced so that no number is reused, and store them in `counters`.
 
         `highest` maps a path to the highest counter of any deleted znode at that path.
@@ -98,13 +98,13 @@ class Difference:
         for path in self.created:
             parent, number = parent_path(path), sequence_of(path.encode())
             # A ten-digit suffix far beyond the parent's counter is a timestamp or an id, not a sequence number.
-            if parent in wanted and number is not None and wanted[parent] <= number < reached[parent] + steps_most:
+            if parent in wanted and number is not None and wanted[parent] <= number < reached[parent] + max_steps:
                 wanted[parent] = number + 1
         self.counters = {path: (reached[path], number) for path, number in wanted.items() if number > reached[path]}
         # Skip a distant counter of an empty container, such as a busy lock's: the server will soon remove the znode.
         parents = set(map(parent_path, self.then))
         for path, number in wanted.items():
-            if self.kind(path) == CONTAINER and path not in parents and number - reached[path] > steps_most:
+            if self.kind(path) == CONTAINER and path not in parents and number - reached[path] > max_steps:
                 del self.counters[path]
 
 
@@ -151,7 +151,7 @@ def is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
     return is_temporary and bool(rights.missing(then.acl, CREATE | DELETE))
 
 
-def _hidden(then: State, now: State) -> Iterator[tuple[str, str]]:
+def _hidden_znodes(then: State, now: State) -> Iterator[tuple[str, str]]:
     """Yield (path, reason) for each znode that cannot be restored because it, or its ACL's hashes, cannot be read."""
     for when, state in ("was then", then), ("is now", now):
         denied = (path for path, znode in state.items() if znode.stat is None)
@@ -217,7 +217,7 @@ class Plan:
         self.deletes_last = False
         for path in difference.acls:
             old, new, needed = now[path].acl, then[path].acl, needs.pop(path, 0)
-            _require(rights, now[path], ADMIN)
+            _require_perms(rights, now[path], ADMIN)
             if not rights.missing(new, needed) and (not needed & WRITE or has_no_other_readers(new, old)):
                 self._first[path] = new
                 continue
@@ -229,9 +229,9 @@ class Plan:
         for path, needed in needs.items():
             if path in now or path not in then:
                 if existing := now.get(path, outside.get(path)):
-                    _require(rights, existing, needed)
+                    _require_perms(rights, existing, needed)
             elif len(path) < len(root):  # above `root`, a later run would not remove a temporary entry
-                _require(rights, then[path], needed)
+                _require_perms(rights, then[path], needed)
             elif rights.missing(then[path].acl, needed):
                 self._first[path] = [*then[path].acl, *rights.own_entries()]
                 self._last.append(path)
@@ -279,7 +279,7 @@ class Plan:
             yield Write(Action.SET_ACL, Znode(path, None, acl=then[path].acl, kind=difference.kind(path)))
 
 
-def _require(rights: Rights, znode: Znode, needed: int) -> None:
+def _require_perms(rights: Rights, znode: Znode, needed: int) -> None:
     if missing := rights.missing(znode.acl, needed):
         names = " and ".join(str(perm.name).lower() for perm in missing)
-        raise Refusal(f"{znode.path}: permission denied: its ACL does not give this identity {names}", WAY_IN)
+        raise Refusal(f"{znode.path}: permission denied: its ACL does not give this identity {names}", AUTH_ADVICE)

@@ -90,7 +90,7 @@ class Present:
         return missing, None
 
 
-def named_denied(state: State) -> list[str]:
+def warn_of_denied(state: State) -> list[str]:
     """Warn about each unreadable znode in `state`, and return their paths."""
     for path in (denied := [path for path, znode in state.items() if not znode.stat]):
         warn(failure(path, NoAuthError()).message)

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.admin_listener import MAX_ANSWER_BYTES
+from znoded.cli.connection.admin_listener import MAX_RESPONSE_BYTES
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.tree_reader import server_path
@@ -32,7 +32,7 @@ class Query:
     order: str
 
 
-def measured_by_server(connection: Connection, admin: AdminClient, query: Query) -> Report:
+def fetch_sizes(connection: Connection, admin: AdminClient, query: Query) -> Report:
     """Fetch a subtree's size report from the admin listener, showing progress. Raises ClickException."""
     root = server_path(connection, query.path)
     parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
@@ -42,7 +42,7 @@ def measured_by_server(connection: Connection, admin: AdminClient, query: Query)
             count_progress("Counting znodes", None) as advance,
         ):
             done = 0
-            while "progress" in (line := json.loads(response.readline(MAX_ANSWER_BYTES))):
+            while "progress" in (line := json.loads(response.readline(MAX_RESPONSE_BYTES))):
                 advance(line["progress"] - done)
                 done = line["progress"]
             start = len(connection.chroot)

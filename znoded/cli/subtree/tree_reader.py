@@ -16,9 +16,9 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.options import by_hosts, connection_options
+from znoded.cli.connection.options import connection_options, prefer_hosts
 from znoded.cli.connection.repeats import repeated, repeated_result, when_available
-from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, about, failure
+from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, errors_for, failure
 from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.suggestions import similar_name
@@ -27,7 +27,7 @@ from znoded.jute.stat import Stat
 
 PAGE_CHILDREN = 10_000
 #: The maximum number of mistyped path components that a "did you mean" hint corrects.
-MAX_SLIPS = 10
+MAX_TYPOS = 10
 #: The admin listener closes the connection at about this length of a request line.
 MAX_QUERY_CHARACTERS = 16_000
 SUBTREE_ROUTE = "/znode/subtree"
@@ -79,7 +79,7 @@ class LiveTree:
             return [client.get_async(path), client.get_acls_async(path)] if full else [client.exists_async(path)]
 
         for path, requests, _ in repeated(self.connection, client, paths, send):
-            with about(path):
+            with errors_for(path):
                 try:
                     if full:
                         (value, stat), (acl, _) = map(result, requests)
@@ -107,13 +107,13 @@ class PastTree:
         self._options = {} if revision is None else {"revision": revision}
         self._options |= {"own_hash": 1} if own_hash else {}
         #: The root of the prefetched subtree, and its cached page: znodes by path, and child names by parent.
-        self._walked: str | None = None
+        self._prefetch_root: str | None = None
         self._page: dict[str, Znode] = {}
         self._names: dict[str, list[str]] = {}
 
     def read_ahead(self, root: str) -> None:
         """Enable prefetching: reading a znode within `root` also fetches a page of the znodes after it."""
-        self._walked = root
+        self._prefetch_root = root
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         for path in paths:
@@ -121,29 +121,29 @@ class PastTree:
                 yield self._page[path]
                 continue
             try:
-                znode = whole_znode(path, self._ask("/znode", path))
+                znode = whole_znode(path, self._fetch("/znode", path))
             except NoAuthError:
                 yield Znode(path, None)
             except NoNodeError:
                 continue
             else:
-                if self._walked is not None and is_within(path, self._walked):
-                    self._fetch_page(self._walked, znode)
+                if self._prefetch_root is not None and is_within(path, self._prefetch_root):
+                    self._fetch_page(self._prefetch_root, znode)
                 yield znode
 
     def _fetch_page(self, root: str, first: Znode) -> None:
         self._page, self._names = {first.path: first}, {}
         try:
-            page = self._ask(SUBTREE_ROUTE, root, after=server_path(self.connection, first.path))
+            page = self._fetch(SUBTREE_ROUTE, root, after=server_path(self.connection, first.path))
         except AdminError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
-            self._walked = None  # znoded 0.4 lacks this route
+            self._prefetch_root = None  # znoded 0.4 lacks this route
             return
         chroot = self.connection.chroot
-        for answer in page["znodes"]:
-            path = answer["path"].removeprefix(chroot)
-            znode = self._page[path] = Znode(path, None) if answer.get("denied") else whole_znode(path, answer)
+        for fields in page["znodes"]:
+            path = fields["path"].removeprefix(chroot)
+            znode = self._page[path] = Znode(path, None) if fields.get("denied") else whole_znode(path, fields)
             self._names.setdefault(parent_path(path), []).append(znode.name)
 
     def children(self, path: str) -> list[str]:
@@ -152,16 +152,16 @@ class PastTree:
             return list(paged)
         names: list[str] = []
         while True:
-            page = self._ask("/znode/children", path, limit=PAGE_CHILDREN, after=names[-1] if names else "")
+            page = self._fetch("/znode/children", path, limit=PAGE_CHILDREN, after=names[-1] if names else "")
             names += page["children"]
             if not page["more"]:
                 return names
 
-    def _ask(self, route: str, path: str, **parameters: object) -> Any:
+    def _fetch(self, route: str, path: str, **parameters: object) -> Any:
         query = urlencode({"path": server_path(self.connection, path), **self._options, **parameters})
         try:
-            ask = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
-            return when_available(self.connection, ask)
+            request = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
+            return when_available(self.connection, request)
         except AdminError as error:
             if not error.status and len(query) > MAX_QUERY_CHARACTERS:
                 size = f"{len(path)} characters and {path.count('/')} levels"
@@ -215,10 +215,10 @@ def require_outside_system(connection: Connection, path: str, verb: str) -> None
         raise click.ClickException(f"refusing to {verb} {SYSTEM}: it belongs to the server")
 
 
-def whole_znode(path: str, answer: Any) -> Znode:
+def whole_znode(path: str, fields: Any) -> Znode:
     """Build a Znode from the admin listener's JSON, including its ACL and its container or TTL kind."""
-    acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in answer["acl"]]
-    return znode_of(path, answer)._replace(acl=acl, kind=0 if answer.get("container") else answer.get("ttl_ms"))
+    acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in fields["acl"]]
+    return znode_of(path, fields)._replace(acl=acl, kind=0 if fields.get("container") else fields.get("ttl_ms"))
 
 
 def znode_of(path: str, version: Any) -> Znode:
@@ -258,7 +258,7 @@ def similar_path(tree: TreeReader, path: str) -> str | None:
     """Return the readable path that `path` is probably a typo for, or None. Read errors also give None."""
     with suppress(click.ClickException, *ERRORS):
         parts = path.split("/")
-        for _ in range(MAX_SLIPS + 1):
+        for _ in range(MAX_TYPOS + 1):
             if (wrong := existing_depth(tree, found := "/".join(parts)) + 1) == len(parts):
                 return read_one(tree, found)[0].path if found != path else None
             parent = "/".join(parts[:wrong]) or "/"
@@ -277,10 +277,10 @@ def path_hint(tree: TreeReader, path: str) -> str:
 
 
 @contextmanager
-def about_typed(tree: TreeReader, path: str) -> Iterator[None]:
+def typo_hints(tree: TreeReader, path: str) -> Iterator[None]:
     """Turn Kazoo errors into CLI errors about `path`, adding a "did you mean" hint if the znode does not exist."""
     try:
-        with about(path):
+        with errors_for(path):
             yield
     except RequestFailed as failed:
         if isinstance(failed.error, NoNodeError) and failed.path == path:
@@ -320,7 +320,7 @@ class Walk:
                 continue
             names: list[str] = []
             if znode.stat and znode.stat.num_children and (self._depth is None or len(levels) <= self._depth):
-                with about(znode.path):
+                with errors_for(znode.path):
                     try:
                         names = self._tree.children(znode.path)
                     except NoNodeError:
@@ -337,7 +337,7 @@ class Walk:
         """Warn about each unreadable path, and return the exit status: 1 if there were any."""
         for path in self.denied:
             denied, tree = failure(path, NoAuthError()), self._tree
-            warn((tree.connection.explained(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
+            warn((tree.connection.explain_move(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
         return 1 if self.denied else 0
 
 
@@ -352,10 +352,10 @@ def reader_options(command: Command) -> Command:
             history = connection.admin
             with revision_at(history, at) as revision:
                 past = PastTree(connection, history, revision)
-                with about_typed(past, others["path"]):
+                with typo_hints(past, others["path"]):
                     return command(tree=past, **others)
-        connection = by_hosts(connection)
-        with connection.open() as client, about_typed(live := LiveTree(connection, client), others["path"]):
+        connection = prefer_hosts(connection)
+        with connection.open() as client, typo_hints(live := LiveTree(connection, client), others["path"]):
             return command(tree=live, **others)
 
     return with_tree

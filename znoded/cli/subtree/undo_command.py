@@ -87,7 +87,7 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
     warn(f"  {command}")
 
 
-def corrected(footprint: Footprint, written: set[str]) -> Footprint | None:
+def narrow_footprint(footprint: Footprint, written: set[str]) -> Footprint | None:
     """Warn if a command stopped early, and return its footprint limited to `written`.
 
     Return None if no new undo command is needed, because everything or nothing was written.
@@ -106,10 +106,10 @@ class UndoNotice:
     def __init__(self, connection: Connection, admin_url: str, limit: HistoryLimit, change_bytes: int) -> None:
         self._connection = connection
         self._change_bytes = change_bytes
-        self._has_room = limit.has_room(change_bytes)
+        self._fits = limit.can_hold(change_bytes)
         self._warning = limit.warning(change_bytes)
         self._admin_url, self._limit = admin_url, limit
-        if limit.is_of_proxy and not self._has_room:
+        if limit.is_of_proxy and not self._fits:
             self._use_member()
         self._heading = self._path = ""
         self._flags: Sequence[str] = ()
@@ -119,19 +119,19 @@ class UndoNotice:
 
     def warn(self) -> None:
         """Warn if the change may be too large to undo. Also called in a dry run."""
-        if not self._has_room:
+        if not self._fits:
             warn(self._warning)
 
     def begin(self, heading: str, path: str, footprint: Footprint, flags: Sequence[str]) -> None:
         """Build the undo command before a write. Print it if it is new and the change fits into the history."""
         self._heading, self._path, self._footprint, self._flags = heading, path, footprint, flags
         previous, self.command = self.command, self._make_command()
-        if self._has_room and self.command != previous:
+        if self._fits and self.command != previous:
             self._print(self.command)
 
     def correct(self, written: set[str]) -> None:
         """After an incomplete change, replace the undo command with one that covers only the `written` paths."""
-        if self.command and (footprint := corrected(self._footprint, written)):
+        if self.command and (footprint := narrow_footprint(self._footprint, written)):
             self.begin("to undo this", self._path, footprint, self._flags)
 
     @contextmanager
@@ -157,7 +157,7 @@ class UndoNotice:
         elif is_kept is False:
             warn(f"this cannot be undone after all: the server's history no longer has revision {revision}")
             self.command = None
-        elif not self._has_room:
+        elif not self._fits:
             self._print(self.command, is_certain=bool(is_kept))
 
     def _use_member(self) -> None:

@@ -15,7 +15,7 @@ import click
 
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_listener import TIMEOUT_S
-from znoded.cli.connection.options import by_admin, connection_flags, connection_of, connection_options, given_flags
+from znoded.cli.connection.options import connection_flags, connection_of, connection_options, given_flags, prefer_admin
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.help_sections import ConnectionOption
 from znoded.cli.output import failing_on, json_option, print_json, print_line, stacked, warn
@@ -37,7 +37,7 @@ POLL_S = 0.25
 ABORT_TARGET_TIMEOUT_S = 5.0
 _TRANSIENT = (0, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 _TLS_FILES = ("ca", "cert", "key")
-_OF_THE_SOURCE = ("profile", "hosts", "admin_urls", "cluster_id", "token_dir")
+_SOURCE_ONLY_FLAGS = ("profile", "hosts", "admin_urls", "cluster_id", "token_dir")
 _UNFINISHED = "A move that has begun stays as it is: run the same command to resume it, or add --abort"
 
 
@@ -71,7 +71,7 @@ class AdminCluster:
                 return self._client.json("POST", f"/tenant-move/{route}", fields, response_timeout_s)
             except AdminError as error:
                 if error.status not in _TRANSIENT:
-                    raise self._explained(error) from error
+                    raise self._to_move_error(error) from error
                 if deadline_s is None:
                     deadline_s = time.monotonic() + self._timeout_s
                     warn(f"{error.message}; retrying for {self._timeout_s:g} s")
@@ -79,7 +79,7 @@ class AdminCluster:
                     raise Unreachable(error.message) from error
             time.sleep(RETRY_S)
 
-    def _explained(self, error: AdminError) -> MoveFailed:
+    def _to_move_error(self, error: AdminError) -> MoveFailed:
         flag = self._flag
         if error.status == HTTPStatus.CONFLICT:
             return StepRefused(error.message)
@@ -154,7 +154,7 @@ def _cluster(side: str, options: dict[str, Any], timeout_s: float, is_default: b
     if not (own.keys() & {"admin_urls", "profile"} or (is_default and is_named)):
         return None
     if side == "to":
-        common = {name: value for name, value in common.items() if name not in _OF_THE_SOURCE} | {"profile": None}
+        common = {name: value for name, value in common.items() if name not in _SOURCE_ONLY_FLAGS} | {"profile": None}
     if own.keys() & {"admin_cert", "admin_key"}:
         own = {"admin_cert": None, "admin_key": None, **own}
     flags = {
@@ -237,7 +237,7 @@ def _abort(aborter: Aborter, name: str, has_target: bool, as_json: bool) -> int:
 @failing_on(MoveFailed)
 def forget(connection: Connection, name: str, as_json: bool) -> None:
     """Free the name of a tenant that moved away, so that its path can be used in this cluster again."""
-    connection = by_admin(connection)
+    connection = prefer_admin(connection)
     cluster = AdminCluster(connection, ABORT_TARGET_TIMEOUT_S)
     placement = view_of(cluster, name).placement
     if placement.phase is not Phase.AWAY:

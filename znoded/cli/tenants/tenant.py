@@ -12,9 +12,17 @@ import click
 from kazoo import exceptions
 
 from znoded.cli.connection.options import session_options
-from znoded.cli.connection.zk_client import NOTICES_ROOT, Command, Connection, about, is_notice, notice_text, pipelined
+from znoded.cli.connection.zk_client import (
+    NOTICES_ROOT,
+    Command,
+    Connection,
+    errors_for,
+    is_notice,
+    notice_text,
+    pipelined,
+)
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
-from znoded.cli.subtree.tree_reader import LiveTree, about_typed, is_missing, similar_path
+from znoded.cli.subtree.tree_reader import LiveTree, is_missing, similar_path, typo_hints
 from znoded.cli.tenants.move import forget, move, name_argument
 from znoded.common.input_files import decode as decode_text
 from znoded.common.kazoo_types import KazooLike
@@ -52,7 +60,7 @@ def _cluster_options(command: Command) -> Command:
     @wraps(command)
     def with_cluster(connection: Connection, **others: Any) -> int | None:
         hosts = connection.hosts and ",".join(map(str, connection.addresses))
-        return command(connection=connection.afresh(hosts=hosts), **others)
+        return command(connection=connection.fresh_copy(hosts=hosts), **others)
 
     return with_cluster
 
@@ -89,7 +97,7 @@ def _validate(name: str, text: bytes) -> Fields:
 def list_(connection: Connection, as_json: bool) -> None:
     """List the tenants whose policies you may read, with their limits, and those that are moving or have moved."""
     policies: dict[str, Fields] = {}
-    with connection.open() as client, about(ROOT):
+    with connection.open() as client, errors_for(ROOT):
         try:
             names = sorted(connection.result(client.get_children_async(ROOT)))
         except exceptions.NoNodeError:
@@ -124,7 +132,7 @@ def list_(connection: Connection, as_json: bool) -> None:
 @json_option
 def show(connection: Connection, name: str, as_json: bool) -> None:
     """Print a tenant's policy. It is JSON with or without --json, and `set --file` takes it back."""
-    with connection.open() as client, about_typed(LiveTree(connection, client), f"{ROOT}/{name}"):
+    with connection.open() as client, typo_hints(LiveTree(connection, client), f"{ROOT}/{name}"):
         notice = _moves(connection, client, name).get(name)
         _require_here(name, notice)
         if notice is not None:
@@ -174,16 +182,16 @@ def set_(
     """
     if prefix is not None and not (grant or revoke):
         raise click.UsageError("--prefix needs --grant or --revoke")
-    given = None if file is None else _read_policy(name, file)
+    from_file = None if file is None else _read_policy(name, file)
     path = f"{ROOT}/{name}"
-    with connection.open(writes=True) as client, about(path):
+    with connection.open(writes=True) as client, errors_for(path):
         _require_here(name, _moves(connection, client, name).get(name))
         _require_support(connection, client)
         try:
             text, stat = connection.result(client.get_async(path))
         except exceptions.NoNodeError:
             text, stat = b"", None
-        fields = _validate(name, text or b"") if given is None else given
+        fields = _validate(name, text or b"") if from_file is None else from_file
         fields.setdefault("max_value_bytes", VALUE_CAP_BYTES if stat is None else _value_cap(name, text or b""))
         fields |= {key: _value(key, text) for key, text in limits.items() if text is not None}
         _change_roles(fields, prefix, grant, revoke)
@@ -208,16 +216,16 @@ def _value_cap(name: str, policy: bytes) -> object:
 
 
 def _read_policy(name: str, file: IO[bytes]) -> Fields:
-    content, place = file.read(MAX_FILE_BYTES + 1), printable(str(getattr(file, "name", "-")))
+    content, source = file.read(MAX_FILE_BYTES + 1), printable(str(getattr(file, "name", "-")))
     if len(content) > MAX_FILE_BYTES:
-        raise click.ClickException(f"{place}: it is too large for a policy, which has at most {POLICY_BYTES} bytes")
+        raise click.ClickException(f"{source}: it is too large for a policy, which has at most {POLICY_BYTES} bytes")
     try:
         text = decode_text(content).strip()
         if not text:  # for example, the previous command in a pipe failed
             raise ValueError("it is empty; a policy without roles and limits is written {}")
         return _validate(name, json.dumps(_with_plain_sizes(decode(text.encode()))).encode())
     except (ValueError, InvalidPolicy, click.ClickException) as error:
-        raise click.ClickException(printable(f"{place}: {error}")) from None
+        raise click.ClickException(printable(f"{source}: {error}")) from None
 
 
 def _require_support(connection: Connection, client: KazooLike) -> None:
@@ -303,7 +311,7 @@ def _create(connection: Connection, client: KazooLike, name: str, text: bytes, w
 @_cluster_options
 def remove(connection: Connection, name: str, as_json: bool) -> None:
     """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
-    with connection.open(writes=True) as client, about_typed(LiveTree(connection, client), f"{ROOT}/{name}"):
+    with connection.open(writes=True) as client, typo_hints(LiveTree(connection, client), f"{ROOT}/{name}"):
         _require_here(name, _moves(connection, client, name).get(name))
         connection.result(client.delete_async(f"{ROOT}/{name}"))
     if as_json:

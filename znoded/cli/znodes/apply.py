@@ -10,17 +10,17 @@ from typing import Any, BinaryIO, TypeVar, cast
 import click
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, about, checked_path
+from znoded.cli.connection.zk_client import Connection, checked_path, errors_for
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
-from znoded.cli.subtree.change import Change, keep_near_counters
+from znoded.cli.subtree.change import Change, plan_near_counters
 from znoded.cli.subtree.dump_format import BadDump, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
-from znoded.cli.subtree.plan import BLANK_STAT, Difference, Refusal, State, hides_hashes, stat_of
+from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
-from znoded.cli.subtree.present import Present, named_denied, read_paths
+from znoded.cli.subtree.present import Present, read_paths, warn_of_denied
 from znoded.cli.subtree.tree_reader import (
     Znode,
     is_within,
@@ -98,26 +98,26 @@ def apply(
         raise click.UsageError(f"--delete takes paths in {path}")
     for each in content.entries:
         require_outside_system(connection, each, "write to")
-    with connection.open(writes=not dry_run) as client, about(path):
+    with connection.open(writes=not dry_run) as client, errors_for(path):
         present = Present(connection, client)
         parents, above = present.parents(path)
         if only:
-            given, denied, extra = content.entries, [], list[str]()
-            difference = _undo_difference(present, only, path, given, skip_denied)
+            listed, denied, extra = content.entries, [], list[str]()
+            difference = _undo_difference(present, only, path, listed, skip_denied)
         else:
-            denied = named_denied(before := present.read(path))
-            given, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
-            wanted = _wanted(dict.fromkeys(parents) | given, now, above, new_acl, present.rights)
+            denied = warn_of_denied(before := present.read(path))
+            listed, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
+            wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights)
             difference = Difference(wanted, now, skip_denied=skip_denied)
             difference.left |= spared
-            if prune and difference.deleted and not allow_empty and _is_empty(given, path):
+            if prune and difference.deleted and not allow_empty and _is_empty(listed, path):
                 count = counted(len(difference.deleted), "znode")
                 raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
             _warn_of("these patterns of --exclude match no file and no znode", exclusions.unmatched)
             _warn_of_gaps(content, path, prune)
             _warn_of_exposure(content, before, wanted, extra)
-        if difference.is_move or any(entry and entry.next_sequence for entry in given.values()):
-            keep_near_counters(difference, max_sequence_steps)
+        if difference.is_move or any(entry and entry.next_sequence for entry in listed.values()):
+            plan_near_counters(difference, max_sequence_steps)
         change = Change(present, difference, path, above)
         if not as_json:
             _print_plan(difference, change, f"dry run: {path}" if dry_run else path, extra)
@@ -207,7 +207,7 @@ def _undo_difference(present: Present, only: Footprint, root: str, saved: Entrie
     old = {
         path: Znode(
             path,
-            BLANK_STAT._replace(cversion=each.next_sequence, num_children=each.next_sequence),
+            EMPTY_STAT._replace(cversion=each.next_sequence, num_children=each.next_sequence),
             each.value,
             each.acl,
         )
@@ -218,23 +218,23 @@ def _undo_difference(present: Present, only: Footprint, root: str, saved: Entrie
     return undo_difference(only, root, old, now, present.rights, skip_denied=skip_denied)
 
 
-def _is_empty(given: Entries, root: str) -> bool:
+def _is_empty(entries: Entries, root: str) -> bool:
     """Return whether the source has only directories and git's own files, such as .gitkeep."""
-    return all(entry is None or path == root or f"/{GIT}" in entry.path for path, entry in given.items())
+    return all(entry is None or path == root or f"/{GIT}" in entry.path for path, entry in entries.items())
 
 
-def _wanted(given: Entries, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights) -> State:
+def _wanted_state(entries: Entries, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights) -> State:
     """Build the desired state from the source's entries.
 
     An existing znode keeps any value or ACL that the source omits. A new znode defaults to `new_acl` or its parent's.
     """
     wanted: dict[str, Znode] = {}
     unreadable = {path for path, znode in now.items() if not znode.stat}
-    for path, entry in given.items():
+    for path, entry in entries.items():
         if path in unreadable or parent_path(path) in unreadable:
             unreadable.add(path)
             continue
-        znode = now.get(path) or Znode(path, BLANK_STAT, b"", new_acl)
+        znode = now.get(path) or Znode(path, EMPTY_STAT, b"", new_acl)
         acl = rights.resolved(entry.acl if entry and entry.acl else znode.acl)
         if not acl:
             if (parent := wanted.get(parent_path(path), above)) is None or hides_hashes(parent):

@@ -9,14 +9,14 @@ from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.access_rights import without_hashes
-from znoded.cli.subtree.change import Change, keep_near_counters
-from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST
+from znoded.cli.subtree.change import Change, plan_near_counters
+from znoded.cli.subtree.conditional_writes import MAX_SEQUENCE_STEPS
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
-from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, stat_of
+from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, stat_of
 from znoded.cli.subtree.plan_text import print_difference
-from znoded.cli.subtree.present import Present, named_denied
-from znoded.cli.subtree.tree_reader import Znode, about_typed, is_within, require_outside_system
+from znoded.cli.subtree.present import Present, warn_of_denied
+from znoded.cli.subtree.tree_reader import Znode, is_within, require_outside_system, typo_hints
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.common.units import counted
 
@@ -60,7 +60,7 @@ def cp(
         parents, above = _parents(present, target)
         difference = _whole_difference(parents | copies, replaced)
         if recursive or not stat_of(originals[source]).num_children:
-            keep_near_counters(difference, max_sequence_steps)
+            plan_near_counters(difference, max_sequence_steps)
         else:
             warn(f"the children of {source} are not copied; -r copies them")
         change = Change(present, difference, target, above)
@@ -103,9 +103,9 @@ def mv(
         difference = _whole_difference(parents | copies, now)
         outside = [above, present.parents(source)[1]] if dry_run else []  # in a real run, the server checks ACLs
         if not allow_sequence_reuse:
-            difference.keep_counters({}, SEQUENCE_STEPS_MOST)
+            difference.plan_counters({}, MAX_SEQUENCE_STEPS)
         steps = sum(wanted - reached for reached, wanted in difference.counters.values())
-        if steps > SEQUENCE_STEPS_MOST or not (change := Change(present, difference, target, *outside)).fits:
+        if steps > MAX_SEQUENCE_STEPS or not (change := Change(present, difference, target, *outside)).fits:
             counters = f"; --allow-sequence-reuse saves {counted(steps, 'step')} of sequence counters" if steps else ""
             raise Refusal(f"{source} is too large for one multi", _BY_COPY + counters)
         for path in (*difference.acls, *change.plan.temporary):
@@ -121,11 +121,11 @@ def mv(
 
 def _read_source(present: Present, root: str, depth: int | None) -> State:
     """Read the subtree to copy or move. If any znodes are unreadable, list them and raise Refusal."""
-    with about_typed(present.live, root):
+    with typo_hints(present.live, root):
         if not (found := present.read(root, depth)):
             raise NoNodeError
-    if denied := named_denied(found):
-        raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", f"{WAY_IN}, or use `dump --skip-denied`")
+    if denied := warn_of_denied(found):
+        raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", f"{AUTH_ADVICE}, or use `dump --skip-denied`")
     return found
 
 
@@ -145,7 +145,7 @@ def _whole_difference(wanted: State, now: State) -> Difference:
     """Return the difference from `now` to `wanted`. Raises Refusal if any znode would have to be skipped."""
     difference = Difference(wanted, now, skip_denied=True)
     for path, reason in difference.left.items():
-        raise Refusal(f"{path}: {reason}", WAY_IN)
+        raise Refusal(f"{path}: {reason}", AUTH_ADVICE)
     return difference
 
 

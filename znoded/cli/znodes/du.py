@@ -5,27 +5,27 @@ from __future__ import annotations
 import click
 from kazoo.exceptions import NoAuthError
 
-from znoded.cli.connection.options import by_hosts, connection_options, path_argument
+from znoded.cli.connection.options import connection_options, path_argument, prefer_hosts
 from znoded.cli.connection.zk_client import Connection, RequestFailed, failure
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
-from znoded.cli.subtree.sizes import Query, Report, measured_by_server
-from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, about_typed
+from znoded.cli.subtree.sizes import Query, Report, fetch_sizes
+from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, typo_hints
 from znoded.common.units import counted
-from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
+from znoded.tree.sizes import MAX_DEPTH, MAX_ROWS, ORDERS, Sizes
 
 TERMINAL_ROWS = 40
 
 
 @click.command()
 @path_argument("/")
-@click.option("-d", "--depth", type=click.IntRange(0, DEPTH_MOST), default=1, show_default=True, help="Levels to list.")
+@click.option("-d", "--depth", type=click.IntRange(0, MAX_DEPTH), default=1, show_default=True, help="Levels to list.")
 @click.option(
     "-n",
     "--count",
-    type=click.IntRange(1, ROWS_MOST),
-    help=f"List only so many.  [default: {TERMINAL_ROWS} on a terminal, else {ROWS_MOST}]",
+    type=click.IntRange(1, MAX_ROWS),
+    help=f"List only so many.  [default: {TERMINAL_ROWS} on a terminal, else {MAX_ROWS}]",
 )
 @click.option("--sort", "order", type=click.Choice(ORDERS), default=ORDERS[0], show_default=True, help="Largest first.")
 @click.option("--at", type=MomentType(), help=f"Read the past: {FORMS}.")
@@ -41,13 +41,13 @@ def du(
     as_json: bool,
 ) -> int:
     """Show znodes, bytes and ephemerals per child, largest first."""
-    query = Query(path, depth, count or (TERMINAL_ROWS if is_terminal() and not as_json else ROWS_MOST), order)
+    query = Query(path, depth, count or (TERMINAL_ROWS if is_terminal() and not as_json else MAX_ROWS), order)
     if at is None:
-        report = _present(connection, query)
+        report = _measure_current(connection, query)
     else:
         history = connection.admin
         with revision_at(history, at) as revision:
-            report = _walked(PastTree(connection, history, revision), query)
+            report = _walk_sizes(PastTree(connection, history, revision), query)
     if as_json:
         print_json(report)
     else:
@@ -59,22 +59,22 @@ def du(
     return 1 if report["denied_count"] else 0
 
 
-def _present(connection: Connection, query: Query) -> Report:
+def _measure_current(connection: Connection, query: Query) -> Report:
     """Measure the current subtree through an admin listener, falling back to a walk over the client port."""
     if connection.admin_urls and not connection.hosts:
-        with about_typed(PastTree(connection, connection.admin, None), query.path):
-            return measured_by_server(connection, connection.admin, query)
-    connection = by_hosts(connection)
+        with typo_hints(PastTree(connection, connection.admin, None), query.path):
+            return fetch_sizes(connection, connection.admin, query)
+    connection = prefer_hosts(connection)
     with connection.open() as client:
         tree = LiveTree(connection, client)
         try:
             listener = connection.admin if connection.admin_urls else connection.admin_if_found()
-            report = None if listener is None else measured_by_server(connection, listener, query)
+            report = None if listener is None else fetch_sizes(connection, listener, query)
         except click.ClickException as error:
             report = None
             if connection.admin_urls and not isinstance(error, RequestFailed):
                 warn(f"counting through --hosts, since {error.message}")
-        return report if report is not None and _is_denied_too(tree, report) else _walked(tree, query)
+        return report if report is not None and _is_denied_too(tree, report) else _walk_sizes(tree, query)
 
 
 def _is_denied_too(tree: LiveTree, report: Report) -> bool:
@@ -86,10 +86,10 @@ def _is_denied_too(tree: LiveTree, report: Report) -> bool:
     return len(denied) == report["denied_count"] and all(each.stat is None for each in tree.read(denied))
 
 
-def _walked(tree: TreeReader, query: Query) -> Report:
+def _walk_sizes(tree: TreeReader, query: Query) -> Report:
     sizes = Sizes(query.path.encode(), query.depth, query.limit, query.order)
     above = query.path.rstrip("/").count("/")
-    with about_typed(tree, query.path), count_progress("Reading znodes", None) as advance:
+    with typo_hints(tree, query.path), count_progress("Reading znodes", None) as advance:
         for (path, stat, *_), _ in Walk(tree, query.path):
             if stat is not None:
                 level = path.rstrip("/").count("/") - above
@@ -113,7 +113,7 @@ def _print(report: Report) -> None:
         cells = [[row["znodes"], row["bytes"], row["ephemerals"], row["path"]] for row in rows]
     print_table(("ZNODES", "BYTES", "EPHEMERALS", "PATH"), cells)
     if report["omitted"]:
-        warn(f"{report['omitted']} more are in the total, but not listed; -n lists up to {ROWS_MOST}")
+        warn(f"{report['omitted']} more are in the total, but not listed; -n lists up to {MAX_ROWS}")
 
 
 def _size_text(size_bytes: int) -> str:

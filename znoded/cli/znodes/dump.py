@@ -34,12 +34,12 @@ def dump(
     tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, omit_denied: bool, as_json: bool
 ) -> None:
     """Write a subtree as JSON, for `znoded load`. With --at it is a consistent snapshot."""
-    with _opened(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
-        znodes = _dumped(tree, path, no_acl, skip_denied or omit_denied, advance)
+    with _open_output(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
+        znodes = _znodes_to_dump(tree, path, no_acl, skip_denied or omit_denied, advance)
         write_dump(file, path, ((each, with_acl) for each, with_acl in znodes if each.stat or not omit_denied))
 
 
-def _dumped(
+def _znodes_to_dump(
     tree: TreeReader, root: str, no_acl: bool, skip_denied: bool, advance: Callable[[int], None]
 ) -> Iterator[tuple[Znode, bool]]:
     for znode, _ in Walk(tree, root, full=True, system=False):
@@ -58,7 +58,7 @@ def _dumped(
 
 
 @contextmanager
-def _opened(output: str) -> Iterator[TextIO]:
+def _open_output(output: str) -> Iterator[TextIO]:
     """Open the dump's output; "-" is standard output. A regular file is replaced atomically, and only on success."""
     if output == "-":
         yield sys.stdout

@@ -19,9 +19,9 @@ from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import is_terminal, json_option, print_json, printable, warn
 from znoded.cli.subtree.conditional_writes import Action, Write, Writer
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, about_typed, stat_fields
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, stat_fields, typo_hints
 from znoded.cli.znodes.edited_value import broken_json, without_added_newline
-from znoded.cli.znodes.writing import VALUE_BYTES_MOST
+from znoded.cli.znodes.writing import MAX_VALUE_BYTES
 from znoded.common.platforms import IS_POSIX
 from znoded.jute.stat import Stat
 
@@ -36,14 +36,14 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
     """Change a value in $VISUAL or $EDITOR. If the znode has changed meanwhile, your text is kept in a file instead."""
     file = None
     try:
-        with connection.open(writes=True) as client, about_typed(tree := LiveTree(connection, client), path):
+        with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), path):
             value, stat = repeated_result(connection, client, lambda: client.get_async(path))
             old, stats = value or b"", {path: Stat(*stat)}
             # The directory stays private even if the editor replaces the file. The suffix selects syntax highlighting.
             file = Path(tempfile.mkdtemp(prefix="znoded-edit-"), re.sub(r"[^A-Za-z0-9.]", "_", path)[-100:])
             file.touch(0o600)
             file.write_bytes(old)
-            new = _edited(path, file, old, keep_newline, ask)
+            new = _edit_value(path, file, old, keep_newline, ask)
             if new != old:
                 Writer(tree, stats).run([Write(Action.SET_VALUE, Znode(path, None, new))])
     except (click.ClickException, click.Abort, KeyboardInterrupt) as error:
@@ -59,7 +59,7 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
         warn(f"{path}: unchanged, so nothing was written")
 
 
-def _edited(path: str, file: Path, old: bytes, keep_newline: bool, ask: bool) -> bytes:
+def _edit_value(path: str, file: Path, old: bytes, keep_newline: bool, ask: bool) -> bytes:
     """Run the editor, and return the value to store. Warn of broken JSON, and with `ask` let the user decide."""
     while True:
         _run_editor(file)
@@ -88,5 +88,5 @@ def _run_editor(file: Path) -> None:
         signal.signal(signal.SIGINT, handler)
     if status:
         raise click.ClickException(f"nothing was written: '{editor}' ($VISUAL or $EDITOR) ended with status {status}")
-    if file.stat().st_size > VALUE_BYTES_MOST:
-        raise click.ClickException(f"nothing was written: the value is larger than {VALUE_BYTES_MOST} bytes")
+    if file.stat().st_size > MAX_VALUE_BYTES:
+        raise click.ClickException(f"nothing was written: the value is larger than {MAX_VALUE_BYTES} bytes")

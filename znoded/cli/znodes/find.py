@@ -20,7 +20,7 @@ from znoded.cli.signals import killed_by_signals
 from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.change_size import record_bytes
 from znoded.cli.subtree.deletion_notice import deletion_notice
-from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, about_typed, require_outside_system, tree_order
+from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, require_outside_system, tree_order, typo_hints
 from znoded.cli.subtree.undo_command import present_revision
 from znoded.cli.znodes.older_than import OlderThan
 from znoded.cli.znodes.scan import Scan
@@ -78,7 +78,7 @@ def find(
         raise click.UsageError(f"{INCLUDE} needs --older-than")
     if delete:
         require_outside_system(connection, path, "delete in")
-    with connection.open(writes=delete) as client, about_typed(tree := LiveTree(connection, client), path):
+    with connection.open(writes=delete) as client, typo_hints(tree := LiveTree(connection, client), path):
         older_than = None if age_ms is None else OlderThan(tree, age_ms)
         tests: list[Test] = []
         if ephemeral:
@@ -110,7 +110,7 @@ def find(
                 for each in deleted if delete else matches:
                     print_line(each)
         for each in (*denied, *refused):
-            warn(connection.explained(client, failure(each, NoAuthError())).message)
+            warn(connection.explain_move(client, failure(each, NoAuthError())).message)
     if as_json:
         outcome = {"deleted": deleted, "refused": refused} if delete else {}
         outcome |= {"unproved": unproved} if unproved else {}

@@ -16,11 +16,11 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated, repeated_result
-from znoded.cli.connection.zk_client import Connection, about
+from znoded.cli.connection.zk_client import Connection, errors_for
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
-from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
+from znoded.cli.subtree.conditional_writes import MAX_SEQUENCE_STEPS, Writer, steps
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import open_acl_warning, warn_of_wider_acls
@@ -39,7 +39,7 @@ sequence_steps_option = click.option(
     "--max-sequence-steps",
     metavar="N",
     type=click.IntRange(0),
-    default=SEQUENCE_STEPS_MOST,
+    default=MAX_SEQUENCE_STEPS,
     show_default=True,
     help="Leave a sequence counter that is farther behind, with a warning. Each step is two writes.",
 )
@@ -80,7 +80,7 @@ def load(
     entries = [each._replace(path=prefix + each.path or "/") for each in dump.entries if not each.is_ephemeral]
     if any(server_path(connection, each.path) == SYSTEM for each in entries):
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
-    with connection.open(writes=True) as client, about(path):
+    with connection.open(writes=True) as client, errors_for(path):
         tree = LiveTree(connection, client)
         existing = {znode.path: znode.acl for znode in tree.read((each.path for each in entries), full=overwrite)}
         if not (overwrite or skip_existing) and (conflicts := existing.keys() - {"/"}):
@@ -157,12 +157,12 @@ class _Loader:
                     connection, client, self._with_parents(), self._send, lambda each: len(each.value or b"")
                 )
                 for entry, requests, is_repeated in sent:
-                    with about(entry.path), suppress(NodeExistsError) if is_repeated else nullcontext():
+                    with errors_for(entry.path), suppress(NodeExistsError) if is_repeated else nullcontext():
                         for request in requests:
                             connection.result(request)
                     advance(1)
             for entry in self._behind:
-                with about(entry.path):
+                with errors_for(entry.path):
                     self._advance_sequence(entry, max_steps)
         finally:
             paths = list(reversed(self._extended))
@@ -183,7 +183,7 @@ class _Loader:
         connection, client = self._tree.connection, self._tree.client
         if entry := next(filter(_has_auth_entry, self._written), None):
             send = partial(client.set_acls_async, entry.path, list(entry.acl), IMPOSSIBLE_VERSION)
-            with about(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
+            with errors_for(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
                 repeated_result(connection, client, send)
 
     def _lacks_extra_entry(self, path: str) -> bool:
@@ -206,15 +206,15 @@ class _Loader:
                 previous = parent or "/"
                 known.add(parent)
             if entry.path in self._too_open:
-                self._close(entry)
+                self._restrict_acl(entry)
             yield entry
 
-    def _close(self, entry: Entry) -> None:
+    def _restrict_acl(self, entry: Entry) -> None:
         """Restrict a znode to the intersection of its current and new ACLs, plus the loader. Raises ClickException."""
         connection, client = self._tree.connection, self._tree.client
         acl = [*intersection(self._existing[entry.path], entry.acl), make_digest_acl(USER, self._password, all=True)]
         self._extended[entry.path] = self._existing[entry.path]
-        with about(entry.path):
+        with errors_for(entry.path):
             repeated_result(connection, client, partial(client.set_acls_async, entry.path, acl))
 
     def _send(self, entry: Entry) -> list[Any]:
@@ -236,7 +236,7 @@ class _Loader:
         send = partial(self._tree.client.set_async, entry.path, entry.value)
         if has_no_other_readers(entry.acl, self._existing.get(entry.path, ())):
             return [send()]
-        with about(entry.path):
+        with errors_for(entry.path):
             repeated_result(self._tree.connection, self._tree.client, send)
         return []
 

@@ -30,7 +30,7 @@ class OlderThan:
 
     def __init__(self, tree: LiveTree, age_ms: int) -> None:
         self._tree = tree
-        limit_ms, history = _ask_history(tree.connection, age_ms)
+        limit_ms, history = _fetch_cutoff(tree.connection, age_ms)
         present_revision(tree.connection, tree.client)  # sync, since a follower may lag
         with _without_chroot(tree):
             self._witnesses = Witnesses(limit_ms, history, _read_moves(tree))
@@ -48,7 +48,7 @@ class OlderThan:
 
         unproved = [path for path in stats if age(path) is Age.UNPROVED]
         deadline_s = time.monotonic() + connection.timeout_s
-        outside = islice(_around(self._tree, server_path(connection, root)), MAX_STATS)
+        outside = islice(_znodes_outside(self._tree, server_path(connection, root)), MAX_STATS)
         with _without_chroot(self._tree), suppress(click.ClickException, *ERRORS):  # the rest stays unproved
             while unproved and time.monotonic() < deadline_s and (znode := next(outside, None)):
                 if znode.stat:
@@ -58,7 +58,7 @@ class OlderThan:
         return {path: age(path) for path in stats}
 
 
-def _ask_history(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
+def _fetch_cutoff(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
     """Return the cutoff time, by the server's clock if available, and the history's zxid bounds for that time."""
     if connection.is_znoded and (admin := connection.admin_if_found()):
         with suppress(AdminError):
@@ -84,7 +84,7 @@ def _read_moves(tree: LiveTree) -> Callable[[str], float]:
     return lambda name: zxids.get(name, 0)
 
 
-def _around(tree: LiveTree, root: str) -> Iterator[Znode]:
+def _znodes_outside(tree: LiveTree, root: str) -> Iterator[Znode]:
     """Yield the znodes outside a subtree, breadth first from its ancestors. Long child lists are only sampled."""
     ancestors, path = [], root
     while path := parent_path(path):

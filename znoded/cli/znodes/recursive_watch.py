@@ -14,11 +14,11 @@ from kazoo.protocol.connection import WATCH_XID
 from kazoo.protocol.serialization import Watch
 
 from znoded.cli.connection.kazoo_handler import dialled_by
-from znoded.cli.connection.servers import ask_server
+from znoded.cli.connection.servers import query_server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.tree_reader import server_path
 from znoded.common.kazoo_types import KazooLike
-from znoded.common.word_client import ASK_IDENTITY, connect
+from znoded.common.word_client import IDENTITY_REQUEST, connect
 from znoded.jute.ops import AddWatchMode, EventType, Op
 from znoded.jute.records import AddWatchRequest, SetWatches2Request
 from znoded.recipes.connection import send_request
@@ -73,7 +73,7 @@ class RecursiveWatch:
         else:
             op, body = Op.ADD_WATCH, AddWatchRequest(self._root, AddWatchMode.PERSISTENT_RECURSIVE).encode()
         self._early = []
-        self._connection.result(send_request(self._client, op, body, lambda *_: self._confirmed(replays)))
+        self._connection.result(send_request(self._client, op, body, lambda *_: self._on_watch_set(replays)))
 
     def pending(self) -> list[Notification]:
         """Return the queued notifications, oldest first."""
@@ -96,7 +96,7 @@ class RecursiveWatch:
         with suppress(OSError):
             address, connection = dialled_by(self._client), self._connection
             dial = partial(connect, address, connection.timeout_s, connection.tls_context, address[0])
-            is_znoded = ask_server(dial, address[0], ASK_IDENTITY).is_znoded
+            is_znoded = query_server(dial, address[0], IDENTITY_REQUEST).is_znoded
             return is_znoded and self._client.last_zxid >= self._zxid
         return False
 
@@ -105,7 +105,7 @@ class RecursiveWatch:
     def _state_changed(self, _state: str) -> None:
         self.is_set, self._early = False, []
 
-    def _confirmed(self, is_replay: bool) -> None:
+    def _on_watch_set(self, is_replay: bool) -> None:
         self._repeats = self._received if is_replay else 0
         if self._zxid != NO_ZXID and not is_replay:
             self.gap = "this server does not replay the changes that were made without a connection"

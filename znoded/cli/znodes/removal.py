@@ -20,11 +20,11 @@ from znoded.cli.subtree.tree_reader import (
     SYSTEM,
     LiveTree,
     Walk,
-    about_typed,
     child_path,
     parent_path,
     path_hint,
     server_path,
+    typo_hints,
 )
 from znoded.cli.znodes.writing import version_option, write_each
 from znoded.common.units import counted
@@ -61,7 +61,7 @@ def rm(
         raise click.ClickException(f"refusing to delete {SYSTEM}: it belongs to the server")
     if recursive and version != -1:
         raise click.ClickException("--version cannot be used with --recursive")
-    with connection.open(writes=True) as client, about_typed(tree := LiveTree(connection, client), path):
+    with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), path):
         is_missing = force and not list(tree.read([path]))
         if is_missing and (hint := path_hint(tree, path)):
             warn(f"{path}: no such znode{hint}")

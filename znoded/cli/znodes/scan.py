@@ -9,7 +9,7 @@ from typing import Any
 from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError, QuotaExceededError, UnimplementedError
 
 from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result
-from znoded.cli.connection.zk_client import about
+from znoded.cli.connection.zk_client import errors_for
 from znoded.cli.subtree.tree_reader import LiveTree, child_path, server_path
 from znoded.jute.multi import MultiItems, encode_requests, reader_of_items
 from znoded.jute.ops import Op
@@ -45,7 +45,7 @@ class Scan:
         while waiting:
             batch = waiting[-self._pace.size :]
             del waiting[-self._pace.size :]
-            with about(self._root):
+            with errors_for(self._root):
                 replies = self._read(batch)
             for (_, path, is_first), reply in zip(batch, replies, strict=True):
                 if isinstance(reply, GetDataReply):
@@ -60,7 +60,7 @@ class Scan:
                 elif reply.err == NoAuthError.code:
                     self.denied.append(path)
                 elif reply.err != NoNodeError.code or path == self._root:
-                    with about(path):
+                    with errors_for(path):
                         raise EXCEPTIONS[reply.err]()
 
     def _first_read(self, path: str) -> tuple[Op, str, bool]:

@@ -32,7 +32,7 @@ class Scope(NamedTuple):
     """The part of a subtree that one `apply` works on."""
 
     #: The source's entries, plus the parents of znodes that must not be pruned.
-    given: Entries
+    entries: Entries
     #: The existing znodes that may be written. Any that are missing from `entries` are deleted.
     now: State
     #: The znodes that stay in spite of --prune or --delete, each with the reason.
@@ -43,18 +43,18 @@ class Scope(NamedTuple):
 
 def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Collection[str], *, prune: bool) -> Scope:
     """Decide which znodes `apply` may change. `--exclude` overrides `--delete`, which overrides the source."""
-    given, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
+    entries, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
     known = without_subtrees(before, source.gaps)
-    excluded = {path for path in before if path not in given and exclusions.covers_children(path)}
-    unknown = {path for path in staying if path not in given and path not in known}
+    excluded = {path for path in before if path not in entries and exclusions.covers_children(path)}
+    unknown = {path for path in staying if path not in entries and path not in known}
     kept = excluded | unknown
     for path in list(kept):
         while (path := parent_path(path)) in before and path not in kept:
             kept.add(path)
     parents = kept.intersection(map(parent_path, before))
-    given |= {path: None for path in before if path in parents and path not in given}
-    candidates = {path: znode for path, znode in before.items() if path in given or path not in kept}
-    now = {path: znode for path, znode in candidates.items() if prune or path in given or path not in staying}
+    entries |= {path: None for path in before if path in parents and path not in entries}
+    candidates = {path: znode for path, znode in before.items() if path in entries or path not in kept}
+    now = {path: znode for path, znode in candidates.items() if prune or path in entries or path not in staying}
     left = {path: reason for path, reason in source.gaps.items() if prune and path in staying}
     for path in sorted(excluded - staying.keys()):
         if path in deleted or parent_path(path) not in excluded:
@@ -62,7 +62,7 @@ def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Col
     extra = [
         path for path, each in candidates.items() if path not in now and each.stat and not each.stat.ephemeral_owner
     ]
-    return Scope(given, now, left, extra)
+    return Scope(entries, now, left, extra)
 
 
 def exposing_links(source: Source, before: State, wanted: State) -> Iterator[tuple[str, str]]:

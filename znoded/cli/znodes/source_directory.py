@@ -16,7 +16,7 @@ from znoded.cli.subtree.tree_reader import tree_order
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.source import Source
 from znoded.cli.znodes.source_checkout import GIT, GITMODULES, NOT_CHECKED_OUT, Checkout
-from znoded.cli.znodes.writing import VALUE_BYTES_MOST
+from znoded.cli.znodes.writing import MAX_VALUE_BYTES
 from znoded.tree.paths import check_name
 
 MAX_ZNODES = 1_000_000
@@ -116,7 +116,7 @@ class _Reader:
             self._add_directory(visit, path, real)
         elif not stat.S_ISREG(status.st_mode):
             raise Refusal(f"{shown} is neither a file nor a directory")
-        elif status.st_size > VALUE_BYTES_MOST:
+        elif status.st_size > MAX_VALUE_BYTES:
             raise Refusal(f"{shown} is too large for a znode")
         else:
             self._add_file(visit, path, real, status)
@@ -171,9 +171,9 @@ class _Reader:
         names |= self._checkout.expected[directory]
         files = {name: os.path.join(directory, name) for name in sorted(names - {GIT})}
         self._links.update(filter(os.path.islink, files.values()))
-        return self._mounted(directory, files) if MOUNT_LINK in files else files
+        return self._volume_files(directory, files) if MOUNT_LINK in files else files
 
-    def _mounted(self, directory: str, files: dict[str, str]) -> dict[str, str]:
+    def _volume_files(self, directory: str, files: dict[str, str]) -> dict[str, str]:
         """If `directory` is a Kubernetes volume or a copy of one, return only its keys' files; else return `files`."""
         link = files[MOUNT_LINK]
         version = self._versions[link] = os.path.realpath(link)

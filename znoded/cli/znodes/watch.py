@@ -22,7 +22,7 @@ from kazoo.protocol.states import KazooState, KeeperState
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
-from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure, pipelined
+from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, errors_for, failure, pipelined
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
 from znoded.cli.subtree.tree_reader import LiveTree, child_path, parent_path, path_hint
@@ -95,8 +95,8 @@ def watch(
     if retry and command is None:
         raise click.UsageError("--retry needs --exec")
     if connection.named_by is NamedBy.DEFAULTS:  # another program may have the default admin port, and get the login
-        connection = connection.afresh(named_by=NamedBy.HOSTS)
-    with connection.open(waits=True) as client, about(path):
+        connection = connection.fresh_copy(named_by=NamedBy.HOSTS)
+    with connection.open(waits=True) as client, errors_for(path):
         watcher = Watcher(connection, client, path, recursive)
         state = watcher.begin()
         if state.kind == "absent" and (hint := path_hint(LiveTree(connection, client), path)):
@@ -268,7 +268,7 @@ class Watcher:
             watch.ensure_set()
             self._past.begin_batch()
             for notification, request in pipelined(watch.pending(), self._send_for_value):
-                event = self._notified(notification, request)
+                event = self._handle_notification(notification, request)
                 watch.remove_oldest()
                 if event.kind == "created":
                     stale[event.path] = None
@@ -284,7 +284,7 @@ class Watcher:
     def _send_for_value(self, notification: Notification) -> Any:
         return None if notification.kind == "deleted" else self._client.get_async(notification.path)
 
-    def _notified(self, notification: Notification, request: Any) -> Event:
+    def _handle_notification(self, notification: Notification, request: Any) -> Event:
         """Record a notification as seen, and return its event with the value from the getData `request`."""
         kind, path = notification.kind, notification.path
         siblings, children = (
@@ -299,14 +299,14 @@ class Watcher:
             value, stat = self._connection.result(request)
         except (NoNodeError, NoAuthError):
             self._seen.setdefault(path, (0, 0, children))
-            return self._overtaken(notification, None, None)
+            return self._superseded_event(notification, None, None)
         if notification.is_overwritten or notification.zxid not in (NO_ZXID, stat.mzxid):
             self._seen[path] = stat.czxid, notification.zxid, children
-            return self._overtaken(notification, stat.mzxid, value)
+            return self._superseded_event(notification, stat.mzxid, value)
         self._seen[path] = stat.czxid, stat.mzxid, children
         return Event(kind, path, stat.mzxid, value)
 
-    def _overtaken(self, notification: Notification, revision: int | None, value: bytes | None) -> Event:
+    def _superseded_event(self, notification: Notification, revision: int | None, value: bytes | None) -> Event:
         """Build the event for a change whose value is gone. Use the history's value, or else the current `value`."""
         kind, path, zxid = notification.kind, notification.path, notification.zxid
         past = self._past.read(path, zxid) if zxid >= self._ahead.get(path, 0) else None
@@ -320,17 +320,17 @@ class Watcher:
         self._states.put(state)
         self._stale.put(EVERYTHING)
 
-    def _fired(self, event: Any) -> None:
+    def _on_watch(self, event: Any) -> None:
         if event.path is not None:
             self._stale.put(event.path)
 
     def _send(self, path: str) -> tuple[Any, ...]:
         client = self._client
         if self._watch:  # before ZooKeeper 3.9, a data watch would replace the recursive one
-            return client.get_async(path), client.get_children_async(path, self._fired)
+            return client.get_async(path), client.get_children_async(path, self._on_watch)
         if path == self._root:
-            client.exists_async(path, self._fired)  # the only watch that a missing znode can have
-        return client.get_async(path, self._fired), client.get_children_async(path, self._fired)
+            client.exists_async(path, self._on_watch)  # the only watch that a missing znode can have
+        return client.get_async(path, self._on_watch), client.get_children_async(path, self._on_watch)
 
     def _result(self, request: Any) -> Any:
         """Wait for a read's reply. Raises ConnectionLoss after a reconnect, as missed events must be replayed first."""

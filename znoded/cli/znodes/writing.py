@@ -15,7 +15,15 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated
-from znoded.cli.connection.zk_client import Command, Connection, RequestFailed, about, checked_path, failure, pipelined
+from znoded.cli.connection.zk_client import (
+    Command,
+    Connection,
+    RequestFailed,
+    checked_path,
+    errors_for,
+    failure,
+    pipelined,
+)
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.signals import SIGNAL_CHECK_S
@@ -24,16 +32,16 @@ from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import open_acl_warning
 from znoded.cli.subtree.tree_reader import (
     LiveTree,
-    about_typed,
     path_hint,
     server_path,
     stat_fields,
+    typo_hints,
 )
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
 
 #: The largest value that a server can be configured to accept. Stops a wrong input file from filling the memory.
-VALUE_BYTES_MOST = 64 << 20
+MAX_VALUE_BYTES = 64 << 20
 
 version_option = click.option(
     "--version", type=click.IntRange(-1, 2**31 - 1), default=-1, help="Only if the znode has this version."
@@ -54,10 +62,10 @@ def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | N
         file = sys.stdin.buffer
     if file is None:
         return None if is_null else os.fsencode(value or "")
-    content = file.read(VALUE_BYTES_MOST + 1)
-    if len(content) > VALUE_BYTES_MOST:
+    content = file.read(MAX_VALUE_BYTES + 1)
+    if len(content) > MAX_VALUE_BYTES:
         raise click.ClickException(
-            printable(f"{getattr(file, 'name', '-')}: the value is larger than {VALUE_BYTES_MOST} bytes")
+            printable(f"{getattr(file, 'name', '-')}: the value is larger than {MAX_VALUE_BYTES} bytes")
         )
     return content
 
@@ -89,7 +97,7 @@ def create(
     parent = path.rpartition("/")[0]
     if parents:
         require_target(connection.chroot + path)
-    with connection.open(writes=True) as client, about(path):
+    with connection.open(writes=True) as client, errors_for(path):
         is_lost = threading.Event()
         client.add_listener(lambda state: is_lost.set() if state == KazooState.LOST else None)
         if parents:
@@ -124,7 +132,7 @@ def create_path(connection: Connection, client: KazooLike, path: str, existing: 
         first = 2 + ((chroot + existing).count("/") if existing.strip("/") else 0)
         levels = ("/".join(parts[:length]) for length in range(first, len(parts) + 1))
         for each, (request,), _ in repeated(connection, client, levels, lambda level: [client.create_async(level)]):
-            with about(each):
+            with errors_for(each):
                 try:
                     connection.result(request)
                 except NodeExistsError:
@@ -155,7 +163,7 @@ def set_(
     if value is None and file is None and not is_null:
         raise click.ClickException("give a VALUE, - for standard input, --file or --null")
     content = _value(value, file, is_null)
-    with connection.open(writes=True) as client, about_typed(LiveTree(connection, client), path):
+    with connection.open(writes=True) as client, typo_hints(LiveTree(connection, client), path):
         stat = connection.result(client.set_async(path, content, version))
     if as_json:
         print_json({"path": path, "stat": stat_fields(Stat(*stat))})
@@ -163,7 +171,7 @@ def set_(
 
 def write_each(
     tree: LiveTree,
-    doing: str,
+    label: str,
     paths: Sequence[str],
     send: Callable[[str], Any],
     *,
@@ -180,20 +188,20 @@ def write_each(
     """
     connection, written = tree.connection, set() if written is None else written
 
-    def noted(path: str) -> list[Any]:
+    def record_and_send(path: str) -> list[Any]:
         written.add(path)
         return [send(path)]
 
     sent = (
-        repeated(connection, tree.client, paths, noted)
+        repeated(connection, tree.client, paths, record_and_send)
         if may_repeat
-        else ((path, requests, False) for path, requests in pipelined(paths, noted))
+        else ((path, requests, False) for path, requests in pipelined(paths, record_and_send))
     )
     done = 0
     blocked: set[str] = set()
-    with count_progress(doing, len(paths)) as advance:
+    with count_progress(label, len(paths)) as advance:
         for path, (request,), is_repeated in sent:
-            with about(path):
+            with errors_for(path):
                 try:
                     connection.result(request)
                     done += 1
@@ -205,7 +213,7 @@ def write_each(
                         continue
                     if not (path in blocked and isinstance(error, NotEmptyError)):
                         hint = path_hint(tree, path) if isinstance(error, NoNodeError) and len(paths) == 1 else ""
-                        warn(connection.explained(tree.client, failure(path, error)).message + hint)
+                        warn(connection.explain_move(tree.client, failure(path, error)).message + hint)
                     blocked.add(path.rpartition("/")[0])
             advance(1)
     return done

@@ -15,12 +15,12 @@ from znoded.config.zoo_cfg.translation import NO_JVM, Jvm, Translation
 __all__ = ["NO_JVM", "Jvm", "Translation", "read", "read_service"]
 
 #: The steps that are specific to one server: its data directories, its id and the membership.
-PLACE_STEPS = (directories.put_directories, servers.put_members)
+PER_SERVER_STEPS = (directories.put_directories, servers.put_members)
 #: The order matters: a step may read the results of earlier steps.
 STEPS = (
     keys.take_conditional_protections,
     keys.drop_misspelt_switches,
-    *PLACE_STEPS,
+    *PER_SERVER_STEPS,
     listeners.put_tls,
     listeners.put_client,
     listeners.put_admin,
@@ -32,8 +32,8 @@ STEPS = (
     clients.put_superusers,
     clients.put_audit,
     keys.put_plain_keys,
-    keys.refuse_what_is_lacking,
-    keys.note_the_rest,
+    keys.refuse_unsupported,
+    keys.note_unhandled,
 )
 
 
@@ -50,7 +50,7 @@ def read(
     `as_zookeeper` skips the settings that ZooKeeper ignores, for a member that must behave like the running `jvm`.
     Raises OSError when the zoo.cfg cannot be read, and ValueError when it is not a properties file.
     """
-    return _translated(Translation(path, overrides, as_zookeeper, jvm), environment, STEPS)
+    return _run_steps(Translation(path, overrides, as_zookeeper, jvm), environment, STEPS)
 
 
 def read_service(path: str, number: int) -> Translation:
@@ -59,10 +59,10 @@ def read_service(path: str, number: int) -> Translation:
     This works on a copy of the file on any machine. Raises OSError or ValueError, like `read`.
     """
     result = Translation(path, {"member": number, "cluster.members": [number]}, as_zookeeper=True)
-    return _translated(result, {}, [step for step in STEPS if step not in PLACE_STEPS])
+    return _run_steps(result, {}, [step for step in STEPS if step not in PER_SERVER_STEPS])
 
 
-def _translated(
+def _run_steps(
     result: Translation, environment: Mapping[str, str], steps: Iterable[Callable[[Translation], None]]
 ) -> Translation:
     sources.collect(result, environment)

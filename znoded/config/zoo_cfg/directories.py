@@ -16,8 +16,8 @@ def put_directories(result: Translation) -> None:
     data_dir, log_dir = _directory("dataDir", result), _directory("dataLogDir", result)
     if data_dir is not None:
         result.put("data_dir", data_dir, "dataDir")
-    given = result.overrides.get("data_dir")
-    if isinstance(given, str) and os.path.abspath(given) != data_dir:
+    override = result.overrides.get("data_dir")
+    if isinstance(override, str) and os.path.abspath(override) != data_dir:
         if log_dir:
             result.note("dataLogDir", "has no effect, with --data-dir the log is in that directory")
         if data_dir and (found := find_zookeeper_data(data_dir, log_dir)):
@@ -27,7 +27,7 @@ def put_directories(result: Translation) -> None:
         result.refuse("dataDir", f"is missing: it must be the path of a directory, unless --data-dir gives one{hint}")
     elif log_dir and log_dir != data_dir:
         result.put("log.dir", log_dir, "dataLogDir")
-    used = given if isinstance(given, str) else data_dir
+    used = override if isinstance(override, str) else data_dir
     if used and not is_znoded_directory(used) and (why := why_fenced(data_dir, log_dir)):
         result.refuse("dataDir", f"must not be used: {why}")
     if (result.text("datadir.autocreate") or "true").lower() != "true":

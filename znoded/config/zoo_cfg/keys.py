@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from znoded.config.schema import CELL_COMMAND_BYTES_MOST, FRAME_BYTES_MOST, HOUR_MS, Limits
+from znoded.config.schema import HOUR_MS, MAX_CLUSTER_COMMAND_BYTES, MAX_FRAME_BYTES, Limits
 from znoded.config.values import EVERY_WORD, FOUR_LETTER_WORDS, Problem, shown
 from znoded.config.zoo_cfg.shell import UNKNOWN
 from znoded.config.zoo_cfg.translation import (
@@ -105,11 +105,11 @@ def _cap_frames(result: Translation) -> None:
 
     Operators raise it far beyond their largest znode, mostly for long lists of children.
     """
-    in_cluster = CELL_COMMAND_BYTES_MOST - Limits().identity_bytes_per_connection
-    most = in_cluster if _in_cluster(result) else FRAME_BYTES_MOST
-    if (result.result("limits.frame_bytes") or 0) > most:
-        result.note("jute.maxbuffer", f"is lowered to {most} bytes, the largest request that znoded can take here")
-        result.put("limits.frame_bytes", most, "jute.maxbuffer")
+    in_cluster = MAX_CLUSTER_COMMAND_BYTES - Limits().identity_bytes_per_connection
+    limit = in_cluster if _in_cluster(result) else MAX_FRAME_BYTES
+    if (result.result("limits.frame_bytes") or 0) > limit:
+        result.note("jute.maxbuffer", f"is lowered to {limit} bytes, the largest request that znoded can take here")
+        result.put("limits.frame_bytes", limit, "jute.maxbuffer")
 
 
 # ---- security settings that znoded does not support
@@ -135,7 +135,7 @@ def _other_than(pattern: str) -> Callable[[str], bool]:
     return lambda text: not re.fullmatch(pattern, text, re.IGNORECASE)
 
 
-class Lacking(NamedTuple):
+class Unsupported(NamedTuple):
     """A ZooKeeper security setting that znoded does not support.
 
     It prevents startup if `is_enabled` holds for its value, and the feature that it protects is `used`.
@@ -143,24 +143,28 @@ class Lacking(NamedTuple):
 
     pattern: str
     why: str
-    asks: Callable[[str], bool] = is_on
+    is_enabled: Callable[[str], bool] = is_on
     used: Callable[[Translation], bool] = lambda result: True
 
 
 _BUILT_IN_PROVIDERS = r"|org\.apache\.zookeeper\.server\.auth\.(SASL|X509|Digest|IP|Ensemble)AuthenticationProvider"
 _NO_OCSP = "znoded checks revocation lists (crl=true), and asks no OCSP responder"
 
-LACKING = (
-    Lacking(r"authProvider\..*", "znoded cannot load this authentication provider", _other_than(_BUILT_IN_PROVIDERS)),
-    Lacking(r"DigestAuthenticationProvider\.enabled", "the digest scheme cannot be switched off", _other_than("true")),
-    Lacking(r"DigestAuthenticationProvider\.digestAlg", "znoded's digests are SHA-1 only", _other_than("SHA-?1?")),
-    Lacking(r"ssl\.ocsp", _NO_OCSP, used=_has_tls),
-    Lacking(r"ssl\.clientHostnameVerification", "znoded does not check the host names of clients", used=_has_tls),
-    Lacking(r"ssl\.context\.supplier\.class", "znoded cannot load a Java class", bool, _has_tls),
-    Lacking(r"ssl\.authProvider", "znoded identifies TLS clients by x509 only", _other_than("|x509"), _has_tls),
-    Lacking(r"ssl\.quorum\.ocsp", _NO_OCSP, used=_has_quorum_tls),
-    Lacking(r"ssl\.quorum\.context\.supplier\.class", "znoded cannot load a Java class", bool, _has_quorum_tls),
-    Lacking(
+UNSUPPORTED = (
+    Unsupported(
+        r"authProvider\..*", "znoded cannot load this authentication provider", _other_than(_BUILT_IN_PROVIDERS)
+    ),
+    Unsupported(
+        r"DigestAuthenticationProvider\.enabled", "the digest scheme cannot be switched off", _other_than("true")
+    ),
+    Unsupported(r"DigestAuthenticationProvider\.digestAlg", "znoded's digests are SHA-1 only", _other_than("SHA-?1?")),
+    Unsupported(r"ssl\.ocsp", _NO_OCSP, used=_has_tls),
+    Unsupported(r"ssl\.clientHostnameVerification", "znoded does not check the host names of clients", used=_has_tls),
+    Unsupported(r"ssl\.context\.supplier\.class", "znoded cannot load a Java class", bool, _has_tls),
+    Unsupported(r"ssl\.authProvider", "znoded identifies TLS clients by x509 only", _other_than("|x509"), _has_tls),
+    Unsupported(r"ssl\.quorum\.ocsp", _NO_OCSP, used=_has_quorum_tls),
+    Unsupported(r"ssl\.quorum\.context\.supplier\.class", "znoded cannot load a Java class", bool, _has_quorum_tls),
+    Unsupported(
         r"audit\.impl\.class", "znoded cannot load a Java class", _other_than(r"|.*\.(Slf|Log)4jAuditLogger"), _audits
     ),
 )
@@ -195,16 +199,16 @@ def drop_misspelt_switches(result: Translation) -> None:
             del result.settings[key]
 
 
-def refuse_what_is_lacking(result: Translation) -> None:
+def refuse_unsupported(result: Translation) -> None:
     """Report the settings that match `UNSUPPORTED`, including flags that a script sets only conditionally."""
     for setting in {(each.key, each.value): each for each in (*result.conditional, *result.settings.values())}.values():
-        for pattern, why, asks, used in LACKING:
+        for pattern, why, is_enabled, used in UNSUPPORTED:
             if re.fullmatch(pattern, setting.key):
                 result.handled.add(setting.key)
                 if not used(result):
-                    if asks(setting.value):
+                    if is_enabled(setting.value):
                         result.notes.append(f"{setting.name}: has no effect, what it is for is not in use")
-                elif asks(setting.value) or UNKNOWN in setting.value:
+                elif is_enabled(setting.value) or UNKNOWN in setting.value:
                     result.problems.append(Problem(setting.name, f"is not supported: {why}"))
 
 
@@ -239,7 +243,7 @@ NO_EFFECT = {
 }
 
 
-def note_the_rest(result: Translation) -> None:
+def note_unhandled(result: Translation) -> None:
     """Add a "has no effect" note for each unhandled setting, with the reason or a spelling suggestion."""
     known = {key.lower(): key for key in (*result.handled, "sessionRequireClientSASLAuth", "secureClientPort")}
     for key in result.settings.keys() - result.handled:

@@ -59,14 +59,14 @@ def put_client(result: Translation) -> None:
 
 def put_tls(result: Translation) -> None:
     """Translate the TLS client port, and `client.portUnification`, which allows TLS on the plain port."""
-    asked_by, number, host = _client_port(result, is_secure=True)
+    enabled_by, number, host = _client_port(result, is_secure=True)
     is_unified = result.get("client.portUnification", is_on)
     if number is None:
-        if asked_by in result.settings or not is_unified:
+        if enabled_by in result.settings or not is_unified:
             return
-        asked_by = "client.portUnification"
-    if tls.put_table(result, "client.tls", tls.CLIENTS, asked_by, tls.client_auth(tls.CLIENTS, result)):
-        result.put("client.tls.listen", [] if number is None else [bound_at(number, host or "")], asked_by)
+        enabled_by = "client.portUnification"
+    if tls.put_table(result, "client.tls", tls.CLIENTS, enabled_by, tls.client_auth(tls.CLIENTS, result)):
+        result.put("client.tls.listen", [] if number is None else [bound_at(number, host or "")], enabled_by)
         if is_unified:
             result.put("client.tls.port_unification", True, "client.portUnification")
 
@@ -96,10 +96,10 @@ def _put_admin_tls(result: Translation) -> None:
         if needs:
             result.refuse("admin.needClientAuth", "needs admin.forceHttps=true: plain HTTP has no client certificates")
         return
-    asked_by = "admin.forceHttps" if is_forced else "admin.portUnification"
-    if tls.put_table(result, "admin.tls", tls.QUORUM, asked_by, "need" if needs else "none") and not is_forced:
-        result.put("admin.tls.port_unification", True, asked_by)
-        result.note(asked_by, "as in ZooKeeper, plain HTTP is served too, without a client certificate")
+    enabled_by = "admin.forceHttps" if is_forced else "admin.portUnification"
+    if tls.put_table(result, "admin.tls", tls.QUORUM, enabled_by, "need" if needs else "none") and not is_forced:
+        result.put("admin.tls.port_unification", True, enabled_by)
+        result.note(enabled_by, "as in ZooKeeper, plain HTTP is served too, without a client certificate")
 
 
 def put_metrics(result: Translation) -> None:
@@ -122,10 +122,10 @@ def _put_metrics_tls(result: Translation, plain_port: int | None) -> int | None:
     These keys exist in ZooKeeper after 3.9, which requires a client certificate by default.
     """
     needs, wants = (result.text(f"{tls.METRICS}.{name}.client.auth") or "true" for name in ("need", "want"))
-    asks_for = "need" if needs.lower() != "false" else "want" if wants.lower() != "false" else "none"
-    if asks_for == "want" and f"{tls.METRICS}.trustStore.location" not in result.settings:
-        asks_for = "none"
-    tls.put_table(result, "metrics.tls", tls.METRICS, "HTTPS for metrics", asks_for)
+    auth_mode = "need" if needs.lower() != "false" else "want" if wants.lower() != "false" else "none"
+    if auth_mode == "want" and f"{tls.METRICS}.trustStore.location" not in result.settings:
+        auth_mode = "none"
+    tls.put_table(result, "metrics.tls", tls.METRICS, "HTTPS for metrics", auth_mode)
     secure_port = result.get("metricsProvider.httpsPort", port)
     if secure_port is not None and plain_port is not None:
         result.note("metricsProvider.httpPort", "is not opened: metrics are served at metricsProvider.httpsPort only")

@@ -23,21 +23,21 @@ _SCRYPT_COST = 1 << 14
 
 def put_protection(result: Translation) -> None:
     """Translate quorum TLS and quorum SASL. TLS comes first, because certificates may substitute for Kerberos."""
-    asking = [key for key in ("sslQuorum", "portUnification", *SASL_KEYS) if result.get(key, is_on)]
+    enabled = [key for key in ("sslQuorum", "portUnification", *SASL_KEYS) if result.get(key, is_on)]
     if not result.result("cluster.members"):
-        for key in asking:
+        for key in enabled:
             result.note(key, "has no effect, what it is for is not in use")
         return
-    _put_tls(result, "sslQuorum" in asking, "portUnification" in asking)
-    if asked_by := next((key for key in asking if key in SASL_KEYS), None):
-        _put_secret(result, asked_by)
+    _put_tls(result, "sslQuorum" in enabled, "portUnification" in enabled)
+    if enabled_by := next((key for key in enabled if key in SASL_KEYS), None):
+        _put_secret(result, enabled_by)
 
 
 def _put_tls(result: Translation, dials_tls: bool, is_unified: bool) -> None:
     if not (dials_tls or is_unified):
         return
-    asked_by = "sslQuorum" if dials_tls else "portUnification"
-    if not tls.put_table(result, "cluster.tls", tls.QUORUM, asked_by, tls.client_auth(tls.QUORUM, result)):
+    enabled_by = "sslQuorum" if dials_tls else "portUnification"
+    if not tls.put_table(result, "cluster.tls", tls.QUORUM, enabled_by, tls.client_auth(tls.QUORUM, result)):
         return
     for setting, name in HOST_CHECKS.items():
         if (is_checked := result.get(setting, is_on)) is not None:
@@ -47,10 +47,10 @@ def _put_tls(result: Translation, dials_tls: bool, is_unified: bool) -> None:
         result.put("cluster.tls.dial_plain", not dials_tls, "sslQuorum")
 
 
-def _put_secret(result: Translation, asked_by: str) -> None:
+def _put_secret(result: Translation, enabled_by: str) -> None:
     """Translate quorum SASL to a cluster secret, derived from the DIGEST-MD5 logins that all members share."""
     if JAAS_FILE not in result.settings:
-        result.refuse(asked_by, f"needs the JAAS file with the members' login; set {JAAS_FILE} here or in java.env")
+        result.refuse(enabled_by, f"needs the JAAS file with the members' login; set {JAAS_FILE} here or in java.env")
     if (read := sasl.read_sections(result)) is None:
         return
     path, sections = read
@@ -58,14 +58,14 @@ def _put_secret(result: Translation, asked_by: str) -> None:
     learner = sections.get(learner_section, [])
     server = sections.get(result.text("quorum.auth.server.saslLoginContext") or "QuorumServer", [])
     if any("Krb5" in module.class_name for module in learner + server):
-        _demand_certificates(result, asked_by)
+        _demand_certificates(result, enabled_by)
     elif logins := _logins(learner, server):
         if any(sasl.refers_to_property(password) for _, password in logins):
-            result.refuse(asked_by, f"a password in {path} refers to a system property; write the password itself")
-        result.put("cluster.secret", _derive(logins), asked_by)
-        result.note(asked_by, "members prove a secret derived from the JAAS logins, so all need the same user list")
+            result.refuse(enabled_by, f"a password in {path} refers to a system property; write the password itself")
+        result.put("cluster.secret", _derive(logins), enabled_by)
+        result.note(enabled_by, "members prove a secret derived from the JAAS logins, so all need the same user list")
     else:
-        result.refuse(asked_by, f"{path} has no section {learner_section} with a username and a password")
+        result.refuse(enabled_by, f"{path} has no section {learner_section} with a username and a password")
 
 
 def _logins(learner: list[LoginModule], server: list[LoginModule]) -> tuple[tuple[str, str], ...]:
@@ -85,7 +85,7 @@ def _derive(logins: tuple[tuple[str, str], ...]) -> str:
     return hashlib.scrypt(json.dumps(logins).encode(), salt=_SALT, n=_SCRYPT_COST, r=8, p=1, dklen=32).hex()
 
 
-def _demand_certificates(result: Translation, asked_by: str) -> None:
+def _demand_certificates(result: Translation, enabled_by: str) -> None:
     """Accept quorum Kerberos only if mutual TLS with host name verification can replace it.
 
     Accepting any certificate of the CA would be weaker than checking a member's principal.
@@ -93,11 +93,11 @@ def _demand_certificates(result: Translation, asked_by: str) -> None:
     table = result.result("cluster.tls")
     is_demanded = table and "client_auth" not in table and "port_unification" not in table
     if is_demanded and all(table.get(name, True) for name in HOST_CHECKS.values()):
-        result.put("cluster.tls.verify_hosts", True, asked_by)
-        result.note(asked_by, "members authenticate each other with their certificates, not with Kerberos")
+        result.put("cluster.tls.verify_hosts", True, enabled_by)
+        result.note(enabled_by, "members authenticate each other with their certificates, not with Kerberos")
         return
     result.refuse(
-        asked_by,
+        enabled_by,
         "members cannot use Kerberos between them; set sslQuorum=true with ssl.quorum.clientAuth=need, host name "
         "verification and no portUnification, or give the sections QuorumLearner and QuorumServer a DIGEST-MD5 login",
     )

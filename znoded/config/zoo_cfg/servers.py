@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from znoded.common.addresses import EVERY_INTERFACE, endpoint_at, listener_key
+from znoded.common.addresses import WILDCARD_HOSTS, endpoint_at, listener_key
 from znoded.common.input_files import read_text
 from znoded.config.values import shown
 from znoded.config.znoded_data import is_cluster_directory
@@ -17,11 +17,11 @@ from znoded.config.zoo_cfg.weights import check_quorum_is_a_majority
 
 LINE_FORM = "HOST:PEER_PORT:ELECTION_PORT[:participant|:observer][;[[HOST:]CLIENT_PORT][;[HOST:]TLS_PORT]]"
 #: The hosts for which Java listens on all interfaces, both IPv4 and IPv6.
-WILDCARDS = ("", "::", *EVERY_INTERFACE)
+WILDCARDS = ("", "::", *WILDCARD_HOSTS)
 _HOST = r"\[[^\]]+\]|[^:\[\]]*"
 _PEER = re.compile(rf"({_HOST}):([0-9]{{1,5}}):[0-9]{{1,5}}(?::\s*(participant|observer)\s*)?:*", re.IGNORECASE)
 _CLIENT = re.compile(rf"(?:({_HOST}):)?([0-9]{{1,5}})")
-MEMBER_MOST = 254
+MAX_MEMBER = 254
 #: The NAME of each key `znoded.NAME.N`, and its converter.
 OWN_KEYS: dict[str, Callable[[str], object]] = {"zone": str, "priority": integer}
 _NUMBER = r"\+?[0-9]{1,18}"
@@ -105,7 +105,7 @@ def put_members(result: Translation) -> None:
     elif standalone:
         why = "one server runs standalone and opens no peer port; set standaloneEnabled=false for a cluster that grows"
         result.note(f"server.{min(lines)}", why)
-        if result.table.get("member", 0) > MEMBER_MOST:
+        if result.table.get("member", 0) > MAX_MEMBER:
             del result.table["member"]  # a standalone ZooKeeper ignores its id too
         return
     result.origins["cluster.members"] = "server.N"
@@ -146,11 +146,11 @@ def _refuse_high_numbers(lines: dict[int, ServerLine], result: Translation) -> b
 
     ZooKeeper accepts any id, although only its low byte goes into session ids.
     """
-    high = [number for number in lines if number > MEMBER_MOST]
+    high = [number for number in lines if number > MAX_MEMBER]
     for number in high:
         result.refuse(
             f"server.{number}",
-            f"member numbers go from 0 to {MEMBER_MOST}. Give this server an unused one in every "
+            f"member numbers go from 0 to {MAX_MEMBER}. Give this server an unused one in every "
             "server's zoo.cfg and in its own myid; ZooKeeper's data and sessions are imported all the same",
         )
     if high:

@@ -14,8 +14,8 @@ from znoded.common.input_files import read_text
 
 #: A placeholder in a value for text that could only be known by running the script.
 UNKNOWN = "\0"
-FILES_MOST = 32
-VALUE_CHARACTERS_MOST = 1 << 17
+MAX_FILES = 32
+MAX_VALUE_CHARACTERS = 1 << 17
 
 _SUBSTITUTION = r"""\$\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|`[^`]*`|\$\{(?:[^{}]|\{[^{}]*\})*\}"""
 _DOUBLE_QUOTED = rf'''"(?:\\.|{_SUBSTITUTION}|\$(?![({{])|[^"\\$`])*"'''
@@ -50,8 +50,8 @@ class Script:
     def read(self, path: str, depth: int = 0) -> None:
         """Apply a script's variable assignments. Raises OSError, or ValueError for bad syntax or an exceeded limit."""
         self._files += 1
-        if self._files > FILES_MOST:
-            raise ValueError(f"more than {FILES_MOST} files are sourced")
+        if self._files > MAX_FILES:
+            raise ValueError(f"more than {MAX_FILES} files are sourced")
         for words, chained in _commands(read_text(path, fallback="latin-1")):
             while words and words[0] in _KEYWORDS:
                 depth += _NESTING.get(words.pop(0), 0)
@@ -95,8 +95,8 @@ class Script:
         for match in parts.finditer(word):
             pieces += [word[end : match.start()], self._part(match[0])]
             end, size = match.end(), size + len(pieces[-1])
-            if size > VALUE_CHARACTERS_MOST:
-                raise ValueError(f"a value is longer than {VALUE_CHARACTERS_MOST} characters")
+            if size > MAX_VALUE_CHARACTERS:
+                raise ValueError(f"a value is longer than {MAX_VALUE_CHARACTERS} characters")
         return "".join(pieces) + word[end:]
 
     def _part(self, part: str) -> str:

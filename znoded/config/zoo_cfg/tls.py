@@ -24,16 +24,16 @@ def client_auth(prefix: str, result: Translation) -> str:
     return result.get(f"{prefix}.clientAuth", convert) or "need"
 
 
-def put_table(result: Translation, table: str, prefix: str, asked_by: str, asks_for: str) -> bool:
+def put_table(result: Translation, table: str, prefix: str, enabled_by: str, auth_mode: str) -> bool:
     """Translate the TLS settings under `prefix` to `table`. If a store is missing, set nothing and return False.
 
     `enabled_by` names the setting that turned TLS on, for messages. `auth_mode` is "need", "want" or "none".
     """
-    is_cell = table == "cluster.tls"
+    is_cluster = table == "cluster.tls"
     stores = {"keyStore": "certificate"}
-    if is_cell or asks_for != "none":
-        stores["trustStore"] = "ca" if is_cell else "client_ca"
-    paths = {store: _location(f"{prefix}.{store}", asked_by, result) for store in stores}
+    if is_cluster or auth_mode != "none":
+        stores["trustStore"] = "ca" if is_cluster else "client_ca"
+    paths = {store: _location(f"{prefix}.{store}", enabled_by, result) for store in stores}
     if not all(paths.values()):
         return False
     for store, name in stores.items():
@@ -42,8 +42,8 @@ def put_table(result: Translation, table: str, prefix: str, asked_by: str, asks_
             if value := result.text(f"{prefix}.{store}.{theirs}"):
                 result.put(f"{table}.{_PASSWORDS[store]}{ours}", value, f"{prefix}.{store}.{theirs}")
     if "trustStore" in stores:
-        if asks_for != "need":
-            result.put(f"{table}.client_auth", asks_for, f"{prefix}.clientAuth")
+        if auth_mode != "need":
+            result.put(f"{table}.client_auth", auth_mode, f"{prefix}.clientAuth")
         if result.get(f"{prefix}.crl", is_on):
             result.put(f"{table}.crl_distribution_points", True, f"{prefix}.crl")
     _put_list(result, f"{table}.protocols", f"{prefix}.enabledProtocols", PROTOCOLS)
@@ -51,14 +51,14 @@ def put_table(result: Translation, table: str, prefix: str, asked_by: str, asks_
     return True
 
 
-def _location(store: str, asked_by: str, result: Translation) -> str | None:
+def _location(store: str, enabled_by: str, result: Translation) -> str | None:
     """Return the absolute path of a key or trust store, or report a problem and return None.
 
     The format is detected later from the content, as Java does for JKS and PKCS12.
     """
     path, kind = result.text(f"{store}.location"), result.text(f"{store}.type")
     if not path:
-        result.refuse(f"{store}.location", f"is missing: {asked_by} needs the path of a PEM, PKCS12 or JKS file here")
+        result.refuse(f"{store}.location", f"is missing: {enabled_by} needs the path of a PEM, PKCS12 or JKS file here")
     elif (kind or os.path.splitext(path)[1][1:]).upper() == "BCFKS":
         result.refuse(f"{store}.location", f"{path} is a BCFKS store; convert it to PKCS12 with keytool")
     else:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from znoded.common.addresses import PORT_MOST
+from znoded.common.addresses import MAX_PORT
 from znoded.config.values import Problem, shown
 from znoded.config.zoo_cfg.shell import UNKNOWN
 
@@ -157,9 +157,9 @@ def property_integer(text: str) -> int:
 
 def port(text: str) -> int:
     """Parse a port number. Raises ValueError."""
-    if re.fullmatch(r"\+?[0-9]{1,18}", text) and int(text) <= PORT_MOST:
+    if re.fullmatch(r"\+?[0-9]{1,18}", text) and int(text) <= MAX_PORT:
         return int(text)
-    raise ValueError(f"a port, a whole number from 0 to {PORT_MOST}")
+    raise ValueError(f"a port, a whole number from 0 to {MAX_PORT}")
 
 
 def boolean(text: str) -> bool:

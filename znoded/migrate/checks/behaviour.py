@@ -14,7 +14,7 @@ from functools import partial
 from znoded.common.login_schemes import IP
 from znoded.config import Config
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
-from znoded.config.schema import CELL_COMMAND_BYTES_MOST
+from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES
 from znoded.config.values import EVERY_WORD
 from znoded.jute.errors import ErrorCode
 from znoded.jute.frames import frame
@@ -28,9 +28,9 @@ from znoded.migrate.checks.probe import Prober
 _WORDS = ("conf", "cons", "envi", "mntr", "ruok", "stat", "wchs")
 #: Requests that open and close a session. The close fails if the server requires a login.
 _HANDSHAKE = frame(ConnectRequest(0, 0, 1, 0, bytes(16), False).encode())
-_VISIT = _HANDSHAKE + frame(INT.pack(1) + INT.pack(Op.CLOSE_SESSION))
+_OPEN_AND_CLOSE = _HANDSHAKE + frame(INT.pack(1) + INT.pack(Op.CLOSE_SESSION))
 #: The size of the handshake's response frame, and whether each error code in the next reply means "login required".
-_WELCOME_BYTES, _REQUIRES_LOGIN = 41, {INT.pack(0): False, INT.pack(ErrorCode.SESSION_CLOSED_REQUIRE_AUTH): True}
+_CONNECT_REPLY_BYTES, _REQUIRES_LOGIN = 41, {INT.pack(0): False, INT.pack(ErrorCode.SESSION_CLOSED_REQUIRE_AUTH): True}
 
 
 @dataclass(slots=True)
@@ -45,27 +45,29 @@ class Behaviour:
     words: dict[str, bool] = field(default_factory=dict)
 
 
-async def try_port(prober: Prober, address: str, is_tls: bool, config: Config) -> Behaviour:
+async def probe_behaviour(prober: Prober, address: str, is_tls: bool, config: Config) -> Behaviour:
     """Probe a client port for its allowed four-letter words and request sizes.
 
     A TLS port, which `TreeWalk` cannot read, is also probed for a required certificate or login.
     """
-    ask, seen = partial(prober.answer_to, address=address, is_tls=is_tls), Behaviour()
-    if is_tls and (answer := await ask(b"srvr")) is not None:
-        seen.requires_certificate = not answer
-        if not answer:
+    send, seen = partial(prober.query, address=address, is_tls=is_tls), Behaviour()
+    if is_tls and (reply := await send(b"srvr")) is not None:
+        seen.requires_certificate = not reply
+        if not reply:
             return seen
-        seen.requires_login = _REQUIRES_LOGIN.get((await ask(_VISIT) or b"")[_WELCOME_BYTES:][-INT.size :])
+        seen.requires_login = _REQUIRES_LOGIN.get(
+            (await send(_OPEN_AND_CLOSE) or b"")[_CONNECT_REPLY_BYTES:][-INT.size :]
+        )
     for word in _WORDS:
-        if answer := await ask(word.encode()):
-            seen.words[word] = b"not in the whitelist" not in answer
+        if reply := await send(word.encode()):
+            seen.words[word] = b"not in the whitelist" not in reply
     for size in (config.limits.frame_bytes, config.limits.frame_bytes + 1):
-        answer = await ask(_unknown_session(size))
+        reply = await send(_unknown_session(size))
         # A server in an election answers nothing, so require two refusals with a small request answered in between.
-        if answer == b"":
-            answer = await ask(_unknown_session(size)) if await ask(_unknown_session(0)) else None
-        if answer is not None:
-            seen.sizes[size] = bool(answer)
+        if reply == b"":
+            reply = await send(_unknown_session(size)) if await send(_unknown_session(0)) else None
+        if reply is not None:
+            seen.sizes[size] = bool(reply)
     return seen
 
 
@@ -79,20 +81,20 @@ def _unknown_session(size: int) -> bytes:
 
 def mismatches(behaviours: Mapping[str, Behaviour], config: Config) -> Iterator[Problem | str]:
     """Yield a problem or a note for each way that the servers' behaviour differs from `config`, naming the servers."""
-    places: dict[tuple[Check | None, str], list[str]] = {}
-    for place, seen in sorted(behaviours.items()):
-        for found in (*_of_access(seen, config), *_of_requests(seen, config)):
-            places.setdefault(found, []).append(place)
-    for (check, text), names in places.items():
+    servers: dict[tuple[Check | None, str], list[str]] = {}
+    for server, seen in sorted(behaviours.items()):
+        for found in (*_access_mismatches(seen, config), *_request_mismatches(seen, config)):
+            servers.setdefault(found, []).append(server)
+    for (check, text), names in servers.items():
         text = f"ZooKeeper ({', '.join(names)}) {text}"
         advice = "on every member, and write ZooKeeper's flags into the java.env beside migrate.zoo_cfg"
         yield Problem(check, f"{text} {advice}") if check else text
 
 
-def _of_access(seen: Behaviour, config: Config) -> Iterator[tuple[Check, str]]:
+def _access_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check, str]]:
     auth, tls = config.auth, config.client.tls
     requires_login = bool(auth.require) and IP.text not in auth.require
-    requires_certificate = tls is None or tls.asks_for == "need"
+    requires_certificate = tls is None or tls.auth_mode == "need"
     for check, what, theirs, ours, key in (
         (Check.LOGINS, "require a login", seen.requires_login, requires_login, "auth.require"),
         (Check.LOGINS, "skip ACLs", seen.skips_acls, auth.skip_acl, "auth.skip_acl"),
@@ -102,13 +104,13 @@ def _of_access(seen: Behaviour, config: Config) -> Iterator[tuple[Check, str]]:
             yield check, f"was seen {'to' if theirs else 'not to'} {what}, unlike this member: change {key}"
 
 
-def _of_requests(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
+def _request_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
     """Yield (check, message) for differences in request size and four-letter words. A check of None means a note.
 
     As in `settings.py`, a member may be set to accept more, and no word counts as needed if ZooKeeper allows them all.
     """
     size, allowed = config.limits.frame_bytes, config.words.allow
-    if seen.sizes.get(size + 1) and size < CELL_COMMAND_BYTES_MOST - config.limits.identity_bytes_per_connection:
+    if seen.sizes.get(size + 1) and size < MAX_CLUSTER_COMMAND_BYTES - config.limits.identity_bytes_per_connection:
         yield Check.MAX_BUFFER, f"takes requests above {size} bytes (jute.maxbuffer): raise limits.frame_bytes"
     if size == MAX_BUFFER_BYTES and seen.sizes.get(size) is False:
         yield Check.MAX_BUFFER, f"refuses requests of {size} bytes (jute.maxbuffer): lower limits.frame_bytes"

@@ -41,10 +41,10 @@ from znoded.tree.znode import pzxid_of
 log = Logger()
 
 #: How long to wait for the cluster to reach an old server's zxid, and the polling interval.
-CATCH_UP_S, LOOK_S = 10.0, 0.01
-WALKS_MOST, RETRY_S = 3, 1.0
+CATCH_UP_S, POLL_S = 10.0, 0.01
+MAX_WALKS, RETRY_S = 3, 1.0
 #: The initial and maximum delay between snapshot fetches while a problem persists.
-BACK_OFF_S, BACK_OFF_MOST_S = 1.0, 300.0
+BACK_OFF_S, MAX_BACK_OFF_S = 1.0, 300.0
 #: The most differences to report per kind and server.
 DIFFERENCES_SHOWN = 3
 #: Added to the member's number, so that the snapshot connection has its own server id in ZooKeeper's log.
@@ -81,7 +81,7 @@ class _Moment(NamedTuple):
     digest: int | None
 
 
-class _Explained(NamedTuple):
+class _Passed(NamedTuple):
     """A cached comparison that passed. Valid while ZooKeeper's epoch and the gap between the digests are unchanged."""
 
     epoch: int
@@ -100,7 +100,7 @@ class _Failed(NamedTuple):
     until_s: float
 
 
-class _Bystander:
+class _NullHost:
     """A no-op `link.Host`, for a connection that only fetches ZooKeeper's snapshot."""
 
     outstanding_bytes = 0
@@ -111,7 +111,7 @@ class _Bystander:
     def propose(self, commands: list[bytes]) -> bool:
         return False
 
-    def take_heard(self) -> Iterable[tuple[int, int]]:
+    def take_active_sessions(self) -> Iterable[tuple[int, int]]:
         return ()
 
     def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
@@ -134,7 +134,7 @@ class Comparison:
     ) -> None:
         self._tree, self._member, self._reactor = tree, member, reactor
         self._follower, self._connect, self._offload, self._servers = follower, connect, offload, servers
-        self._explained = _Explained(0, 0, {}, Outcome())
+        self._passed = _Passed(0, 0, {}, Outcome())
         self._failed: _Failed | None = None
         #: The access rules observed during the latest tree walks, by server name.
         self.behaviours: dict[str, Behaviour] = {}
@@ -148,16 +148,16 @@ class Comparison:
         self._failed = self._failed and self._failed._replace(until_s=0.0)
 
     async def _with_leader(self) -> Outcome:
-        if (moment := self._moment()) is None:
+        if (moment := self._capture()) is None:
             return Outcome()
-        ours, known = await self._offload(partial(tree_digest, moment.tree)), self._explained
+        ours, known = await self._offload(partial(tree_digest, moment.tree)), self._passed
         if ours == moment.digest:
             self._failed = None
             return Outcome("equal")
-        if (moment.epoch, await self._offload(partial(_gap, moment, ours, known.counts))) == known[:2]:
+        if (moment.epoch, await self._offload(partial(_digest_gap, moment, ours, known.counts))) == known[:2]:
             self._failed = None
             return known.outcome
-        backoff = Backoff(BACK_OFF_S, BACK_OFF_MOST_S)
+        backoff = Backoff(BACK_OFF_S, MAX_BACK_OFF_S)
         if (failed := self._failed) and failed.generation == moment.generation:
             if self._reactor.seconds() < failed.until_s:
                 return failed.outcome
@@ -179,15 +179,15 @@ class Comparison:
             differs = f"the digest of the tree at zxid {moment.zxid:#x} is {ours}, ZooKeeper's is {moment.digest}"
             return Outcome(digest, [Problem(Check.DIGEST, f"{differs}, and {failed}")])
         # A lower counter at ZooKeeper's leader is a reason to cut over: the cluster continues from its own counter.
-        outcome = _judged(_LEADER, found, Check.DIGEST, (Kind.HARMLESS, Kind.COUNTER_BEHIND))
+        outcome = _to_outcome(_LEADER, found, Check.DIGEST, (Kind.HARMLESS, Kind.COUNTER_BEHIND))
         outcome = replace(outcome, digest=digest, notes=notes + outcome.notes)
         if not outcome.problems:
             paths = [each.path for each in found if each.path in moment.tree.nodes]
             counts = {path: (_counts(moment.tree, path), _counts(theirs, path)) for path in paths}
-            gap = await self._offload(partial(_gap, moment, ours, counts))
+            gap = await self._offload(partial(_digest_gap, moment, ours, counts))
             for note in outcome.notes:
                 log.info("migration: {note}", note=note)
-            self._explained = _Explained(moment.epoch, gap, counts, outcome)
+            self._passed = _Passed(moment.epoch, gap, counts, outcome)
         return outcome
 
     async def _leaders_tree(self, moment: _Moment) -> Tree:
@@ -196,7 +196,7 @@ class Comparison:
             raise NotCompared("there is no link" if follower else "this member has no [migrate] zoo_cfg")
         problem = "no quorum port is open"
         for address in dict.fromkeys(server.peer for server in self._servers() if not server.is_observer):
-            host, nonce = _Bystander(moment.tree), secrets.token_bytes(NONCE_BYTES)
+            host, nonce = _NullHost(moment.tree), secrets.token_bytes(NONCE_BYTES)
             link = Link(
                 host,
                 follower.ensemble,
@@ -225,9 +225,9 @@ class Comparison:
     async def _with_server(self, server: OldServer) -> Outcome:
         """Compare the tree with one ZooKeeper server's. Retries, since an election or a pause can abort the read."""
         why = "the cluster does not follow ZooKeeper"
-        for _ in range(WALKS_MOST):
+        for _ in range(MAX_WALKS):
             try:
-                if (moment := self._moment()) is not None:
+                if (moment := self._capture()) is not None:
                     return await self._walk(server, moment)
             except NotCompared as error:
                 why = str(error)
@@ -250,17 +250,17 @@ class Comparison:
                     raise NotCompared(problem)
                 found = await self._differences(await self._offload(walk.their_tree), moment, walk.zxid)
             except NotCompared as error:
-                if walk.is_let_in:
+                if walk.has_access:
                     raise
                 causes.append(f"{address}: {error}")
                 continue
-            outcome = _judged(name, found, Check.OLD_SERVERS, (Kind.HARMLESS,))
+            outcome = _to_outcome(name, found, Check.OLD_SERVERS, (Kind.HARMLESS,))
             counts = {"that need a login to be read": walk.unreadable, "for which the time ran out": walk.unread}
             but = "".join(f", but for {count} znodes {why}" for why, count in counts.items() if count)
             return replace(outcome, notes=[f"{name} was compared{but}", *outcome.notes])
         return Outcome(notes=[f"{name} was NOT compared: {'; '.join(causes) or 'it has no client address'}"])
 
-    def _moment(self) -> _Moment | None:
+    def _capture(self) -> _Moment | None:
         migration = self._tree.migration
         if migration is None or migration.phase is not Phase.FOLLOWING or not migration.has_whole_tree:
             return None
@@ -271,8 +271,8 @@ class Comparison:
         """Wait until the cluster reaches `their_zxid`, then return how the two trees differ. Raises NotCompared."""
         deadline_s = self._reactor.seconds() + CATCH_UP_S
         while self._tree.zxid < their_zxid and self._reactor.seconds() < deadline_s:
-            await deferLater(self._reactor, LOOK_S)
-        later = self._moment()
+            await deferLater(self._reactor, POLL_S)
+        later = self._capture()
         if later is None or later.generation != moment.generation:
             raise NotCompared("the link or the phase changed meanwhile; try again")
         if later.tree.zxid < their_zxid:
@@ -283,7 +283,7 @@ class Comparison:
         return found
 
 
-def _judged(server: str, found: list[Difference], check: Check, harmless: Collection[Kind]) -> Outcome:
+def _to_outcome(server: str, found: list[Difference], check: Check, harmless: Collection[Kind]) -> Outcome:
     problems, notes, loss = [], [], ""
     for kind in Kind:
         of_kind = sorted((each.path, each.text) for each in found if each.kind is kind)
@@ -303,7 +303,7 @@ def _counts(tree: Tree, path: bytes) -> _Counts:
     return tree.created.get(path, 0), pzxid_of(tree.nodes[path])
 
 
-def _gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts, _Counts]]) -> int | None:
+def _digest_gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts, _Counts]]) -> int | None:
     """Return ZooKeeper's digest minus ours, discounting the known differences in `counts`. None without a digest."""
     if moment.digest is None:
         return None

@@ -18,7 +18,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from znoded.jute.stat import Stat
-from znoded.migrate.errors import shown
+from znoded.migrate.errors import quote_path
 from znoded.tree.paths import parent_of
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.tree import Tree
@@ -69,18 +69,18 @@ def differences(
             continue
         their = parsed_stat(node)
         if own is not None and is_same_znode(node, own):
-            yield from _of_znode(path, theirs, ours, our_zxid, later, is_mixed)
+            yield from _znode_differences(path, theirs, ours, our_zxid, later, is_mixed)
         elif their.czxid > our_zxid:
             added.append(path)
             gone += [path] if own else []
         else:
-            yield _lost(path, f"has {shown(path)} of zxid {their.czxid:#x}, which the cluster does not have")
+            yield _lost_write(path, f"has {quote_path(path)} of zxid {their.czxid:#x}, which the cluster does not have")
     if later is None:
         yield from _unseen_changes(theirs, ours, our_zxid, sorted(gone), [] if is_mixed else added)
         return
     for path in sorted(gone):
         if path != CONFIG and path in later.nodes and is_same_znode(ours.nodes[path], later.nodes[path]):
-            yield _lost(path, f"lacks {shown(path)} of zxid {czxid_of(ours.nodes[path]):#x}")
+            yield _lost_write(path, f"lacks {quote_path(path)} of zxid {czxid_of(ours.nodes[path]):#x}")
 
 
 def is_same_znode(node: bytes, other: bytes) -> bool:
@@ -89,29 +89,29 @@ def is_same_znode(node: bytes, other: bytes) -> bool:
     return (one.czxid, one.ctime) == (two.czxid, two.ctime)
 
 
-def _lost(path: bytes, text: str) -> Difference:
+def _lost_write(path: bytes, text: str) -> Difference:
     return Difference(Kind.LOST_WRITE, path, text)
 
 
-def _of_znode(
+def _znode_differences(
     path: bytes, theirs: Tree, ours: Tree, our_zxid: int, later: Tree | None, is_mixed: bool
 ) -> Iterator[Difference]:
-    node, own, name = theirs.nodes[path], ours.nodes[path], shown(path)
+    node, own, name = theirs.nodes[path], ours.nodes[path], quote_path(path)
     their, our = parsed_stat(node), parsed_stat(own)
     newest = later.nodes.get(path) if later else None
     last = parsed_stat(newest) if newest and is_same_znode(newest, own) else None
     if their.mzxid <= our_zxid and (their.mzxid, their.version) != (our.mzxid, our.version):
-        yield _lost(path, f"has {name} as of zxid {their.mzxid:#x}, the cluster as of {our.mzxid:#x}")
+        yield _lost_write(path, f"has {name} as of zxid {their.mzxid:#x}, the cluster as of {our.mzxid:#x}")
     elif their.mzxid <= our_zxid and data_of(node) != data_of(own):
-        yield _lost(path, f"has other data in {name} than the cluster, both as of zxid {our.mzxid:#x}")
+        yield _lost_write(path, f"has other data in {name} than the cluster, both as of zxid {our.mzxid:#x}")
     elif lead(their.version, our.version) < (their.mzxid > our_zxid and not is_mixed):
-        yield _lost(path, f"lacks changes of {name}: version {their.version} there, {our.version} here")
+        yield _lost_write(path, f"lacks changes of {name}: version {their.version} there, {our.version} here")
     elif our.ephemeral_owner not in (0, their.ephemeral_owner):
-        yield _lost(path, f"has another owner of {name} than the cluster")
+        yield _lost_write(path, f"has another owner of {name} than the cluster")
     elif lead(their.aversion, our.aversion) < 0:
-        yield _lost(path, f"lacks changes of the ACL of {name}")
+        yield _lost_write(path, f"lacks changes of the ACL of {name}")
     elif last and lead(their.aversion, last.aversion) > 0:
-        yield _lost(path, f"has changes of the ACL of {name} that the cluster lacks")
+        yield _lost_write(path, f"has changes of the ACL of {name} that the cluster lacks")
     if their.aversion == our.aversion and theirs.acls.get(path) != ours.acls.get(path):
         yield Difference(Kind.ACL, path, f"has another ACL of {name} than the cluster: set the right one again")
     behind, ahead = -_counter_lead(their, our), _counter_lead(their, last) if last else 0
@@ -147,10 +147,10 @@ def _unseen_changes(
         # Before 3.6 a closeSession lists no paths, so replaying it may leave the parent's pzxid stale. Replaying a
         # delete can too, but that is indistinguishable from a server that has lost a live child.
         if pzxid <= our_zxid and not (owner and owner not in theirs.sessions):
-            yield _lost(path, f"lacks {shown(path)}, and has not deleted it")
+            yield _lost_write(path, f"lacks {quote_path(path)}, and has not deleted it")
         elif lacks_creates(parent):
-            yield _lost(path, f"lacks creates below {shown(parent)}, and children that the cluster has")
+            yield _lost_write(path, f"lacks creates below {quote_path(parent)}, and children that the cluster has")
     for path in added:
         number, parent = _SEQUENCE_NUMBER.search(path), parent_of(path)
         if number and lacks_creates(parent) and int(number[0]) < ours.created.get(parent, 0):
-            yield _lost(path, f"has given out the sequence number of {shown(path)} a second time")
+            yield _lost_write(path, f"has given out the sequence number of {quote_path(path)} a second time")

@@ -9,9 +9,9 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 
 from znoded.config.old_ensemble import OldServer, SharedPort
-from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE, Found, Prober
+from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE, PortState, Prober
 from znoded.migrate.live.follower import Follower
-from znoded.migrate.live.old_servers import decode_servers, merged
+from znoded.migrate.live.old_servers import decode_servers, merge_servers
 from znoded.server.state import ServerState
 from znoded.tree.migration.state import Phase
 
@@ -20,11 +20,11 @@ log = Logger()
 #: The interval at which the Raft leader scans the old client ports after the cutover.
 WATCH_S = 10.0
 #: An unidentified open port raises an alarm only after this many scans in a row, since it may be a busy member's.
-UNIDENTIFIED_LOOKS = 6
+UNIDENTIFIED_SCANS = 6
 
 
 @dataclass(kw_only=True)
-class Sight:
+class PortScan:
     """The result of one member's scan of ZooKeeper's client addresses."""
 
     #: Address -> a description of the probe's result, for each address that is not closed.
@@ -48,7 +48,7 @@ class OldPorts:
         self, state: ServerState, follower: Follower | None, prober: Prober, leads: Callable[[], bool]
     ) -> None:
         self._state, self._follower, self._prober, self._leads = state, follower, prober, leads
-        self._looks_open: dict[str, int] = {}
+        self._scans_open: dict[str, int] = {}
         #: The addresses for which the last `watch` found cause for alarm.
         self.alarming: set[str] = set()
 
@@ -58,7 +58,7 @@ class OldPorts:
         migration, follower = self._state.tree.migration, self._follower
         configured = follower.ensemble.servers if follower else ()
         announced = follower.link.servers if follower and follower.link else ()
-        return merged(configured, decode_servers(migration.servers) if migration else (), announced)
+        return merge_servers(configured, decode_servers(migration.servers) if migration else (), announced)
 
     @property
     def listed(self) -> tuple[str, ...]:
@@ -70,16 +70,16 @@ class OldPorts:
         """All known client addresses of ZooKeeper's servers, without duplicates."""
         return list(dict.fromkeys([*(address for server in self.servers for address in server.clients), *self.listed]))
 
-    async def look(self) -> Sight:
+    async def scan(self) -> PortScan:
         addresses, shared = self.addresses, self._follower.ensemble.shared_ports if self._follower else ()
-        placing = gatherResults([Deferred.fromCoroutine(self._certain_addresses(each)) for each in shared])
-        findings = await gatherResults([Deferred.fromCoroutine(self._prober.look_at(each)) for each in addresses])
+        resolving = gatherResults([Deferred.fromCoroutine(self._certain_addresses(each)) for each in shared])
+        findings = await gatherResults([Deferred.fromCoroutine(self._prober.identify(each)) for each in addresses])
         found = dict(zip(addresses, findings, strict=True))
-        return Sight(
+        return PortScan(
             open_ports={address: each.text for address, each in found.items() if each.text},
-            serving={address: each.is_tls for address, each in found.items() if each.found is Found.ZOOKEEPER},
+            serving={address: each.is_tls for address, each in found.items() if each.state is PortState.ZOOKEEPER},
             addresses_needed=sum(len(each.hosts) for each in shared) if addresses else 1,
-            addresses_known=[*self.listed, *(address for certain in await placing for address in certain)],
+            addresses_known=[*self.listed, *(address for certain in await resolving for address in certain)],
         )
 
     async def _certain_addresses(self, shared: SharedPort) -> list[str]:
@@ -113,9 +113,9 @@ class OldPorts:
         """
         migration = self._state.tree.migration
         is_watching = migration is not None and migration.phase is Phase.OWN and self._leads()
-        found = accepting((await self.look()).open_ports) if is_watching else {}
-        self._looks_open = looks = {address: self._looks_open.get(address, 0) + 1 for address in found}
-        alarming = {each for each in found if found[each] != UNIDENTIFIED or looks[each] >= UNIDENTIFIED_LOOKS}
+        found = accepting((await self.scan()).open_ports) if is_watching else {}
+        self._scans_open = scans = {address: self._scans_open.get(address, 0) + 1 for address in found}
+        alarming = {each for each in found if found[each] != UNIDENTIFIED or scans[each] >= UNIDENTIFIED_SCANS}
         for address in sorted(alarming - self.alarming):
             log.error(
                 "ALARM: the old client address {address} {text} after the cutover, and its clients do not reach this "

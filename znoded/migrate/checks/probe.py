@@ -18,10 +18,10 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from znoded.common.addresses import Address
-from znoded.common.feature_level import release_in
+from znoded.common.feature_level import parse_release
 from znoded.migrate.live.follower import Connect
 from znoded.net.reactor.interface import Reactor
-from znoded.server.cluster_probe import THIS_CLUSTER, question_for
+from znoded.server.cluster_probe import THIS_CLUSTER, probe_request
 from znoded.tree.sessions import as_long
 
 #: Resolves a host to its IP addresses, without brackets.
@@ -34,14 +34,14 @@ UNREACHABLE = "cannot be checked"
 #: The message for an address that accepts a connection but sends no recognized response.
 UNIDENTIFIED = "is open (it does not say what it is)"
 #: Enough for `cons` with 20,000 connections.
-_ANSWER_BYTES_MOST = 4 << 20
-_IPS_MOST = 16
+_MAX_RESPONSE_BYTES = 4 << 20
+_MAX_IPS = 16
 #: The errors that mean that this machine has no IPv6.
 _NO_FAMILY = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENETUNREACH)
 _CONNECTION = re.compile(rb"^ ?/(\S{1,80}:[0-9]{1,5})\[[0-9]+\]\([^\n]*?\bsid=0x([0-9a-f]{1,16})\b", re.MULTILINE)
 
 
-class Found(IntEnum):
+class PortState(IntEnum):
     """The state of a probed port. If a host name has several IP addresses, the highest value wins."""
 
     NO_IPV6 = auto()
@@ -56,30 +56,32 @@ class Found(IntEnum):
 class Finding(NamedTuple):
     """The result of probing an address. `text` follows the address in a message, and is empty for a closed port."""
 
-    found: Found
+    state: PortState
     text: str = ""
     is_tls: bool = False
 
 
-_CLOSED = Finding(Found.CLOSED)
-_UNIDENTIFIED = Finding(Found.OTHER, UNIDENTIFIED)
+_CLOSED = Finding(PortState.CLOSED)
+_UNIDENTIFIED = Finding(PortState.OTHER, UNIDENTIFIED)
 
 
-def finding_of(answer: bytes) -> Finding:
+def finding_of(response: bytes) -> Finding:
     """Identify a server from its response to the probe request. This cluster's own port counts as closed."""
-    mode = re.search(rb"^Mode: ([a-z-]{1,20})$", answer, re.MULTILINE)
-    if answer == THIS_CLUSTER:
+    mode = re.search(rb"^Mode: ([a-z-]{1,20})$", response, re.MULTILINE)
+    if response == THIS_CLUSTER:
         return _CLOSED
-    if release_in(answer):
-        return Finding(Found.OTHER, "is open (another znoded cluster)")
-    if b"not currently serving" in answer:
-        return Finding(Found.OTHER, "is open (a server without a quorum)")
-    if b"not in the whitelist" in answer:
-        return Finding(Found.ZOOKEEPER, "is open (ZooKeeper)")
+    if parse_release(response):
+        return Finding(PortState.OTHER, "is open (another znoded cluster)")
+    if b"not currently serving" in response:
+        return Finding(PortState.OTHER, "is open (a server without a quorum)")
+    if b"not in the whitelist" in response:
+        return Finding(PortState.ZOOKEEPER, "is open (ZooKeeper)")
     if mode is None:
         return _UNIDENTIFIED
     is_of_ensemble = mode[1] in (b"leader", b"follower", b"observer")
-    return Finding(Found.ZOOKEEPER if is_of_ensemble else Found.OTHER, f"is open (ZooKeeper, {mode[1].decode()})")
+    return Finding(
+        PortState.ZOOKEEPER if is_of_ensemble else PortState.OTHER, f"is open (ZooKeeper, {mode[1].decode()})"
+    )
 
 
 @implementer(IOpenSSLClientConnectionCreator)
@@ -88,7 +90,7 @@ class _Exchange(Protocol):
 
     def __init__(self, request: bytes) -> None:
         self.done: Deferred[None] = Deferred()
-        self.answer = bytearray()
+        self.response = bytearray()
         #: The error of the connection attempt, if it failed.
         self.failure: Failure | None = None
         self.saw_certificate = False
@@ -107,8 +109,8 @@ class _Exchange(Protocol):
         self.transport.write(self._request)  # type: ignore[union-attr]
 
     def dataReceived(self, data: bytes) -> None:
-        self.answer += data
-        if len(self.answer) > _ANSWER_BYTES_MOST:
+        self.response += data
+        if len(self.response) > _MAX_RESPONSE_BYTES:
             self.abort()
 
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
@@ -135,7 +137,7 @@ class _Exchange(Protocol):
             self.done.callback(None)
 
 
-class _Knock(_Exchange):
+class _ConnectOnly(_Exchange):
     """Connects and disconnects at once, to test whether a port is open."""
 
     def connectionMade(self) -> None:
@@ -159,44 +161,44 @@ class Prober:
         """Resolve a host to its IP addresses. The list is empty if the lookup fails or times out."""
         return self._resolve(host.strip("[]")).addTimeout(PROBE_S, self._reactor).addErrback(lambda _failure: [])
 
-    async def look_at(self, address: str) -> Finding:
+    async def identify(self, address: str) -> Finding:
         """Identify the server at HOST:PORT. Tries every IP address of the host, since a client may use any of them."""
         deadline_s = self._reactor.seconds() + PROBE_S
         host, port = Address.parse(address)
-        ips = (await self.ips_of(host))[:_IPS_MOST]
-        looks = [Deferred.fromCoroutine(self._look_at(str(Address(ip, port)), deadline_s)) for ip in ips]
-        unresolved = Finding(Found.UNREACHABLE, f"{UNREACHABLE} (its name cannot be resolved)")
-        return max(await gatherResults(looks), default=unresolved)
+        ips = (await self.ips_of(host))[:_MAX_IPS]
+        probes = [Deferred.fromCoroutine(self._identify_ip(str(Address(ip, port)), deadline_s)) for ip in ips]
+        unresolved = Finding(PortState.UNREACHABLE, f"{UNREACHABLE} (its name cannot be resolved)")
+        return max(await gatherResults(probes), default=unresolved)
 
     async def clients_at(self, address: str) -> dict[int, str]:
         """Return session id -> client address from a server's `cons` output. Empty unless it answers without TLS."""
         exchange = await self._run(_Exchange(b"cons"), address, self._reactor.seconds() + PROBE_S)
-        found = _CONNECTION.findall(exchange.answer)
+        found = _CONNECTION.findall(exchange.response)
         return {as_long(int(session, 16)): client.decode(errors="replace") for client, session in found}
 
-    async def answer_to(self, request: bytes, address: str, is_tls: bool) -> bytes | None:
+    async def query(self, request: bytes, address: str, is_tls: bool) -> bytes | None:
         """Send `request` and return the bytes received until the server closes. None if it is unreachable or hangs."""
         deadline_s = self._reactor.seconds() + PROBE_S
         exchange = await self._run(_Exchange(request), address, deadline_s, is_tls)
         is_unknown = exchange.failure or is_tls != exchange.saw_certificate or self._reactor.seconds() >= deadline_s
-        return bytes(exchange.answer) or (None if is_unknown else b"")
+        return bytes(exchange.response) or (None if is_unknown else b"")
 
     async def accepts(self, address: str) -> bool:
         """Return whether `address` accepts a TCP connection."""
-        return (await self._run(_Knock(b""), address, self._reactor.seconds() + PROBE_S)).failure is None
+        return (await self._run(_ConnectOnly(b""), address, self._reactor.seconds() + PROBE_S)).failure is None
 
-    async def _look_at(self, address: str, deadline_s: float) -> Finding:
-        question = question_for(self._cluster_id())
-        plain = await self._run(_Exchange(question), address, deadline_s)
+    async def _identify_ip(self, address: str, deadline_s: float) -> Finding:
+        request = probe_request(self._cluster_id())
+        plain = await self._run(_Exchange(request), address, deadline_s)
         if plain.failure is not None:
-            return _unconnected(address, plain.failure)
-        finding = finding_of(bytes(plain.answer))
+            return _classify_failure(address, plain.failure)
+        finding = finding_of(bytes(plain.response))
         if finding is not _UNIDENTIFIED or not plain.transport or self._reactor.seconds() >= deadline_s:
             return finding
-        secure = await self._run(_Exchange(question), address, deadline_s, is_tls=True)
-        if secure.saw_certificate and not secure.answer:  # the server requires a client certificate
-            return Finding(Found.ZOOKEEPER, "is open (TLS)", is_tls=True)
-        return finding_of(bytes(secure.answer))._replace(is_tls=True)
+        secure = await self._run(_Exchange(request), address, deadline_s, is_tls=True)
+        if secure.saw_certificate and not secure.response:  # the server requires a client certificate
+            return Finding(PortState.ZOOKEEPER, "is open (TLS)", is_tls=True)
+        return finding_of(bytes(secure.response))._replace(is_tls=True)
 
     async def _run(self, exchange: _Exchange, address: str, deadline_s: float, is_tls: bool = False) -> _Exchange:
         protocol: Any = exchange
@@ -211,9 +213,9 @@ class Prober:
         return exchange
 
 
-def _unconnected(address: str, failure: Failure) -> Finding:
+def _classify_failure(address: str, failure: Failure) -> Finding:
     if failure.check(ConnectionRefusedError):
         return _CLOSED
     lacks_family = address.startswith("[") and getattr(failure.value, "osError", None) in _NO_FAMILY
     why = failure.getErrorMessage().rstrip(".")
-    return Finding(Found.NO_IPV6 if lacks_family else Found.UNREACHABLE, f"{UNREACHABLE} ({why})")
+    return Finding(PortState.NO_IPV6 if lacks_family else PortState.UNREACHABLE, f"{UNREACHABLE} ({why})")

@@ -63,7 +63,7 @@ class Rules:
             added_bytes = _acl_bytes(change.acl) - keyspace.acl_bytes(tree.acls.get(change.path))
             if self._is_full(tree, added_bytes):
                 yield "keyspace_bytes"
-            if tenant_writes.overdrawn(tree, change.path, 0, added_bytes, 0):
+            if tenant_writes.exceeded_overhead(tree, change.path, 0, added_bytes, 0):
                 yield "tenant_quota"
         if (
             tree.tenants is None
@@ -102,7 +102,7 @@ class Rules:
         if tree.tenants is not None:
             tenant = tree.tenants.of(path)
             is_full = tenant is not None and tenant.exceeded(len(value), added_nodes, added_bytes)
-            if is_full or tenant_writes.overdrawn(tree, path, added_nodes, acl_bytes, len(value)):
+            if is_full or tenant_writes.exceeded_overhead(tree, path, added_nodes, acl_bytes, len(value)):
                 yield "tenant_quota"
             if tenant_writes.explain(tree, path, value):
                 yield "tenant_value"

@@ -19,7 +19,7 @@ from znoded.jute.txns import Change, Txn
 from znoded.migrate.checks.named import CHECKS, Check, Problem
 from znoded.migrate.checks.refusals import RULES, Rules, request_bytes
 from znoded.migrate.checks.settings import differences
-from znoded.migrate.errors import shown
+from znoded.migrate.errors import quote_path
 from znoded.tree.tree import Tree
 
 #: Shorter session timeouts get a warning: a ZooKeeper leader restart pauses writes for up to 12 s, plus a reconnect.
@@ -102,7 +102,7 @@ class Rehearsal:
 
 
 def _path_of(change: Change) -> str:
-    return shown(path) if (path := getattr(change, "path", b"")) else "a session"
+    return quote_path(path) if (path := getattr(change, "path", b"")) else "a session"
 
 
 class Result(NamedTuple):
@@ -110,7 +110,7 @@ class Result(NamedTuple):
 
     problems: list[Problem]
     notes: list[str]
-    figures: dict[str, Any]
+    metrics: dict[str, Any]
 
 
 @dataclass(slots=True)
@@ -122,9 +122,9 @@ class _Merged:
     def add(self, member: int, label: str, text: str) -> None:
         self.members.setdefault((label, text), []).append(member)
 
-    def texts(self, everybody: int) -> Iterator[tuple[str, str]]:
+    def texts(self, member_count: int) -> Iterator[tuple[str, str]]:
         for (label, text), members in self.members.items():
-            yield label, text if len(members) == everybody else f"member {', '.join(map(str, members))}: {text}"
+            yield label, text if len(members) == member_count else f"member {', '.join(map(str, members))}: {text}"
 
 
 def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts: Mapping[int, str]) -> Result:
@@ -142,7 +142,7 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
         last = f"the last: {each['path']} at zxid {each['zxid']:#x}"
         problems.append(Problem(Check.REHEARSAL, f"{writes} ({last}), because {RULES.get(rule, rule)}"))
     clients = Counter(hosts[session_id] for session_id in tree.sessions if session_id in hosts)
-    problems += _crowds(clients, len(tree.sessions), reports)
+    problems += _connection_problems(clients, len(tree.sessions), reports)
     short = sorted((each.timeout_ms, each.id) for each in tree.sessions.values() if each.timeout_ms < SAFE_TIMEOUT_MS)
     named = [
         {"session": f"{session_id % (1 << 64):#x}", "timeout_ms": timeout_ms, "address": hosts.get(session_id, "")}
@@ -153,8 +153,8 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
             f"{len(short)} sessions have timeouts below {SAFE_TIMEOUT_MS} ms. A restart of ZooKeeper's leader can "
             "pause them for 12 s, and Java and Curator clients then give up their session: raise the timeouts first"
         )
-    figures = {
-        **_heaviest([report["load"] for report in reports.values()]),
+    metrics = {
+        **_merge_loads([report["load"] for report in reports.values()]),
         "refused": refused,
         "clients_by_address": dict(clients.most_common(ADDRESSES_SHOWN)),
         "addresses": len(clients),
@@ -162,7 +162,7 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
         "short_timeouts": named,
         "short_timeouts_count": len(short),
     }
-    return Result(problems, notes, figures)
+    return Result(problems, notes, metrics)
 
 
 def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
@@ -171,7 +171,7 @@ def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, A
     return dict(sorted(counts, key=lambda each: each[1]["writes"]))
 
 
-def _heaviest(loads: list[dict[str, Any]]) -> dict[str, Any]:
+def _merge_loads(loads: list[dict[str, Any]]) -> dict[str, Any]:
     """Merge the members' write statistics by maximum. Each has seen the same writes, but only since its own start."""
     loads = loads or [asdict(Load())]
     largest = max(loads, key=lambda load: load["largest_request_bytes"])
@@ -182,11 +182,13 @@ def _heaviest(loads: list[dict[str, Any]]) -> dict[str, Any]:
     }
 
 
-def _crowds(clients: Counter[str], sessions: int, reports: Mapping[int, Mapping[str, Any]]) -> Iterator[Problem]:
+def _connection_problems(
+    clients: Counter[str], sessions: int, reports: Mapping[int, Mapping[str, Any]]
+) -> Iterator[Problem]:
     """Yield a problem if the clients exceed the members' combined connection limits, in total or from one host."""
-    for key, crowds in (("connections_per_address", clients.most_common(1)), ("connections", [("all", sessions)])):
-        room = sum(report[key] or math.inf for report in reports.values()) or math.inf
-        for host, count in crowds:
-            if count > room:
+    for key, groups in (("connections_per_address", clients.most_common(1)), ("connections", [("all", sessions)])):
+        capacity = sum(report[key] or math.inf for report in reports.values()) or math.inf
+        for host, count in groups:
+            if count > capacity:
                 who = f"there are {count} clients" if key == "connections" else f"{host} has {count} clients"
-                yield Problem(Check.CONNECTIONS, f"{who}, and the members together take {room}: raise limits.{key}")
+                yield Problem(Check.CONNECTIONS, f"{who}, and the members together take {capacity}: raise limits.{key}")

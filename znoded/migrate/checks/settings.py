@@ -19,9 +19,9 @@ from znoded.access.peer_credentials import is_unprotected
 from znoded.common.addresses import is_loopback
 from znoded.config import Config
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
-from znoded.config.schema import CELL_COMMAND_BYTES_MOST
+from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES
 from znoded.config.tls_tables import PROTOCOLS
-from znoded.config.values import EVERY_WORD, place_of
+from znoded.config.values import EVERY_WORD, bind_address
 from znoded.config.zoo_cfg import Translation
 from znoded.migrate.checks.named import Check, Problem
 from znoded.net.tls.key_stores import Password, is_binary_store, load_trusted, pem_certificates
@@ -45,7 +45,7 @@ class Kind(Enum):
 
     VALUE = auto()
     SECRET = auto()
-    PLACE = auto()
+    LOCATION = auto()
 
 
 class Row(NamedTuple):
@@ -110,8 +110,8 @@ def _if_frames_are_smaller(pair: Pair) -> bool:
 
     ZooKeeper's limit is capped at the size that a cluster can log. The rehearsal shows whether any client needs more.
     """
-    most = CELL_COMMAND_BYTES_MOST - pair.config.limits.identity_bytes_per_connection
-    return pair.is_dropped or bool(pair.ours < min(pair.theirs, most))
+    limit = MAX_CLUSTER_COMMAND_BYTES - pair.config.limits.identity_bytes_per_connection
+    return pair.is_dropped or bool(pair.ours < min(pair.theirs, limit))
 
 
 def _if_a_quota_changes(pair: Pair) -> bool:
@@ -134,12 +134,12 @@ def _if_a_ca_is_missing(pair: Pair) -> bool:
     if not (pair.theirs and pair.ours and tls):
         return _if_lost(pair)
     with suppress(OSError, ValueError):
-        trusted = _trusted(pair.theirs, Password(theirs.get("ca_password", ""), theirs.get("ca_password_file")))
-        return not trusted <= _trusted(pair.ours, Password(tls.ca_password or "", tls.ca_password_file))
+        trusted = _load_cas(pair.theirs, Password(theirs.get("ca_password", ""), theirs.get("ca_password_file")))
+        return not trusted <= _load_cas(pair.ours, Password(tls.ca_password or "", tls.ca_password_file))
     return False
 
 
-def _trusted(path: str, password: Password) -> set[object]:
+def _load_cas(path: str, password: Password) -> set[object]:
     if is_binary_store(path):
         return set(load_trusted(path, password.read()))
     with open(path, "rb") as file:
@@ -165,7 +165,7 @@ def _if_laxer_on(listener: Callable[[Config], str | None]) -> Callable[[Pair], b
         return (
             ours is None
             or (ours.port_unification and not theirs.get("port_unification"))
-            or (has_ca and "client_auth" not in theirs and ours.asks_for != "need")
+            or (has_ca and "client_auth" not in theirs and ours.auth_mode != "need")
             or ("crl_distribution_points" in theirs and not (ours.crl or ours.crl_distribution_points))
             or (theirs.get("verify_hosts", True) and getattr(ours, "verify_hosts", None) is False)
         )
@@ -174,8 +174,8 @@ def _if_laxer_on(listener: Callable[[Config], str | None]) -> Callable[[Pair], b
 
 
 def _is_exposed(endpoint: str) -> bool:
-    place = place_of(endpoint)
-    return place is not None and not is_loopback(place.interface)
+    address = bind_address(endpoint)
+    return address is not None and not is_loopback(address.interface)
 
 
 def _if_no_lists_are_checked(pair: Pair) -> bool:
@@ -225,7 +225,7 @@ TABLE: dict[str, Row | None] = {
         "fsync.warningthresholdms", Check.SETTINGS, _if_dropped, "other fsyncs would be logged"
     ),
     "audit.enabled": Row("audit.enable", Check.SETTINGS, _if_lost, "writes would not be audited"),
-    "audit.file": Row("auditlog.file", Check.SETTINGS, _if_lost, "audit lines would go to the log", kind=Kind.PLACE),
+    "audit.file": Row("auditlog.file", Check.SETTINGS, _if_lost, "audit lines would go to the log", kind=Kind.LOCATION),
     "auth.require": Row("enforce.auth.schemes", Check.LOGINS, _always, "clients would need another login, or none", []),
     "auth.skip_acl": Row("skipACL", Check.LOGINS, _always, "ACLs would count at one side only", False),
     "auth.ensemble_names": Row("ensembleAuthName", Check.LOGINS, _always, "other clients would be turned away", []),
@@ -234,7 +234,7 @@ TABLE: dict[str, Row | None] = {
     "auth.sasl_users": Row(
         "the JAAS file", Check.LOGINS, _if_a_user_is_missing, "other SASL users could log in", kind=Kind.SECRET
     ),
-    "auth.kerberos": Row("the JAAS file", Check.LOGINS, _if_lost, "no Kerberos login would work", kind=Kind.PLACE),
+    "auth.kerberos": Row("the JAAS file", Check.LOGINS, _if_lost, "no Kerberos login would work", kind=Kind.LOCATION),
     "auth.kerberos.keytab": None,
     "auth.kerberos.krb5_conf": None,
     "auth.kerberos.principal": Row("principal", Check.LOGINS, _if_another_service, "clients need a ticket for it"),
@@ -243,12 +243,12 @@ TABLE: dict[str, Row | None] = {
     "auth.kerberos.remove_host": Row("kerberos.removeHostFromPrincipal", Check.LOGINS, _always, _NAMES, False),
     "auth.kerberos.remove_realm": Row("kerberos.removeRealmFromPrincipal", Check.LOGINS, _always, _NAMES, False),
     "client.listen": Row(
-        "clientPort", Check.TLS, _if_plain_clients_differ, "only one side would serve without TLS", kind=Kind.PLACE
+        "clientPort", Check.TLS, _if_plain_clients_differ, "only one side would serve without TLS", kind=Kind.LOCATION
     ),
-    "client.tls": Row("secureClientPort", Check.TLS, _if_lost, "no client could connect with TLS", kind=Kind.PLACE),
+    "client.tls": Row("secureClientPort", Check.TLS, _if_lost, "no client could connect with TLS", kind=Kind.LOCATION),
     **dict.fromkeys(f"client.tls.{name}" for name in ("certificate", "password", "password_file")),
     **dict.fromkeys(f"client.tls.{name}" for name in ("ca_password", "ca_password_file")),
-    "client.tls.listen": Row("secureClientPort", Check.TLS, _if_lost, "no port is for TLS only", kind=Kind.PLACE),
+    "client.tls.listen": Row("secureClientPort", Check.TLS, _if_lost, "no port is for TLS only", kind=Kind.LOCATION),
     "client.tls.port_unification": Row("client.portUnification", Check.TLS, _if_lost, _HANDSHAKES, False),
     "client.tls.client_auth": Row("ssl.clientAuth", Check.TLS, _always, _HANDSHAKES),
     "client.tls.client_ca": Row("ssl.trustStore.location", Check.TLS, _if_a_ca_is_missing, "it needs the same CAs"),
@@ -259,29 +259,33 @@ TABLE: dict[str, Row | None] = {
     "cluster.listen": None,
     "cluster.dynamic_file": None,
     "cluster.secret": Row(
-        "quorum.auth.enableSasl", Check.LOGINS, _if_peers_need_no_login, _UNPROTECTED, kind=Kind.PLACE
+        "quorum.auth.enableSasl", Check.LOGINS, _if_peers_need_no_login, _UNPROTECTED, kind=Kind.LOCATION
     ),
     "cluster.tls": Row(
         "sslQuorum",
         Check.TLS,
         _if_laxer_on(lambda config: config.peer_listen if config.cell.members else None),
         _UNPROTECTED,
-        kind=Kind.PLACE,
+        kind=Kind.LOCATION,
     ),
     "admin.listen": None,  # the steps of a migration need it
     "admin.optional": None,
     "admin.tls": Row(
-        "admin.forceHttps", Check.TLS, _if_laxer_on(lambda config: config.admin.listen), _UNPROTECTED, kind=Kind.PLACE
+        "admin.forceHttps",
+        Check.TLS,
+        _if_laxer_on(lambda config: config.admin.listen),
+        _UNPROTECTED,
+        kind=Kind.LOCATION,
     ),
     "metrics.listen": Row(
-        "metricsProvider.httpPort", Check.SETTINGS, _if_lost, "nobody could scrape it", kind=Kind.PLACE
+        "metricsProvider.httpPort", Check.SETTINGS, _if_lost, "nobody could scrape it", kind=Kind.LOCATION
     ),
     "metrics.tls": Row(
         "metricsProvider.ssl",
         Check.TLS,
         _if_laxer_on(lambda config: config.metrics.listen),
         _UNPROTECTED,
-        kind=Kind.PLACE,
+        kind=Kind.LOCATION,
     ),
 }
 #: ZooKeeper settings that znoded lacks: key -> (pattern of values that enable it, whether the check fails, effect).
@@ -337,7 +341,7 @@ def _pair(dotted: str, row: Row, config: Config, service: Translation, tree: Tre
         theirs, ours = written or ticks * service.result("tick_ms"), getattr(config, dotted.removeprefix("limits."))
     elif dotted == "client.tls.client_auth" and config.client.tls:
         theirs = written or ("need" if service.result("client.tls.client_ca") else "none")
-        ours = config.client.tls.asks_for
+        ours = config.client.tls.auth_mode
     is_equal = set(theirs) == set(ours) if isinstance(theirs, list) and isinstance(ours, tuple) else theirs == ours
     return None if is_equal else Pair(theirs, ours, is_dropped, config, service, tree)
 
@@ -350,7 +354,7 @@ def _value(config: Config, dotted: str) -> Any:
 
 
 def _is_worth_a_note(dotted: str, row: Row, pair: Pair) -> bool:
-    if row.kind is Kind.PLACE:
+    if row.kind is Kind.LOCATION:
         return _if_lost(pair) and (not dotted.startswith("cluster.") or bool(pair.config.cell.members))
     return pair.theirs is not None or pair.ours not in (_value(_DEFAULTS, dotted), PROTOCOLS, False)
 
@@ -360,15 +364,15 @@ def _difference(dotted: str, row: Row, pair: Pair) -> str:
     if row.kind is not Kind.VALUE:
         return f"{dotted} {'differs from' if pair.ours else 'is not set, unlike'} ZooKeeper's ({setting})"
     written = pair.service.settings.get("jute.maxbuffer") if dotted == "limits.frame_bytes" else None  # before the cap
-    theirs = written.value if written else _shown(pair.theirs)
-    return f"{setting} is {theirs} at ZooKeeper, and {dotted} is {_shown(pair.ours)}"
+    theirs = written.value if written else _format_value(pair.theirs)
+    return f"{setting} is {theirs} at ZooKeeper, and {dotted} is {_format_value(pair.ours)}"
 
 
 def _remedy(dotted: str, row: Row, pair: Pair) -> str:
     if row.kind is Kind.VALUE:
-        return f"set {dotted} = {_shown(pair.theirs)}"
+        return f"set {dotted} = {_format_value(pair.theirs)}"
     return "take the keys from znoded check-config --zoo-cfg --to-toml"
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     return "not set" if value is None else json.dumps(value)

@@ -16,9 +16,9 @@ from twisted.internet.defer import Deferred
 
 from znoded.common.addresses import host_of
 from znoded.config.old_ensemble import OldServer
-from znoded.migrate.checks.old_ports import OldPorts, Sight
+from znoded.migrate.checks.old_ports import OldPorts, PortScan
 from znoded.migrate.checks.probe import PROBE_S
-from znoded.migrate.checks.whereabouts import Strays, Whereabouts
+from znoded.migrate.checks.session_locator import SessionLocator, Strays
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Stage
 from znoded.migrate.live.rounds import Rounds
@@ -32,11 +32,11 @@ from znoded.zab_raft.replica.replica import Replica
 #: The survey's timeout. A member may first have to finish a round of probes for an earlier request.
 SURVEY_S = 2 * PROBE_S + 2.0
 #: A member answers only this many of the latest requests, since after a restart it applies old requests again.
-_QUESTIONS_MOST = 16
+_MAX_REQUESTS = 16
 
 
 @dataclass
-class Report(Sight):
+class Report(PortScan):
     """One member's response to a survey. Older versions omit the newer fields."""
 
     member: int
@@ -54,7 +54,7 @@ class Report(Sight):
 
 
 @dataclass(frozen=True, slots=True)
-class Surveyed:
+class SurveyResult:
     """The result of a survey. `reports` is keyed by member number, and omits members that did not respond in time."""
 
     reports: dict[int, Report]
@@ -94,75 +94,75 @@ class Survey:
         self._availability = availability
         self._replica = replica
         self._reactor, self._follower = reactor, follower
-        self._ports, self._whereabouts = ports, Whereabouts(state, replica, notes, reactor, follower)
-        self.look = Rounds(self._look).next
-        self._answers = Rounds(self._answer)
-        self._questions: list[str] = []
-        self._asked = ""
+        self._ports, self._locator = ports, SessionLocator(state, replica, notes, reactor, follower)
+        self.run = Rounds(self._run).next
+        self._responses = Rounds(self._respond)
+        self._requests: list[str] = []
+        self._token = ""
         self._reports: dict[int, Report] = {}
         self._complete: Deferred[None] = Deferred()
-        notes.append(self._noted)
+        notes.append(self._on_note)
 
     @property
     def _members(self) -> set[int]:
         return {each.number for each in self._replica.membership.members.values()} or {self._state.config.member}
 
-    async def _look(self) -> Surveyed:
+    async def _run(self) -> SurveyResult:
         """Collect all members' reports, and find the sessions that may still be connected to ZooKeeper.
 
         A session that opens at the cluster meanwhile may be in no report, but does not count as unconnected.
         """
         state, strays = self._state, Strays()
-        sessions, reports = set(state.tree.sessions), await self._ask()
+        sessions, reports = set(state.tree.sessions), await self._request_reports()
         if state.config.member not in reports:
             reports[state.config.member] = await self._report()
         if state.tree.migration is not None and state.tree.migration.phase is Phase.FOLLOWING:
-            strays = await self._whereabouts.strays(sessions.difference(*(each.sessions for each in reports.values())))
-        return Surveyed(reports, self._members, strays, self._ports.servers, self._ports.listed)
+            strays = await self._locator.strays(sessions.difference(*(each.sessions for each in reports.values())))
+        return SurveyResult(reports, self._members, strays, self._ports.servers, self._ports.listed)
 
-    async def _ask(self) -> dict[int, Report]:
+    async def _request_reports(self) -> dict[int, Report]:
         if self._replica.standalone or not self._replica.reaches_leader:
             return {}
-        self._asked, self._reports, self._complete = secrets.token_hex(8), {}, Deferred()
-        self._replica.propose([note(wall_ms(), json.dumps({"question": self._asked}).encode())])
+        self._token, self._reports, self._complete = secrets.token_hex(8), {}, Deferred()
+        self._replica.propose([note(wall_ms(), json.dumps({"question": self._token}).encode())])
         await self._complete.addTimeout(SURVEY_S, self._reactor).addErrback(lambda _timeout: None)
-        self._asked = ""
+        self._token = ""
         return self._reports
 
-    def _noted(self, payload: bytes) -> None:
+    def _on_note(self, payload: bytes) -> None:
         """Handle a NOTE command. This runs while the log is applied, so it must not raise, even on a newer format."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
-            self._take(json.loads(payload))
+            self._handle_message(json.loads(payload))
 
-    def _take(self, told: dict[str, Any]) -> None:
-        if "question" in told and self._availability.serving:
-            if not self._questions:
-                self._reactor.callLater(0, self._answers.next)
-            self._questions = [*self._questions, told["question"]][-_QUESTIONS_MOST:]
-        elif self._asked in told.get("answers", ()):
+    def _handle_message(self, message: dict[str, Any]) -> None:
+        if "question" in message and self._availability.serving:
+            if not self._requests:
+                self._reactor.callLater(0, self._responses.next)
+            self._requests = [*self._requests, message["question"]][-_MAX_REQUESTS:]
+        elif self._token in message.get("answers", ()):
             report = Report(
-                **{each.name: told["report"][each.name] for each in fields(Report) if each.name in told["report"]}
+                **{each.name: message["report"][each.name] for each in fields(Report) if each.name in message["report"]}
             )
             self._reports[report.member] = report
             if self._members <= self._reports.keys():
-                self._asked = ""
-                self._reactor.callLater(0, self._completed, self._complete)
+                self._token = ""
+                self._reactor.callLater(0, self._fire_once, self._complete)
 
     @staticmethod
-    def _completed(complete: Deferred[None]) -> None:
+    def _fire_once(complete: Deferred[None]) -> None:
         if not complete.called:
             complete.callback(None)
 
-    async def _answer(self) -> None:
-        questions, self._questions = self._questions, []
-        told = {"answers": questions, "report": asdict(await self._report())}
-        self._replica.propose([note(wall_ms(), json.dumps(told).encode())])
+    async def _respond(self) -> None:
+        tokens, self._requests = self._requests, []
+        message = {"answers": tokens, "report": asdict(await self._report())}
+        self._replica.propose([note(wall_ms(), json.dumps(message).encode())])
 
     async def _report(self) -> Report:
         state = self._state
         follower, migration = self._follower, state.tree.migration
-        sight = Sight() if migration is None else await self._ports.look()
-        report = Report(state.config.member, follower is not None, **asdict(sight))
+        scan = PortScan() if migration is None else await self._ports.scan()
+        report = Report(state.config.member, follower is not None, **asdict(scan))
         if migration is not None and migration.phase is Phase.FOLLOWING:
             report.sessions = [each.session_id for each in state.admission if each.owns_session and not each.has_ended]
         report.rehearsal = follower.rehearsal.report() if follower else {}

@@ -22,7 +22,7 @@ from znoded.jute.records import (
     ReplyHeader,
 )
 from znoded.migrate.checks.behaviour import Behaviour
-from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
+from znoded.migrate.files.snapshot import MAX_FIELD_BYTES
 from znoded.migrate.live.resync import copy_of
 from znoded.tree.acl import OPEN_ACL, READ, Acls, redacted
 from znoded.tree.paths import parent_of
@@ -34,7 +34,7 @@ from znoded.tree.znode import STAT_BYTES, aversion_of, czxid_of, stat_of
 WINDOW_REQUESTS, WINDOW_BYTES = 200, 1 << 20
 SESSION_TIMEOUT_MS = 30_000
 #: No further znodes are requested after this time, so that `verify` responds before its caller times out.
-WALK_MS_MOST = 180_000
+MAX_WALK_MS = 180_000
 #: Length, xid, op.
 _REQUEST = struct.Struct(">iii")
 #: The offset of a reply's error code, after the xid and the zxid.
@@ -55,10 +55,10 @@ class TreeWalk:
     def __init__(self, number: int, ours: Tree, our_zxid: int) -> None:
         self.has_ended, self.problem = False, ""
         #: Whether the expected server granted a session, and requires no login.
-        self.is_let_in = False
+        self.has_access = False
         self._requires_login: bool | None = None
         #: The paths with a non-open ACL whose data the server returned.
-        self._shown: list[bytes] = []
+        self._readable: list[bytes] = []
         #: The server's zxid at the end of the walk.
         self.zxid = 0
         #: The number of znodes whose data the server refused, and the number not requested.
@@ -67,13 +67,13 @@ class TreeWalk:
         self._nodes: dict[bytes, bytes | None] = {}
         self._acls: dict[bytes, Acls] = {}
         self._listings: dict[bytes, set[bytes]] = {}
-        self._splitter = FrameSplitter(BUFFER_BYTES_MOST)
+        self._splitter = FrameSplitter(MAX_FIELD_BYTES)
         self._output: list[bytes] = []
         self._xids = count(1)
         self._planned = self._plan()
         self._follow_ups: deque[tuple[Op, bytes]] = deque()
-        self._asked: deque[tuple[Op, bytes, bytes]] = deque()
-        self._asked_bytes = self._silent_ms = self._age_ms = 0
+        self._in_flight: deque[tuple[Op, bytes, bytes]] = deque()
+        self._in_flight_bytes = self._silent_ms = self._age_ms = 0
         self._has_session = self._is_closing = False
 
     def their_tree(self) -> Tree:
@@ -92,7 +92,7 @@ class TreeWalk:
 
     def behaviour(self) -> Behaviour:
         """Return whether the server was seen to require a login, and to skip ACL checks. May scan all ACLs."""
-        acls = (self._ours.acls[path] for path in self._shown if path not in self._acls)
+        acls = (self._ours.acls[path] for path in self._readable if path not in self._acls)
         skips_acls = False if self.unreadable else any(map(_needs_login, acls)) or None
         return Behaviour(requires_login=self._requires_login, skips_acls=skips_acls)
 
@@ -104,11 +104,11 @@ class TreeWalk:
         try:
             for payload in self._splitter.feed(data):
                 if not self.has_ended:
-                    self._take(payload)
+                    self._handle_reply(payload)
         except JuteError:
             self.end("it does not answer in ZooKeeper's protocol; a port with TLS cannot be read")
         if self._has_session and not self._is_closing and not self.has_ended:
-            self._ask_more()
+            self._fill_window()
 
     def tick(self, elapsed_ms: int, silence_ms: int) -> None:
         self._age_ms += elapsed_ms
@@ -129,52 +129,52 @@ class TreeWalk:
         yield Op.SYNC, b"/"
         parents = self._ours.created
         for path in chain(parents, filterfalse(parents.__contains__, self._ours.nodes)):
-            if self._age_ms > WALK_MS_MOST:
+            if self._age_ms > MAX_WALK_MS:
                 return
             self.unread -= 1
             if path != CONFIG:
                 yield from ((Op.GET_DATA, path), (Op.GET_ACL, path))
 
-    def _ask_more(self) -> None:
-        while len(self._asked) < WINDOW_REQUESTS and self._asked_bytes < WINDOW_BYTES:
+    def _fill_window(self) -> None:
+        while len(self._in_flight) < WINDOW_REQUESTS and self._in_flight_bytes < WINDOW_BYTES:
             if (request := self._follow_ups.popleft() if self._follow_ups else next(self._planned, None)) is None:
                 break
             op, path = request
-            self._ask(op, path, encode_ustring(path) + (b"\0" if op in _WITH_WATCH_FLAG else b""))
-        if not self._asked:
+            self._send(op, path, encode_ustring(path) + (b"\0" if op in _WITH_WATCH_FLAG else b""))
+        if not self._in_flight:
             self._close("")
 
-    def _ask(self, op: Op, path: bytes, record: bytes) -> None:
+    def _send(self, op: Op, path: bytes, record: bytes) -> None:
         """Queue a request, and remember the reply that our tree predicts, so that most replies need no decoding."""
-        own, usual = self._ours.nodes.get(path), b""
+        own, expected = self._ours.nodes.get(path), b""
         if own and op is Op.GET_DATA:
-            usual = _NO_ERROR + own
+            expected = _NO_ERROR + own
         elif own and op is Op.GET_ACL and path not in self._ours.acls:
-            usual = _NO_ERROR + _OPEN_ACL + stat_of(own)
-        self._asked.append((op, path, usual))
-        self._asked_bytes += len(usual)
+            expected = _NO_ERROR + _OPEN_ACL + stat_of(own)
+        self._in_flight.append((op, path, expected))
+        self._in_flight_bytes += len(expected)
         self._output.append(_REQUEST.pack(_REQUEST.size - INT.size + len(record), next(self._xids), op) + record)
 
     def _close(self, problem: str) -> None:
         """End the walk by closing its session. A session that is left to expire would block the cutover."""
         self._is_closing, self.problem = True, problem
-        self._ask(Op.CLOSE_SESSION, b"", b"")
+        self._send(Op.CLOSE_SESSION, b"", b"")
 
-    def _take(self, payload: bytes) -> None:
+    def _handle_reply(self, payload: bytes) -> None:
         if not self._has_session:
             self._has_session, response = True, ConnectResponse.decode(Reader(payload))
-            self.is_let_in = (response.session_id >> _SERVER_ID_SHIFT) % 256 == self._number % 256
-            if not self.is_let_in:
+            self.has_access = (response.session_id >> _SERVER_ID_SHIFT) % 256 == self._number % 256
+            if not self.has_access:
                 self._close("another server answers there")
             return
-        if not self._asked:
+        if not self._in_flight:
             raise JuteError("a reply to no request")
-        op, path, usual = self._asked.popleft()
-        self._asked_bytes -= len(usual)
-        if usual and payload[_ERROR_AT:] == usual:
+        op, path, expected = self._in_flight.popleft()
+        self._in_flight_bytes -= len(expected)
+        if expected and payload[_ERROR_AT:] == expected:
             self._requires_login = False
             if op is Op.GET_DATA and path in self._ours.acls:
-                self._shown.append(path)
+                self._readable.append(path)
             return
         header = ReplyHeader.decode(reader := Reader(payload))
         self.zxid = max(self.zxid, header.zxid)
@@ -183,9 +183,9 @@ class TreeWalk:
         elif self._is_closing:
             return
         elif header.err in (ErrorCode.NO_NODE, ErrorCode.NO_AUTH):
-            self._refused(op, path, header.err)
+            self._handle_error(op, path, header.err)
         elif header.err == ErrorCode.SESSION_CLOSED_REQUIRE_AUTH:
-            self.is_let_in, self._requires_login = False, True
+            self.has_access, self._requires_login = False, True
             self._close("it requires a login")
         elif header.err:
             self._close(f"it answers a read with the error {header.err}")
@@ -194,7 +194,7 @@ class TreeWalk:
         elif header.zxid < self._our_zxid:
             self._close(f"it is at zxid {header.zxid:#x}, behind the cluster")
 
-    def _refused(self, op: Op, path: bytes, error: int) -> None:
+    def _handle_error(self, op: Op, path: bytes, error: int) -> None:
         if op in (Op.GET_DATA, Op.EXISTS) and error == ErrorCode.NO_NODE:
             self._nodes[path] = None
         elif op is Op.GET_DATA:

@@ -29,7 +29,7 @@ from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import Session, as_long, split_id, zookeeper_password
 from znoded.tree.tables import mark_all_dirty
 from znoded.tree.tree import Tree
-from znoded.tree.znode import STAT_BYTES, lead, with_data_unnoticed
+from znoded.tree.znode import STAT_BYTES, lead, with_data_only
 
 _NO_DATA = encode_buffer(b"")
 #: An empty /zookeeper/config, as on a new server. The imported value would send Curator to the old servers.
@@ -55,7 +55,7 @@ def to_tree(state: ZooKeeperState) -> Tree:
     tree.children = {parent: paths for parent, paths in state.children.items() if paths}
     tree.children_bytes = {parent: names_bytes(parent, paths) for parent, paths in tree.children.items()}
     for path, node in tree.nodes.items():
-        tree.nodes[path] = _served_node(tree, path, node)
+        tree.nodes[path] = _import_node(tree, path, node)
     quota.find_quotas(tree)
     quota.recount(tree)
     tree.keyspace_bytes = keyspace.measure(tree)
@@ -64,14 +64,14 @@ def to_tree(state: ZooKeeperState) -> Tree:
     return tree
 
 
-def _served_node(tree: Tree, path: bytes, node: bytes) -> bytes:
+def _import_node(tree: Tree, path: bytes, node: bytes) -> bytes:
     """Convert a znode from ZooKeeper's stored form to the tree's, and record its owner, kind and create count.
 
     The owner is first looked up as a session, because a session id from server 255 can look like a TTL mark.
     """
     czxid, mzxid, ctime, mtime, version, creates, aversion, owner, pzxid = STORED_STAT.unpack(node[STAT_AT:])
     if owner and owner in tree.sessions:
-        tree.sessions[owner].own(path)
+        tree.sessions[owner].add_ephemeral(path)
     elif owner:
         tree.kinds[path] = CONTAINER if owner == CONTAINER_MARK else max(1, owner & TTL_MASK)
         owner = 0
@@ -92,10 +92,10 @@ def to_snapshot(tree: Tree, zxid: int) -> Iterator[bytes]:
 
 
 def _stored_nodes(tree: Tree) -> Iterator[tuple[bytes, bytes]]:
-    waiting = [ROOT]
-    while waiting:
-        path = waiting.pop()
-        waiting += tree.children.get(path, ())
+    stack = [ROOT]
+    while stack:
+        path = stack.pop()
+        stack += tree.children.get(path, ())
         yield path, stored_node(tree, path)
 
 
@@ -106,7 +106,7 @@ def tree_digest(tree: Tree) -> int:
 
 def stored_node(tree: Tree, path: bytes) -> bytes:
     """Return the znode at `path` in ZooKeeper's stored form, as used in `ZooKeeperState.nodes`."""
-    node = with_data_unnoticed(tree.nodes[path], _NO_DATA) if path == CONFIG else tree.nodes[path]
+    node = with_data_only(tree.nodes[path], _NO_DATA) if path == CONFIG else tree.nodes[path]
     czxid, mzxid, ctime, mtime, version, _, aversion, owner, _, _, pzxid = STAT.unpack(node[-STAT_BYTES:])
     if path in tree.kinds:
         owner = CONTAINER_MARK if tree.kinds[path] == CONTAINER else TTL_MARK | tree.kinds[path]

@@ -17,7 +17,7 @@ import cramjam
 from znoded.config.zookeeper_data import why_fenced
 from znoded.jute.primitives import INT, JuteError
 from znoded.jute.txns import decode_txn
-from znoded.migrate.errors import Corrupt, MigrationError, shown
+from znoded.migrate.errors import Corrupt, MigrationError, quote_path
 from znoded.migrate.files.snapshot import Trailer, read_snapshot
 from znoded.migrate.files.state import STAT_AT, STORED_STAT, ZooKeeperState
 from znoded.migrate.files.txn_log import TxnLog, zxid_of
@@ -93,7 +93,7 @@ class ZooKeeperDirectory:
                 "if ZooKeeper has a dataLogDir, import again and name it with --log-dir"
             )
         elif not snapshot_only and not trailer.is_export:
-            self._check_logs_are_there(state, start_zxid, logged_zxid)
+            self._check_logs_exist(state, start_zxid, logged_zxid)
             if not self._logs:
                 loaded.notes.append(
                     f"{self._log} has no transaction log, so the tree is empty; if ZooKeeper took writes, its "
@@ -171,7 +171,7 @@ class ZooKeeperDirectory:
         Zxids do not reveal a gap that ends at an election. In logs without digests, a skipped znode version may.
         """
         state, logged_zxid, start_epoch = loaded.state, 0, loaded.state.zxid >> EPOCH_SHIFT
-        first = max((place for place, log in enumerate(self._logs) if log.zxid <= state.zxid + 1), default=0)
+        first = max((index for index, log in enumerate(self._logs) if log.zxid <= state.zxid + 1), default=0)
         for log in self._logs[first:]:
             for offset, payload in self._records(log.path, loaded.notes):
                 logged_zxid = zxid_of(payload)
@@ -185,7 +185,7 @@ class ZooKeeperDirectory:
                 try:
                     txn = decode_txn(payload)
                     may_hide_hole = check_versions and txn.digest is None and logged_zxid >> EPOCH_SHIFT > start_epoch
-                    skipping = state.skipping_znode(txn) if may_hide_hole else None
+                    skipping = state.find_version_gap(txn) if may_hide_hole else None
                     state.replay(txn)
                 except (JuteError, MigrationError) as error:
                     raise MigrationError(
@@ -194,7 +194,7 @@ class ZooKeeperDirectory:
                 if skipping:
                     raise MigrationError(
                         f"{log.path} has zxid {logged_zxid:#x} at offset {offset}, which follows changes of "
-                        f"{shown(skipping)} that are in no file: a log is missing or cut short; {_OTHER_SERVER}"
+                        f"{quote_path(skipping)} that are in no file: a log is missing or cut short; {_OTHER_SERVER}"
                     )
                 loaded.transactions += 1
                 if not txn.has_failed:
@@ -219,7 +219,7 @@ class ZooKeeperDirectory:
         is_alone = len(self._snapshots) == 1 and not self._logs and not self._current_epoch()
         return is_alone and trailer.is_bare and self._snapshots[0].zxid > 0
 
-    def _check_logs_are_there(self, state: ZooKeeperState, snapshot_zxid: int, logged_zxid: int) -> None:
+    def _check_logs_exist(self, state: ZooKeeperState, snapshot_zxid: int, logged_zxid: int) -> None:
         """Raise MigrationError if the transaction logs that follow the snapshot are missing.
 
         ZooKeeper itself would start anyway, and serve the stale snapshot. Only in an ensemble can a snapshot validly be
@@ -249,7 +249,8 @@ class ZooKeeperDirectory:
                 )
         if state.unknown_acls:
             raise MigrationError(
-                f"{loaded.snapshot} lacks the ACL of {shown(min(state.unknown_acls))}, as do the logs; {_OTHER_SERVER}"
+                f"{loaded.snapshot} lacks the ACL of {quote_path(min(state.unknown_acls))}, as do the logs; "
+                f"{_OTHER_SERVER}"
             )
 
     def _current_epoch(self) -> int:
@@ -298,7 +299,7 @@ CHUNK_BYTES = 1 << 20
 _SNAPPY_MAGIC = b"\x82SNAPPY\x00"
 _SNAPPY_HEADER_BYTES = 16
 #: A sanity limit: snappy-java writes blocks of 32 KiB.
-_SNAPPY_BLOCK_BYTES_MOST = 16 << 20
+_MAX_SNAPPY_BLOCK_BYTES = 16 << 20
 
 
 def chunks_of(name: str, file: BinaryIO) -> Iterator[bytes]:
@@ -327,13 +328,13 @@ def _snappy_chunks(file: BinaryIO) -> Iterator[bytes]:
     while len(prefix := file.read(INT.size)) == INT.size:
         offset = file.tell() - INT.size
         (size_bytes,) = INT.unpack(prefix)
-        if not 0 < size_bytes <= _SNAPPY_BLOCK_BYTES_MOST:
+        if not 0 < size_bytes <= _MAX_SNAPPY_BLOCK_BYTES:
             raise Corrupt(offset, f"{size_bytes} is not a valid length of a snappy block")
         block = file.read(size_bytes)
         if len(block) < size_bytes:
             return
         try:
-            if cramjam.snappy.decompress_raw_len(block) > _SNAPPY_BLOCK_BYTES_MOST:
+            if cramjam.snappy.decompress_raw_len(block) > _MAX_SNAPPY_BLOCK_BYTES:
                 raise Corrupt(offset, "a snappy block claims an impossible size")
             yield bytes(cramjam.snappy.decompress_raw(block))
         except cramjam.DecompressionError as error:

@@ -14,7 +14,7 @@ from znoded.common.atomic_file import atomic_file
 from znoded.common.lock_queue import DELAY_ROOT as LOCK_DELAY
 from znoded.common.volume import contents_of
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
-from znoded.migrate.errors import MigrationError, shown
+from znoded.migrate.errors import MigrationError, quote_path
 from znoded.migrate.files.data_dir import FOLDER
 from znoded.tree.create import CONTAINER
 from znoded.tree.sessions import Session, split_id, zookeeper_password
@@ -36,12 +36,12 @@ def check_target(out_dir: str) -> None:
 def check_writable(out_dir: str) -> None:
     """Raise OSError unless a file can be created in `out_dir`, or in its nearest ancestor if it does not exist."""
     path = Path(out_dir).absolute()
-    place = next(each for each in (path, *path.parents) if os.path.lexists(each))
+    existing = next(each for each in (path, *path.parents) if os.path.lexists(each))
     try:
-        with tempfile.TemporaryFile(dir=place) as file:
+        with tempfile.TemporaryFile(dir=existing) as file:
             file.write(b"\0")
     except OSError as error:
-        raise OSError(error.errno, error.strerror, str(place)) from error
+        raise OSError(error.errno, error.strerror, str(existing)) from error
 
 
 def why_not_exportable(tree: Tree) -> str:
@@ -49,7 +49,7 @@ def why_not_exportable(tree: Tree) -> str:
 
     During a tenant move, ZooKeeper would serve the tenant's frozen or partial data as a second writable copy.
     """
-    names = ", ".join(map(shown, tree.moves.unfinished()))
+    names = ", ".join(map(quote_path, tree.moves.unfinished()))
     return names and f"the move of tenant {names} is unfinished; finish or abort it with znoded tenant move"
 
 
@@ -83,7 +83,7 @@ def _session_lines(lost: list[Session]) -> Iterator[str]:
     yield "Their clients are told that they expired, and their ephemeral znodes go after the session timeout."
     for session in sorted(lost, key=lambda session: not session.ephemerals)[:SESSIONS_SHOWN]:
         owned = session.ephemerals
-        example = f": {len(owned)} ephemeral znodes, such as {shown(min(owned))}" if owned else ""
+        example = f": {len(owned)} ephemeral znodes, such as {quote_path(min(owned))}" if owned else ""
         yield f"  {session.id % (1 << 64):#x}{example}"
     if len(lost) > SESSIONS_SHOWN:
         yield f"  and {len(lost) - SESSIONS_SHOWN} more"

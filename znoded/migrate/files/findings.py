@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from znoded.common.login_schemes import X509, scheme_of
 from znoded.config import Config
 from znoded.migrate.checks.named import Check, Problem
-from znoded.migrate.errors import shown
+from znoded.migrate.errors import quote_path
 from znoded.tree import memory
 from znoded.tree.create import CONTAINER
 from znoded.tree.tree import Tree
@@ -27,7 +27,7 @@ def _acl_schemes(tree: Tree, config: Config) -> Iterator[Problem]:
         for name in {entry.scheme or b"" for entry in acl}:
             paths[name].append(path)
     for name, found in sorted(paths.items()):
-        scheme, what = scheme_of(name), f"ACL entries of scheme {shown(name)}, which no client could match"
+        scheme, what = scheme_of(name), f"ACL entries of scheme {quote_path(name)}, which no client could match"
         if scheme.is_valid is None:
             yield _problem(Check.ACL_SCHEMES, found, what, "znoded has no such scheme, so change these ACLs")
         elif not scheme.is_enabled(config) or (scheme is X509 and not (tls and tls.client_ca)):
@@ -60,15 +60,16 @@ def _sessions(tree: Tree, config: Config) -> Iterator[Problem]:
     if len(tree.sessions) >= config.limits.sessions:
         many = f"there are {len(tree.sessions)} sessions, so no new one could be opened"
         yield Problem(Check.LIMITS, f"{many}: raise limits.sessions")
-    least, most = config.session_timeout_min_ms, config.session_timeout_max_ms
-    if odd := [session.timeout_ms for session in tree.sessions.values() if not least <= session.timeout_ms <= most]:
+    min_ms, max_ms = config.session_timeout_min_ms, config.session_timeout_max_ms
+    if odd := [session.timeout_ms for session in tree.sessions.values() if not min_ms <= session.timeout_ms <= max_ms]:
         yield Problem(
             Check.SESSION_TIMEOUTS,
-            f"{len(odd)} sessions have timeouts ({min(odd)} to {max(odd)} ms) outside {least} to {most} ms, and would "
-            "get another one when they reconnect: set limits.session_timeout_min_ms and limits.session_timeout_max_ms",
+            f"{len(odd)} sessions have timeouts ({min(odd)} to {max(odd)} ms) outside {min_ms} to {max_ms} ms, "
+            "and would get another one when they reconnect: "
+            "set limits.session_timeout_min_ms and limits.session_timeout_max_ms",
         )
 
 
 def _problem(check: Check, paths: list[bytes], what: str, remedy: str) -> Problem:
     count = "1 znode has" if len(paths) == 1 else f"{len(paths)} znodes have"
-    return Problem(check, f"{count} {what} (such as {shown(min(paths))}): {remedy}")
+    return Problem(check, f"{count} {what} (such as {quote_path(min(paths))}): {remedy}")

@@ -22,7 +22,7 @@ from znoded.migrate.files.findings import findings
 from znoded.migrate.files.importer import Import, Source
 from znoded.net.listen import listen
 from znoded.net.reactor.interface import Reactor
-from znoded.zab_raft.replica.startup.neighbours import check_place
+from znoded.zab_raft.replica.startup.neighbours import check_neighbours
 from znoded.zab_raft.replica.startup.unused import erase_if_unused
 from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
@@ -40,7 +40,7 @@ async def take_over_zookeeper_data(config: Config, reactor: Reactor) -> None:
     if needs_import(config):
         if config.migrate is not None:  # an import beside a running ensemble would be a second writable copy
             raise MigrationError(f"{config.data_dir} has ZooKeeper's data; with [migrate], data_dir must be a new one")
-        check_place(config.data_dir, OfflineTree)
+        check_neighbours(config.data_dir, OfflineTree)
         await _check_zookeeper_is_stopped(config, reactor)
         await deferToThreadPool(reactor, reactor.getThreadPool(), _import_in_place, config)
     else:

@@ -16,7 +16,7 @@ from znoded.tree.acl import Acls
 from znoded.tree.sessions import as_long
 
 #: The largest valid length field: twice the largest frame that znoded can be configured to accept.
-BUFFER_BYTES_MOST = 128 << 20
+MAX_FIELD_BYTES = 128 << 20
 #: The limit on the number of entries in an ACL, and on the bytes in a scheme or an id.
 MAX_ACL_SIZE = 1 << 20
 #: The header's database id (which ZooKeeper ignores) in znoded's exports. An export is not fuzzy, and has no log.
@@ -82,14 +82,14 @@ class Stream:
         self._position += size_bytes
         return self._data[start : self._position]
 
-    def count(self, limit: int = BUFFER_BYTES_MOST) -> int:
+    def count(self, limit: int = MAX_FIELD_BYTES) -> int:
         """Read a length or an item count, where -1 means null. Raises Corrupt if it is out of range."""
         count: int = INT.unpack(self.take(INT.size))[0]
         if not -1 <= count <= limit:
             raise Corrupt(self.offset - INT.size, f"{count} is not a valid length")
         return count
 
-    def buffer(self, limit: int = BUFFER_BYTES_MOST) -> bytes | None:
+    def buffer(self, limit: int = MAX_FIELD_BYTES) -> bytes | None:
         size_bytes = self.count(limit)
         return None if size_bytes < 0 else self.take(size_bytes)
 

@@ -12,7 +12,7 @@ from zlib import crc32
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, encode_buffer
 from znoded.jute.txns import NEXT_CVERSION, CloseSession, Create, CreateSession, Delete, SetAcl, SetData, Txn
-from znoded.migrate.errors import MigrationError, shown
+from znoded.migrate.errors import MigrationError, quote_path
 from znoded.tree.acl import OPEN_ACL, Acls
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import as_long
@@ -30,7 +30,7 @@ ROOT = b"/"
 _OWNER = slice(-16, -8)
 _NO_OWNER = bytes(8)
 _CVERSION_AT = -24
-_VERSION_PLACE, _CREATES_PLACE = 4, 5
+_VERSION_INDEX, _CREATES_INDEX = 4, 5
 
 
 class ZooKeeperState:
@@ -73,10 +73,10 @@ class ZooKeeperState:
         if path != ROOT:
             parent, slash, name = path.rpartition(b"/")
             if not slash or not name or parent == ROOT or b"\0" in name:
-                raise MigrationError(f"{shown(path)} is not a valid path")
+                raise MigrationError(f"{quote_path(path)} is not a valid path")
             parent = parent or ROOT
             if parent not in self.nodes:
-                raise MigrationError(f"the parent of {shown(path)} is missing")
+                raise MigrationError(f"the parent of {quote_path(path)} is missing")
             self.children.setdefault(parent, {})[path] = None
         if path in self.nodes:
             self._disown(path, self.nodes[path])
@@ -111,7 +111,7 @@ class ZooKeeperState:
             elif type(change) is CloseSession:
                 self._close_session(txn.session, change.paths)
 
-    def skipping_znode(self, txn: Txn) -> bytes | None:
+    def find_version_gap(self, txn: Txn) -> bytes | None:
         """Return the path whose version or child-create count `txn` would raise by more than one, or None.
 
         Such a jump reveals missing transactions, because a fuzzy snapshot can only be ahead of the log. Only the first
@@ -119,15 +119,15 @@ class ZooKeeperState:
         """
         change = txn.changes[0] if txn.changes and not txn.has_failed else None
         if type(change) is SetData:
-            path, count, place = change.path, change.version, _VERSION_PLACE
+            path, count, index = change.path, change.version, _VERSION_INDEX
         elif type(change) is Create and change.parent_cversion != NEXT_CVERSION:
-            path, count, place = parent_of(change.path), change.parent_cversion, _CREATES_PLACE
+            path, count, index = parent_of(change.path), change.parent_cversion, _CREATES_INDEX
         else:
             return None
         if path not in self.nodes or (path + b"/").startswith(b"/zookeeper/"):
             return None
         stat = STORED_STAT.unpack(self.nodes[path][STAT_AT:])
-        return path if stat[0] < txn.zxid and count > stat[place] + 1 else None
+        return path if stat[0] < txn.zxid and count > stat[index] + 1 else None
 
     def remove_orphans(self) -> int:
         """Delete the ephemerals whose session is gone, as ZooKeeper does at its start. Returns their number."""

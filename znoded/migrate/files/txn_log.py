@@ -10,7 +10,7 @@ from zlib import adler32
 
 from znoded.jute.txns import TXN_HEADER
 from znoded.migrate.errors import Corrupt
-from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
+from znoded.migrate.files.snapshot import MAX_FIELD_BYTES
 
 _MAGIC = b"ZKLG"
 _HEADER_BYTES = 16
@@ -21,7 +21,7 @@ _END_MARK = b"B"
 _CANDIDATE = re.compile(rb"(?=\0{4}(?!\0{4})....(?!\0{4})[\0-\x08]...)", re.DOTALL)
 _CHUNK_BYTES = 1 << 20
 #: The most bytes to checksum while searching for a valid record after a broken one. A torn record needs far fewer.
-_SEARCH_BYTES_MOST = 1 << 30
+_MAX_SEARCH_BYTES = 1 << 30
 
 
 class TxnLog:
@@ -49,16 +49,16 @@ class TxnLog:
         self._check_tail(offset)
 
     def _record(self, offset: int) -> bytes | None:
-        checksum, payload = self._framed()
+        checksum, payload = self._read_frame()
         if payload is not None and adler32(payload) != checksum:
             raise Corrupt(offset, "the checksum of a record is wrong")
         return payload
 
-    def _framed(self) -> tuple[int, bytes | None]:
+    def _read_frame(self) -> tuple[int, bytes | None]:
         """Read the next record's checksum and payload, unverified. The payload is None if the record is incomplete."""
         prefix = self._file.read(_PREFIX.size)
         checksum, size_bytes = _PREFIX.unpack(prefix) if len(prefix) == _PREFIX.size else (0, 0)
-        if not TXN_HEADER.size <= size_bytes <= BUFFER_BYTES_MOST:
+        if not TXN_HEADER.size <= size_bytes <= MAX_FIELD_BYTES:
             return checksum, None
         payload = self._file.read(size_bytes)
         return checksum, payload if self._file.read(1) == _END_MARK else None
@@ -80,7 +80,7 @@ class TxnLog:
                         continue
                     searched_bytes += size_bytes
                     file.seek(offset + _PREFIX.size)
-                    if searched_bytes > _SEARCH_BYTES_MOST or adler32(file.read(size_bytes)) == checksum:
+                    if searched_bytes > _MAX_SEARCH_BYTES or adler32(file.read(size_bytes)) == checksum:
                         raise Corrupt(end, f"a record is broken, and more records follow at offset {offset}")
             start += _CHUNK_BYTES
 

@@ -48,7 +48,7 @@ class Commands:
         try:
             self._stop(may_fail=False)
             watch = replace(self._options, timeout_s=DOWN_S if self._plan.voters >= 3 else SHORT_DOWN_S)
-            if watch.until(self._is_running):
+            if watch.wait_until(self._is_running):
                 raise MigrationError("ZooKeeper was started again after --stop-command")
         except MigrationError as error:
             raise MigrationError(
@@ -63,7 +63,7 @@ class Commands:
         """Restart ZooKeeper and wait until it listens: on its private port if `is_edited`, else on its client port."""
         wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
         output = self._run("--restart-command", self._options.restart_command)
-        if not self._options.until(lambda: self._listens() is wanted):
+        if not self._options.wait_until(lambda: self._listens() is wanted):
             port = f"port {self._plan.ports.private}" if is_edited else "its client port"
             if is_edited and not self._files.is_edited:
                 output = f". Its configuration was replaced meanwhile: stop what does that{output}"
@@ -83,7 +83,7 @@ class Commands:
 
     def _stop(self, may_fail: bool) -> None:
         output = self._run("--stop-command", self._options.stop_command, may_fail)
-        if not self._options.until(lambda: not self._is_running()):
+        if not self._options.wait_until(lambda: not self._is_running()):
             raise MigrationError(f"ZooKeeper still runs {self._options.after_timeout} of --stop-command{output}")
 
     def _is_running(self) -> bool:
@@ -95,7 +95,7 @@ class Commands:
         self.unused = [each for each in self.unused if each != option]
         with self.lock() as lock:
             process = Process.of_command(command, self._work_dir.path / "commands.log", self._plan.config_path, lock)
-        if not self._options.until(lambda: process.status() is not None):
+        if not self._options.wait_until(lambda: process.status() is not None):
             process.end(signal.SIGKILL)
             raise MigrationError(
                 f"{option} was killed, because it had not returned {self._options.after_timeout}; it must not stay in "

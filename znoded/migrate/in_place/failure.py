@@ -25,7 +25,7 @@ def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_
     if cluster is None or cluster.phase == "switching":
         yield f"The cluster's state is not known here; znoded migrate status {admin_options} shows it."
         if is_undo:
-            yield f"If it is frozen, writes wait. {_ways_out(Freeze.FOREIGN, admin_options)}"
+            yield f"If it is frozen, writes wait. {_freeze_advice(Freeze.FOREIGN, admin_options)}"
     elif cluster.phase == "frozen":
         yield frozen_text(cluster, admin_options)
     elif cluster.phase == "following":
@@ -56,15 +56,15 @@ def frozen_text(cluster: Cluster, admin_options: str) -> str:
             "The cluster is FROZEN by znoded export --live, and writes wait. To thaw it, stop every ZooKeeper that "
             f"was started from the export, and run: znoded export --live --abort {admin_options}"
         )
-    return f"The cluster is FROZEN, and writes wait. {_ways_out(freeze_of(cluster.board), admin_options)}"
+    return f"The cluster is FROZEN, and writes wait. {_freeze_advice(freeze_of(cluster.board), admin_options)}"
 
 
-def _ways_out(freeze: Freeze, admin_options: str) -> str:
-    go_on = "To go on, remove the cause and run the command with --undo on every machine."
+def _freeze_advice(freeze: Freeze, admin_options: str) -> str:
+    resume = "To go on, remove the cause and run the command with --undo on every machine."
     if freeze is Freeze.SERVED:
-        return f"ZooKeeper has taken writes that a thaw would lose. {go_on}"
+        return f"ZooKeeper has taken writes that a thaw would lose. {resume}"
     return (
-        f"{go_on}\nTo thaw the cluster and stay with znoded, end the undo and run the command without --undo on every "
+        f"{resume}\nTo thaw the cluster and stay with znoded, end the undo and run the command without --undo on every "
         "machine.\nIf a machine is lost or an export was made by hand, thaw it in this order:\n"
         "  1. End the undo and stop ZooKeeper on every machine, and keep it stopped.\n"
         f"  2. Run once: znoded export --live --abort {admin_options}\n"

@@ -40,7 +40,7 @@ class BoardAccess:
     def __init__(self, tree: Tree, availability: Availability, replica: Replica, reactor: Reactor) -> None:
         self._tree, self._availability, self._replica, self._reactor = tree, availability, replica, reactor
 
-    async def look(self) -> Cluster | None:
+    async def read_state(self) -> Cluster | None:
         """Return the migration's state by a linearizable read. None without a leader or below `Level.SAFETY`."""
         if not self._availability.serving:
             return None
@@ -144,8 +144,8 @@ class InPlace:
     def __init__(self, boards: BoardAccess, handover: Handover | None, stop: Callable[[], object]) -> None:
         self._boards, self._handover, self._stop = boards, handover, stop
 
-    async def look(self, call: Call) -> Answer:
-        cluster = await self._boards.look()
+    async def read_state(self, call: Call) -> Answer:
+        cluster = await self._boards.read_state()
         return {"cluster": cluster and asdict(cluster) | {"board": cluster.board.encode().hex()}}
 
     async def set_board(self, call: Call) -> Answer:

@@ -32,7 +32,7 @@ class Options:
     def after_timeout(self) -> str:
         return f"within {self.timeout_s:g} s (--command-timeout)"
 
-    def until(self, condition: Callable[[], object]) -> bool:
+    def wait_until(self, condition: Callable[[], object]) -> bool:
         """Poll until `condition` holds, and return True. Return False after `timeout_s`."""
         deadline_s = time.monotonic() + self.timeout_s
         while not condition():
@@ -64,7 +64,7 @@ class Console(Protocol):
     has_terminal: bool
     is_lost: bool
 
-    def say(self, text: str) -> None: ...
+    def echo(self, text: str) -> None: ...
 
     def warn(self, text: str) -> None: ...
 
@@ -94,4 +94,4 @@ class Progress:
             return
         lines = [f"{time.strftime('%X %Z')} {text}", *(details() if text == self._text else ())]
         self._text, self._printed_s = text, time.monotonic()
-        self._console.say("\n  ".join(lines))
+        self._console.echo("\n  ".join(lines))

@@ -50,7 +50,7 @@ class Member:
     def has_ports(self) -> bool:
         return Path(self._plan.data_dir, PORTS_TAKEN).exists()
 
-    def answers(self) -> bool:
+    def is_up(self) -> bool:
         """Return whether the member's admin port is open.
 
         Until a member has used the data directory, an open port belongs to another program and does not count.
@@ -109,7 +109,7 @@ class Member:
         if not token.exists():  # the member would create the token only once its cluster has formed
             write_file(token, f"{secrets.token_hex(TOKEN_BYTES)}\n".encode(), self._plan.owner)
         if self.is_detached:  # an earlier run has started the member, or it is stopping
-            if not self._options.until(lambda: self.answers() or not self.is_detached):
+            if not self._options.wait_until(lambda: self.is_up() or not self.is_detached):
                 raise MigrationError(f"the member does not answer at {self._plan.admin_address}")
         elif self._options.start_command:
             self._start_supervised(self._options.start_command)
@@ -139,8 +139,8 @@ class Member:
         return process
 
     def _await_start(self, name: str, process: Process) -> None:
-        is_in_time = self._options.until(lambda: self.answers() or process.status())
-        if self.answers():
+        is_in_time = self._options.wait_until(lambda: self.is_up() or process.status())
+        if self.is_up():
             return
         if is_in_time:
             raise MigrationError(f"{name} failed with status {process.status()}:{process.output()}")
@@ -151,7 +151,9 @@ class Member:
 
     def stop_detached(self) -> None:
         if self.is_detached:
-            self._options.until(lambda: self._pid or not self.is_detached)  # the member may be starting or stopping
+            self._options.wait_until(
+                lambda: self._pid or not self.is_detached
+            )  # the member may be starting or stopping
         if self.is_detached:
             self._stop(self._visible_pid())
 
@@ -168,7 +170,7 @@ class Member:
     def _stop(self, pid: int) -> None:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGTERM)
-        if not self._options.until(lambda: not (arguments_of(pid) or self.is_detached)):
+        if not self._options.wait_until(lambda: not (arguments_of(pid) or self.is_detached)):
             raise MigrationError(f"the member, process {pid}, has not stopped {self._options.after_timeout}")
 
     def wait_in_foreground(self, console: Console) -> None:
@@ -192,7 +194,7 @@ class Member:
                 self._stop(pid)
             raise
         if self._child is not None:
-            self._options.until(lambda: self._child is None or self._child.status() is not None)
+            self._options.wait_until(lambda: self._child is None or self._child.status() is not None)
             if status := self._child.status():
                 raise MigrationError(f"the member has ended with status {status}:{self._child.output()}")
         elif self._work_dir.path.exists() and not self._work_dir.is_locked("run"):  # not stopped by another run
@@ -214,7 +216,7 @@ class Member:
         if (command := self._options.start_command) is None:
             return
         self.stop_if_unneeded()  # so that the supervisor is tested before any client depends on it
-        if not self.answers() or self.awaits_supervisor:
+        if not self.is_up() or self.awaits_supervisor:
             return
         if self._started_by.exists() and (earlier := os.fsdecode(self._started_by.read_bytes())) != command:
             raise MigrationError(
@@ -238,37 +240,37 @@ class Member:
                 command = self._start_supervised(self._options.start_command)
                 if self.is_detached:
                     raise MigrationError("another znoded migrate run has started the member again; end what runs that")
-                if not self._options.until(lambda: self.cluster() or not self.answers()):
+                if not self._options.wait_until(lambda: self.cluster() or not self.is_up()):
                     raise MigrationError(f"the supervisor's member has not rejoined {self._options.after_timeout}")
-                if not self.answers():
+                if not self.is_up():
                     raise MigrationError("the supervisor's member has ended; see the supervisor's log")
                 if command.status():
                     raise MigrationError(f"--start-command failed with status {command.status()}:{command.output()}")
             except (MigrationError, OSError, KeyboardInterrupt):
-                self._options.until(lambda: not arguments_of(pid))
-                self._take_back()
+                self._options.wait_until(lambda: not arguments_of(pid))
+                self._fall_back_to_detached()
                 raise
         finally:
             peers.claims_restart = False
 
-    def _take_back(self) -> None:
-        if not (self.answers() or self._pid):  # with a large tree, the supervisor's member may still be starting
+    def _fall_back_to_detached(self) -> None:
+        if not (self.is_up() or self._pid):  # with a large tree, the supervisor's member may still be starting
             self._progress.show("the supervisor does not run the member: starting it again without")
             try:
                 self._start_detached()
             except MigrationError as error:
                 raise MigrationError(f"NO MEMBER RUNS on this machine; repeat the command. {error}") from error
-            self._options.until(self.cluster)
+            self._options.wait_until(self.cluster)
 
     def _await_spare_voter(self) -> None:
-        if not self._options.until(lambda: self.cluster() and not self._missed_voters()):
-            missed = ", ".join(f"member {number}" for number in self._missed_voters()) or "its leader"
+        if not self._options.wait_until(lambda: self.cluster() and not self._missing_voters()):
+            missing = ", ".join(f"member {number}" for number in self._missing_voters()) or "its leader"
             raise MigrationError(
                 f"--start-command was not run: a restart of this member would cost the quorum, because it does not "
-                f"reach {missed}. Repeat the command when the others run"
+                f"reach {missing}. Repeat the command when the others run"
             )
 
-    def _missed_voters(self) -> list[int]:
+    def _missing_voters(self) -> list[int]:
         """Return the disconnected voters if restarting this member would lose the quorum, else an empty list."""
         response = self._admin.json("GET", "/members")
         voters = [each for each in response["members"] if each["role"] == "voter"]

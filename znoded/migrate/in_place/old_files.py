@@ -16,7 +16,7 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.data_dir import FOLDER
 from znoded.migrate.files.exporter import write_export
 from znoded.migrate.in_place.plan import Edit, Plan
-from znoded.migrate.in_place.work_dir import Mark, WorkDir, give_to, write_file
+from znoded.migrate.in_place.work_dir import Mark, WorkDir, set_owner, write_file
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.storage.files import Files
 
@@ -164,7 +164,7 @@ class OldFiles:
         self.set_data_aside()
         # Use a temporary name until the file is complete, in case the folder is on another file system.
         unfinished = Path(shutil.move(path, folder / "unfinished.tmp"))
-        give_to(unfinished, _owner_of(folder))
+        set_owner(unfinished, _owner_of(folder))
         with unfinished.open("rb") as file:
             os.fsync(file.fileno())
         self._rename(unfinished, folder / path.name)
@@ -174,7 +174,7 @@ def _make_directory(path: Path, owner: tuple[int, int]) -> None:
     if not path.is_dir():
         _make_directory(path.parent, owner)
         path.mkdir()
-        give_to(path, owner)
+        set_owner(path, owner)
         Files().sync_directory(str(path.parent))
 
 

@@ -29,7 +29,7 @@ def find_jvm(zoo_cfg: str) -> Jvm:
     found = []
     for home in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # the process has exited
-            if jvm := _Process(home).serving(zoo_cfg):
+            if jvm := _Process(home).as_jvm(zoo_cfg):
                 found.append(jvm)
     if len(found) > 1:
         return Jvm(gap=f"{' and '.join(each.name for each in found)} run with the same zoo.cfg")
@@ -42,7 +42,7 @@ class _Process:
     def __init__(self, home: Path) -> None:
         self._home, self._name, self._gap = home, f"ZooKeeper's process {home.name}", ""
 
-    def serving(self, zoo_cfg: str) -> Jvm | None:
+    def as_jvm(self, zoo_cfg: str) -> Jvm | None:
         """Describe this process as a `Jvm` if it runs ZooKeeper with `zoo_cfg`, else return None. Raises OSError."""
         program, *arguments = os.fsdecode((self._home / "cmdline").read_bytes()).split("\0")
         if os.path.basename(program) != "java" and (self._home / "comm").read_bytes() != b"java\n":
@@ -52,18 +52,18 @@ class _Process:
         first, launcher, last = (
             _words(variables.get(name, "")) for name in ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
         )
-        options, rest = [], self._expanded([*launcher, *arguments])
+        options, rest = [], self._expand([*launcher, *arguments])
         while (argument := next(rest, "")).startswith("-"):
             options.append(argument)
             if _WITH_VALUE.fullmatch(argument):
                 next(rest, "")
         if not (_SERVER.search(argument) and any(_is_same(self._path(each), zoo_cfg) for each in rest)):
             return None
-        flags = (*self._expanded(first), *options, *self._expanded(last))
+        flags = (*self._expand(first), *options, *self._expand(last))
         directory = os.readlink(self._home / "cwd") if os.path.exists(self._home / "cwd") else ""
         return Jvm(self._name, flags, directory if _is_same(directory, self._path("")) else "", self._gap)
 
-    def _expanded(self, arguments: Iterable[str]) -> Iterator[str]:
+    def _expand(self, arguments: Iterable[str]) -> Iterator[str]:
         """Yield the JVM arguments, replacing each @file and -XX:VMOptionsFile with the arguments in that file."""
         for each in arguments:
             if each.startswith("@"):

@@ -48,11 +48,11 @@ def _files(table: Mapping[str, object], prefix: str = "") -> Iterator[tuple[str,
 
 def _risk(path: Path) -> str:
     """Return a clause that says what could delete `path` or a symlink leading to it; empty if the path is safe."""
-    ways = (Path(os.path.realpath(each.parent), each.name) for each in (path, *path.parents) if os.path.islink(each))
-    for place in (real := Path(os.path.realpath(path)), *ways):
+    links = (Path(os.path.realpath(each.parent), each.name) for each in (path, *path.parents) if os.path.islink(each))
+    for location in (real := Path(os.path.realpath(path)), *links):
         for directory, cause in _DELETED_BY.items():
-            if place.is_relative_to(directory):
-                if place is real:
+            if location.is_relative_to(directory):
+                if location is real:
                     return f"is in {directory}, where {cause} deletes it"
-                return f"is reached through the link {place}, which {cause} deletes"
+                return f"is reached through the link {location}, which {cause} deletes"
     return ""

@@ -23,14 +23,14 @@ class Peers:
         #: Whether this machine claims the right to restart its member. Reported to the other machines.
         self.claims_restart = False
 
-    def ask(self, server: int) -> rendezvous.Answer | None:
+    def query(self, server: int) -> rendezvous.Status | None:
         """Return the status of the machine with this server id, or None if the command is not running there."""
         plan, known = self._plan, self.offers.get(server)
         for ports in candidates(plan.first_port, plan.servers, server):
             if known is None or known.peer_port == ports.peer:
-                answer = rendezvous.ask(plan.offer.host_of(server) or LOOPBACK, ports.rendezvous)
-                if answer and (answer.offer.server, answer.offer.ensemble) == (server, plan.offer.ensemble):
-                    return answer
+                status = rendezvous.query(plan.offer.host_of(server) or LOOPBACK, ports.rendezvous)
+                if status and (status.offer.server, status.offer.ensemble) == (server, plan.offer.ensemble):
+                    return status
         return None
 
     def claim_restart(self) -> list[int]:
@@ -40,7 +40,7 @@ class Peers:
         rivals sees the other. The higher id backs off. The replicated board cannot be used: `finish` deletes it.
         """
         self.claims_restart = True
-        rivals = [server for server in self.others if (answer := self.ask(server)) and answer.claims_restart]
+        rivals = [server for server in self.others if (status := self.query(server)) and status.claims_restart]
         self.claims_restart = all(server > self._plan.server for server in rivals)
         return rivals
 

@@ -14,11 +14,11 @@ from typing import Any
 
 import javaproperties
 
-from znoded.common.addresses import PORT_MOST, Address, endpoint_at
+from znoded.common.addresses import MAX_PORT, Address, endpoint_at
 from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes, read_text
 from znoded.common.volume import contents_of
 from znoded.config import Config, load_zoo_cfg, parse, zoo_cfg
-from znoded.config.values import place_of
+from znoded.config.values import bind_address
 from znoded.config.zoo_cfg import sources
 from znoded.config.zoo_cfg.sasl import jaas_path
 from znoded.config.zoo_cfg.servers import OWN_KEYS, WILDCARDS, server_line
@@ -141,7 +141,7 @@ class Plan:
         return Path(f"{self.config_path}.ensemble")
 
 
-def _collected(path: str, jvm: Jvm) -> Translation:
+def _read_settings(path: str, jvm: Jvm) -> Translation:
     settings = Translation(path, {}, as_zookeeper=True, jvm=jvm)
     try:
         sources.collect(settings, {})
@@ -152,7 +152,7 @@ def _collected(path: str, jvm: Jvm) -> Translation:
 
 def work_dir_of(path: str) -> Path:
     """Return the directory that holds the migration's state for the zoo.cfg at `path`. Raises MigrationError."""
-    if not (data_dir := _collected(path, find_jvm(path)).text("dataDir")):
+    if not (data_dir := _read_settings(path, find_jvm(path)).text("dataDir")):
         raise MigrationError(f"{path} has no dataDir; give the zoo.cfg that this machine's ZooKeeper runs with")
     return Path(os.path.abspath(data_dir), WORK_DIR)
 
@@ -162,7 +162,7 @@ def check_unedited(path: str) -> None:
 
     Call this when no stored plan was found.
     """
-    for each in filter(None, (path, _collected(path, find_jvm(path)).text("dynamicConfigFile"))):
+    for each in filter(None, (path, _read_settings(path, find_jvm(path)).text("dynamicConfigFile"))):
         if os.path.isfile(each) and DISABLED.encode() in read_bytes(each, MAX_TEXT_BYTES):
             raise MigrationError(
                 f"{each} was edited by znoded migrate run, and {work_dir_of(path)} has no plan. If dataDir is "
@@ -197,12 +197,12 @@ def make_plan(
     config, notes = load_zoo_cfg(path, as_zookeeper=True, jvm=jvm)
     if not config.cell.members:
         raise MigrationError(_STANDALONE)
-    if first_port + port_count(len(config.cell.members)) - 1 > PORT_MOST:
+    if first_port + port_count(len(config.cell.members)) - 1 > MAX_PORT:
         raise MigrationError(f"--first-port leaves no room for {port_count(len(config.cell.members))} ports")
     translation = zoo_cfg.read(path, {}, os.environ, as_zookeeper=True, jvm=jvm)
     lines = {str(int(key[7:])): translation.settings[key].value for key in translation.matching(r"server\..*")}
-    plain, secure = _client_places(translation, config, lines[str(config.member)])
-    interface = _place(config.peer_listen)[0]
+    plain, secure = _client_addresses(translation, config, lines[str(config.member)])
+    interface = _bind_address(config.peer_listen)[0]
     reserved = {int(port) for line in lines.values() for port in re.findall(r"[:;]\s*([0-9]+)\b", line)}
     ports = first_free(candidates(first_port, config.cell.members, config.member), interface, reserved)
     directories = [config.data_dir, *filter(None, [config.log.dir])]
@@ -247,29 +247,29 @@ def member_numbers(servers: list[int]) -> dict[int, int]:
     return dict(zip(sorted(servers), (number for number in numbers if number not in servers), strict=False))
 
 
-def _place(endpoint: str) -> tuple[str, int]:
-    place = place_of(endpoint)
-    assert place is not None, "a zoo.cfg gives TCP endpoints"
-    return "" if place.interface in (*WILDCARDS, "0.0.0.0") else place.interface, place.port
+def _bind_address(endpoint: str) -> tuple[str, int]:
+    address = bind_address(endpoint)
+    assert address is not None, "a zoo.cfg gives TCP endpoints"
+    return "" if address.interface in (*WILDCARDS, "0.0.0.0") else address.interface, address.port
 
 
-def _client_places(translation: Translation, config: Config, own_line: str) -> list[tuple[str, int] | None]:
+def _client_addresses(translation: Translation, config: Config, own_line: str) -> list[tuple[str, int] | None]:
     """Return (interface, port) of ZooKeeper's plain and TLS client listeners, with None for one that it lacks.
 
     `config` alone is not enough: it has a default client port even where ZooKeeper has none.
     """
     has_plain = "clientPort" in translation.settings or server_line(own_line).client_port is not None
     listeners = config.client.listen if has_plain else (), config.client.tls_listen
-    places = [_place(each[0]) if each else None for each in listeners]
-    if not any(places) or any(place and not place[1] for place in places):
+    addresses = [_bind_address(each[0]) if each else None for each in listeners]
+    if not any(addresses) or any(address and not address[1] for address in addresses):
         raise MigrationError(f"{translation.path} gives server.{config.member} no fixed client port to take over")
-    return places
+    return addresses
 
 
 def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
     keys = [*CLIENT_PORT_KEYS, *(["metricsProvider.className"] if config.metrics.listen else [])]
     # Make a relative dataDir absolute. Otherwise it, and the plan in it, could not be found once ZooKeeper has stopped.
-    is_relative = not os.path.isabs(_collected(path, NO_JVM).text("dataDir") or "")
+    is_relative = not os.path.isabs(_read_settings(path, NO_JVM).text("dataDir") or "")
     keys += ["dataDir"] if is_relative else []
     edits = []
     for each in filter(None, (path, config.cell.dynamic_file)):
@@ -302,7 +302,7 @@ def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
 
 def _unused_flags(path: str, jvm: Jvm) -> list[str]:
     """Return a note for each JVM flag that is in ZooKeeper's start scripts but not in its running process."""
-    written, used = _collected(path, NO_JVM).settings, _collected(path, jvm).settings
+    written, used = _read_settings(path, NO_JVM).settings, _read_settings(path, jvm).settings
     unused = (each for key, each in written.items() if each.source and key not in used)
     return [f"{each.name}: has no effect, because {jvm.name} runs without it" for each in unused]
 
@@ -349,9 +349,9 @@ def host_of(server: int, offers: Mapping[int, Offer]) -> str:
     return next(filter(None, views), LOOPBACK)
 
 
-def address_of(place: tuple[str, int], host: str) -> str:
+def address_of(address: tuple[str, int], host: str) -> str:
     """Format a listener's (interface, port) as HOST:PORT, using `host` if it listens on all interfaces."""
-    interface, port = place
+    interface, port = address
     return str(Address(interface, port)) if interface else f"{host}:{port}"
 
 
@@ -411,12 +411,12 @@ def without_client_ports(content: bytes, server: int, keys: Collection[str] = CL
         if isinstance(entry, javaproperties.KeyValue):
             key = entry.key.strip()
             if key in keys:
-                pieces.append(_disabled(entry.source))
+                pieces.append(_comment_out(entry.source))
                 continue
             if re.fullmatch(rf"server\.\+?0*{server}", key) and ";" in entry.value:
                 # A dynamic file allows comments too. A server line needs no escaping.
                 line = f"{key}={entry.value.partition(';')[0].strip()}"
-                pieces.append(_ended(_disabled(entry.source), _newline(text)) + line + _newline(text))
+                pieces.append(_end_line(_comment_out(entry.source), _newline(text)) + line + _newline(text))
                 continue
         pieces.append(entry.source)
     return "".join(pieces).encode("latin-1")
@@ -427,12 +427,12 @@ def with_private_port(content: bytes, port: int) -> bytes:
     text = content.decode("latin-1")
     newline = _newline(text)
     if text.rstrip("\r\n").endswith("\\"):  # a trailing backslash would join the next line
-        text = _ended(text, newline) + newline
+        text = _end_line(text, newline) + newline
     added = f"clientPortAddress={LOOPBACK}{newline}clientPort={port}{newline}"
-    return (_ended(text, newline) + added).encode("latin-1")
+    return (_end_line(text, newline) + added).encode("latin-1")
 
 
-def _disabled(source: str) -> str:
+def _comment_out(source: str) -> str:
     return _LINE.sub(lambda line: DISABLED + line[0], source)
 
 
@@ -440,5 +440,5 @@ def _newline(text: str) -> str:
     return found[0] if (found := re.search(r"\r\n?|\n", text)) else "\n"
 
 
-def _ended(text: str, newline: str) -> str:
+def _end_line(text: str, newline: str) -> str:
     return text if text.endswith(("\r", "\n")) else text + newline

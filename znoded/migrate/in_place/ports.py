@@ -42,8 +42,8 @@ def candidates(first_port: int, servers: Collection[int], server: int) -> list[P
 def first_free(choices: list[Ports], interface: str, reserved: Collection[int]) -> Ports:
     """Return the first port set with no port in use or `reserved` for ZooKeeper. Raises MigrationError."""
     for ports in choices:
-        places = zip((interface, interface, LOOPBACK, LOOPBACK), ports, strict=True)
-        if all(port not in reserved and _is_free(host, port) for host, port in places):
+        addresses = zip((interface, interface, LOOPBACK, LOOPBACK), ports, strict=True)
+        if all(port not in reserved and _is_free(host, port) for host, port in addresses):
             return ports
     ranges = ", ".join(f"{ports[0]}-{ports[-1]}" for ports in choices)
     raise MigrationError(f"each of the port ranges {ranges} has a port in use; give every machine another --first-port")

@@ -10,7 +10,7 @@ from OpenSSL import SSL
 
 from znoded.access.tls import settings_of
 from znoded.common.addresses import Address
-from znoded.common.word_client import answer_parts, mode_in
+from znoded.common.word_client import parse_mode, response_chunks
 from znoded.config import parse
 from znoded.migrate.in_place.plan import Plan, address_of
 from znoded.migrate.in_place.ports import LOOPBACK
@@ -33,28 +33,28 @@ class Probe:
         self.private = f"{LOOPBACK}:{plan.ports.private}"
         self._tls = None
         self._member_releases = {plan.release, release_text()}
-        place = plan.offer.plain or plan.offer.secure
-        assert place is not None, "the plan has a client port"
-        self.public = address_of(place, LOOPBACK)
+        address = plan.offer.plain or plan.offer.secure
+        assert address is not None, "the plan has a client port"
+        self.public = address_of(address, LOOPBACK)
         if not plan.offer.plain and (tls := parse({"client": plan.table["client"]}).client.tls):
             self._tls = make_contexts(settings_of(tls)).client
 
-    def own(self, member_has_ports: bool) -> tuple[Listens, str]:
+    def local_state(self, member_has_ports: bool) -> tuple[Listens, str]:
         """Return which port the local ZooKeeper listens on, and its `srvr` mode (empty if it is down)."""
         if mode := self._mode(self.private, None):
             return Listens.PRIVATE, mode
-        mode = "" if member_has_ports else self.at(self.public)
+        mode = "" if member_has_ports else self.mode_at(self.public)
         return Listens.PUBLIC if mode else Listens.NOWHERE, mode
 
-    def at(self, address: str) -> str:
+    def mode_at(self, address: str) -> str:
         """Return the `srvr` mode of the ZooKeeper at `address`; empty if the port is closed or znoded has it."""
         return self._mode(address, self._tls)
 
     def _mode(self, address: str, tls: SSL.Context | None) -> str:
-        answer = _srvr(address, tls)
-        if answer is None or any(release in answer for release in self._member_releases):
+        response = _srvr(address, tls)
+        if response is None or any(release in response for release in self._member_releases):
             return ""
-        return mode_in(answer) or NOT_SERVING
+        return parse_mode(response) or NOT_SERVING
 
 
 def _srvr(address: str, tls: SSL.Context | None) -> str | None:
@@ -63,15 +63,15 @@ def _srvr(address: str, tls: SSL.Context | None) -> str | None:
         connection = socket.create_connection(Address.parse(address), TIMEOUT_S)
     except OSError:
         return None
-    answer = bytearray()
+    response = bytearray()
     with connection, suppress(OSError, SSL.Error):
-        stream = _secured(connection, tls) if tls else connection
-        for part in answer_parts(stream, b"srvr", TIMEOUT_S):
-            answer += part
-    return answer.decode(errors="replace")
+        stream = _wrap_tls(connection, tls) if tls else connection
+        for part in response_chunks(stream, b"srvr", TIMEOUT_S):
+            response += part
+    return response.decode(errors="replace")
 
 
-def _secured(connection: socket.socket, tls: SSL.Context) -> SSL.Connection:
+def _wrap_tls(connection: socket.socket, tls: SSL.Context) -> SSL.Connection:
     """Wrap a client socket in TLS. Nothing secret is sent, so the server's certificate is not verified."""
     connection.settimeout(None)  # OpenSSL honours only kernel timeouts
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", TIMEOUT_S, 0))

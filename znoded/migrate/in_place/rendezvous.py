@@ -46,7 +46,7 @@ class Offer:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Status:
     """The status that a machine reports to the other machines."""
 
     offer: Offer
@@ -65,11 +65,17 @@ def offer_of(fields: object) -> Offer:
         case {"server": int(server), "peer_port": int(port), "lines": dict(lines), "plain": plain, "secure": secure}:
             for line in lines.values():
                 server_line(str(line))
-            return Offer(server, port, {str(n): str(line) for n, line in lines.items()}, _place(plain), _place(secure))
+            return Offer(
+                server,
+                port,
+                {str(n): str(line) for n, line in lines.items()},
+                _parse_address(plain),
+                _parse_address(secure),
+            )
     raise ValueError("not an offer")
 
 
-def _place(value: object) -> tuple[str, int] | None:
+def _parse_address(value: object) -> tuple[str, int] | None:
     match value:
         case None:
             return None
@@ -79,7 +85,7 @@ def _place(value: object) -> tuple[str, int] | None:
 
 
 @contextmanager
-def answering(interface: str, port: int, answer: Callable[[], Answer]) -> Iterator[None]:
+def serve_status(interface: str, port: int, get_status: Callable[[], Status]) -> Iterator[None]:
     """Serve this machine's status to the other machines from a thread, within the block. Raises MigrationError."""
     try:
         listener = listen_at(interface, port)
@@ -91,7 +97,7 @@ def answering(interface: str, port: int, answer: Callable[[], Answer]) -> Iterat
         while not has_ended.is_set():
             with suppress(OSError), listener.accept()[0] as connection:
                 connection.settimeout(TIMEOUT_S)
-                connection.sendall(json.dumps(asdict(answer())).encode() + b"\n")
+                connection.sendall(json.dumps(asdict(get_status())).encode() + b"\n")
 
     with listener:
         listener.settimeout(0.2)
@@ -104,14 +110,14 @@ def answering(interface: str, port: int, answer: Callable[[], Answer]) -> Iterat
             thread.join()
 
 
-def ask(host: str, port: int) -> Answer | None:
+def query(host: str, port: int) -> Status | None:
     """Fetch a machine's status from its rendezvous port. Return None if there is no valid response."""
     with (
         suppress(OSError, ValueError, KeyError, TypeError, RecursionError),
         socket.create_connection((host.strip("[]"), port), TIMEOUT_S) as connection,
         connection.makefile("rb") as stream,
     ):
-        answer = json.loads(stream.readline(MAX_LINE_BYTES))
-        claims_restart = "claims_restart" in answer and bool(answer["claims_restart"])  # version 0.4 omits the field
-        return Answer(offer_of(answer["offer"]), str(answer["mode"]), bool(answer["has_verified"]), claims_restart)
+        fields = json.loads(stream.readline(MAX_LINE_BYTES))
+        claims_restart = "claims_restart" in fields and bool(fields["claims_restart"])  # version 0.4 omits the field
+        return Status(offer_of(fields["offer"]), str(fields["mode"]), bool(fields["has_verified"]), claims_restart)
     return None

@@ -29,7 +29,7 @@ from znoded.migrate.in_place.steps import (
     Listens,
     Machine,
     Step,
-    is_under_way,
+    is_freeze_active,
     is_urgent,
     may_have_left,
     next_step,
@@ -40,7 +40,7 @@ RETRY_S = 1.0
 #: The pause before a turn ends: some ZooKeeper releases lose writes if the next server stops before ours syncs its log.
 SETTLE_S = 1.0
 #: Checks that fail briefly while a member starts or the link to ZooKeeper reconnects.
-_PASSING_CHECKS = {Check.LINK.label, Check.MEMBERS.label}
+_TRANSIENT_CHECKS = {Check.LINK.label, Check.MEMBERS.label}
 #: Checks that fail until the ports are handed over. All other cutover checks must pass before the first restart.
 _PENDING_CHECKS = {Check.SESSIONS.label, Check.PORTS_CLOSED.label}
 
@@ -72,9 +72,9 @@ class Run:
         plan = self._plan
         if not self._options.is_undo and not self._files.is_original:  # other machines still have their members
             self._work_dir.erase(Mark.UNDO)
-        with rendezvous.answering(plan.interface, plan.ports.rendezvous, self._answer):
+        with rendezvous.serve_status(plan.interface, plan.ports.rendezvous, self._status):
             if not self._peers.offers and not self._options.is_undo:
-                self._meet()
+                self._discover_peers()
             try:
                 if not self._options.is_undo:
                     self.member.check_supervisor()
@@ -91,15 +91,15 @@ class Run:
 
     def _take_steps(self) -> None:
         """Execute steps until the run ends. After an error, continue in order to restore service, and then raise."""
-        goes_on = True
-        while goes_on:
+        has_more = True
+        while has_more:
             self._check_not_undone()
             try:
-                goes_on = self._step()
+                has_more = self._step()
             except (MigrationError, OSError) as error:
                 self._errors.append(error)
-                goes_on, self._urgent_text = len(self._errors) <= MAX_FAILURES, ""
-                if goes_on and self._work_dir.has(Mark.AGREED):
+                has_more, self._urgent_text = len(self._errors) <= MAX_FAILURES, ""
+                if has_more and self._work_dir.has(Mark.AGREED):
                     self._progress.show(f"failed: {failure_text([error]).splitlines()[0]}")
         if self._errors:
             raise MigrationError("\n".join([failure_text(self._errors), *self._state_lines()])) from self._errors[0]
@@ -108,7 +108,7 @@ class Run:
         if self._machine is None or not self._machine.has_agreed:
             return []
         with suppress(MigrationError, OSError):
-            self._machine, self._cluster = self._look()
+            self._machine, self._cluster = self._poll()
         return list(state_lines(self._machine, self._cluster, self._options.is_undo, self._plan.admin_options))
 
     @property
@@ -122,14 +122,14 @@ class Run:
 
     # ---- the other machines
 
-    def _answer(self) -> rendezvous.Answer:
-        return rendezvous.Answer(self._plan.offer, self._zookeeper()[1], self._has_verified, self._peers.claims_restart)
+    def _status(self) -> rendezvous.Status:
+        return rendezvous.Status(self._plan.offer, self._zookeeper()[1], self._has_verified, self._peers.claims_restart)
 
-    def _meet(self) -> None:
+    def _discover_peers(self) -> None:
         plan, offers = self._plan, {self._plan.server: self._plan.offer}
         while missing := [server for server in plan.servers if server not in offers]:
             self._check_not_undone()
-            offers |= {server: answer.offer for server in missing if (answer := self._peers.ask(server))}
+            offers |= {server: status.offer for server in missing if (status := self._peers.query(server))}
             if missing := [server for server in missing if server not in offers]:
                 self._progress.show(
                     f"waiting for the command at {', '.join(f'server.{server}' for server in missing)}",
@@ -144,20 +144,20 @@ class Run:
         """Wait until the other machines have finished their verification, which needs this member to be running."""
         deadline_s = time.monotonic() + self._options.timeout_s
         while self.member.is_detached and self._has_verified and not self._is_confirmed:
-            answers = filter(None, map(self._peers.ask, self._peers.others))
-            if all(answer.has_verified for answer in answers) or time.monotonic() > deadline_s:
+            statuses = filter(None, map(self._peers.query, self._peers.others))
+            if all(status.has_verified for status in statuses) or time.monotonic() > deadline_s:
                 return
             time.sleep(POLL_S)
 
     # ---- polling
 
     def _zookeeper(self) -> tuple[Listens, str]:
-        return self._probe.own(self.member.has_ports and self.member.answers())
+        return self._probe.local_state(self.member.has_ports and self.member.is_up())
 
-    def _look(self) -> tuple[Machine, Cluster | None]:
-        has, member_runs = self._work_dir.has, bool(self._peers.offers) and self.member.answers()
+    def _poll(self) -> tuple[Machine, Cluster | None]:
+        has, member_runs = self._work_dir.has, bool(self._peers.offers) and self.member.is_up()
         cluster = self.member.cluster() if member_runs else None
-        self._has_seen_freeze |= is_under_way(cluster)
+        self._has_seen_freeze |= is_freeze_active(cluster)
         zookeeper, mode = self._zookeeper()
         modes, unattended = dict.fromkeys(self._plan.servers, "") | {self._plan.server: mode}, []
         # Querying a machine that is down is slow, so skip the queries while a freeze blocks writes.
@@ -168,9 +168,9 @@ class Run:
             and has(Mark.AGREED)
         ):
             is_needed = cluster.phase == "following" or self._options.is_undo
-            answers = {server: self._peers.ask(server) for server in self._peers.others if is_needed}
-            modes |= {server: answer.mode for server, answer in answers.items() if answer}
-            unattended = [server for server, answer in answers.items() if not answer]
+            statuses = {server: self._peers.query(server) for server in self._peers.others if is_needed}
+            modes |= {server: status.mode for server, status in statuses.items() if status}
+            unattended = [server for server, status in statuses.items() if not status]
             if self._options.is_undo and cluster.phase == "following":  # a machine that never moved may have left
                 modes |= {server: self._public_mode(server) for server in unattended}
         if cluster and not may_have_left(modes, unattended):
@@ -208,9 +208,9 @@ class Run:
     def _public_mode(self, server: int) -> str:
         """Return a server's `srvr` mode at its original client address. Empty unless all servers' addresses differ."""
         offers = self._peers.offers
-        places = {each: offer.plain or offer.secure for each, offer in offers.items()}
-        addresses = {each: address_of(place, host_of(each, offers)) for each, place in places.items() if place}
-        return self._probe.at(addresses[server]) if len(set(addresses.values())) == len(offers) else ""
+        binds = {each: offer.plain or offer.secure for each, offer in offers.items()}
+        addresses = {each: address_of(bind, host_of(each, offers)) for each, bind in binds.items() if bind}
+        return self._probe.mode_at(addresses[server]) if len(set(addresses.values())) == len(offers) else ""
 
     def _blockers(self) -> list[str]:
         try:
@@ -228,13 +228,13 @@ class Run:
     def _step(self) -> bool:
         """Poll the state and execute the next step. Return False if the run is over."""
         self._commands.lock().close()  # wait for any command that a killed run left running
-        machine, cluster = self._machine, self._cluster = self._look()
+        machine, cluster = self._machine, self._cluster = self._poll()
         step = next_step(machine, cluster, self._options.is_undo)
         if step.action is Action.GIVE_UP:
             if not self._errors:
                 self._give_up(step, cluster)
             return False
-        self._check_in_time(step, is_urgent(machine, cluster))
+        self._check_deadline(step, is_urgent(machine, cluster))
         if step.action in (Action.FENCE, Action.DONE) and self.member.awaits_supervisor:
             self.member.hand_to_supervisor(self._peers)
         if cluster and (self._options.is_undo or cluster.board.stages.get(machine.server)):
@@ -277,7 +277,7 @@ class Run:
         self._has_given_up = True
         self._errors.append(MigrationError(step.text))
 
-    def _check_in_time(self, step: Step, has_deadline: bool) -> None:
+    def _check_deadline(self, step: Step, has_deadline: bool) -> None:
         if not has_deadline or step.text != self._urgent_text:
             self._urgent_text, self._urgent_since_s = step.text if has_deadline else "", time.monotonic()
         elif time.monotonic() > self._urgent_since_s + self._options.timeout_s:
@@ -285,7 +285,7 @@ class Run:
 
     def _confirm(self) -> None:
         if self._verify() and not self._options.is_confirmed:
-            self._console.say("The cluster follows ZooKeeper and rehearses its writes until you answer.")
+            self._console.echo("The cluster follows ZooKeeper and rehearses its writes until you answer.")
             servers = f"the ZooKeeper servers of {self._plan.ensemble_name}"
             if not self._console.confirm(f"Restart {servers} one by one, and hand their clients to znoded?"):
                 raise MigrationError(
@@ -309,7 +309,7 @@ class Run:
         failed = {name: texts for name, texts in blocking.items() if name not in _PENDING_CHECKS}
         failed |= verdict["failed_checks"]
         verdict |= {"failed_checks": failed, "problems": [text for texts in failed.values() for text in texts]}
-        if failed and failed.keys() <= _PASSING_CHECKS:
+        if failed and failed.keys() <= _TRANSIENT_CHECKS:
             return self._retry_later("; ".join(verdict["problems"]))
         self._has_verified = True
         self._console.show_verdict(verdict)
@@ -346,22 +346,22 @@ class Run:
 
     def _cut_over(self) -> None:
         try:
-            answer = self._admin.take_step("cutover", self._options.waive)
+            response = self._admin.take_step("cutover", self._options.waive)
         except RequestFailed as error:
             if (cluster := self.member.cluster()) is None or cluster.phase == "following":
                 by_hand = f"znoded migrate cutover --waive NAME {self._plan.admin_options}"
                 self._retry_later(str(error), f"to pass a check, leave this running and run: {by_hand}")
         else:
-            self._progress.show(f"cut over at zxid {answer['zxid']:#x}; the switch took {answer['took_ms']} ms")
+            self._progress.show(f"cut over at zxid {response['zxid']:#x}; the switch took {response['took_ms']} ms")
 
     def _change_phase(self, step: str) -> None:
         try:
-            answer = self._admin.take_step(step, self._options.waive)
+            response = self._admin.take_step(step, self._options.waive)
         except RequestFailed as error:
             self._retry_later(str(error), "to pass a check, end the command and add --waive NAME, on every machine")
         else:
-            for line in answer.get("report", ()):
-                self._console.say(f"  {line}")
+            for line in response.get("report", ()):
+                self._console.echo(f"  {line}")
 
     def _export(self, cluster: Cluster | None) -> None:
         assert cluster is not None
@@ -379,13 +379,13 @@ class Run:
         self._console.show_done(self._plan, self._commands.unused, is_supervised=is_supervised, is_finished=is_finished)
 
     def _leave(self) -> None:
-        if self._peers.offers and self.member.answers():
+        if self._peers.offers and self.member.is_up():
             self._command_member("stop")
-            if not self._options.until(lambda: not self.member.answers()):
+            if not self._options.wait_until(lambda: not self.member.is_up()):
                 raise MigrationError(
                     f"the member still runs {self._options.after_timeout}; stop it, and repeat the command"
                 )
         self.member.stop_detached()
-        target = self._work_dir.put_away(self._plan)
+        target = self._work_dir.archive(self._plan)
         self._progress.show("undone: ZooKeeper has its files and ports on this machine")
         self._console.show_undone(self._plan, self._work_dir.path, target)

@@ -138,7 +138,7 @@ def _owner(user: str | None) -> tuple[int, int] | None:
 def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
     """Raise MigrationError if an option contradicts the plan. A repeated run may omit options, but not change them."""
     owner = _owner(choices.user)
-    given_and_planned = {
+    provided_and_planned = {
         "zoo-cfg": (os.path.realpath(zoo_cfg), os.path.realpath(plan.zoo_cfg)),
         "first-port": (choices.first_port, plan.first_port),
         "config": (_absolute(choices.config), plan.config_path),
@@ -146,8 +146,8 @@ def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
         "log-dir": (_absolute(choices.log_dir), os.path.dirname(plan.log_dir) if plan.log_dir else plan.data_dir),
         "user": (owner and f"(uid {owner[0]})", f"(uid {plan.owner[0]})"),
     }
-    for name, (given, planned) in given_and_planned.items():
-        if given and given != planned:
+    for name, (provided, planned) in provided_and_planned.items():
+        if provided and provided != planned:
             raise MigrationError(f"the migration began with --{name} {planned}; to change that, --undo it first")
     if choices.reads not in (None, plan.reads):
         raise MigrationError(
@@ -182,7 +182,7 @@ def _log_dir_problem(plan: Plan) -> str:
 
 def _zookeeper_problem(plan: Plan) -> str:
     probe = Probe(plan)
-    if (mode := probe.at(probe.public)) not in SERVING_MODES:
+    if (mode := probe.mode_at(probe.public)) not in SERVING_MODES:
         found = f"answers srvr as {mode!r}" if mode else "does not listen"
         advice = "" if plan.offer.plain else ". If it does not trust its own certificate, give it a clientPort first"
         return f"ZooKeeper {found} at {probe.public}; it has to run, in the quorum of its ensemble{advice}"

@@ -241,7 +241,7 @@ def may_have_left(modes: Mapping[int, str], unattended: Iterable[int]) -> list[i
     return [server for server in unattended if modes[server] in SERVING_MODES]
 
 
-def is_under_way(cluster: Cluster | None) -> bool:
+def is_freeze_active(cluster: Cluster | None) -> bool:
     """Return whether the cluster is frozen, and the freeze is neither cancelled nor marked `Freeze.SERVED`."""
     return cluster is not None and cluster.phase == "frozen" and freeze_of(cluster.board) <= Freeze.PLANNED
 
@@ -259,7 +259,7 @@ def _forward(machine: Machine, cluster: Cluster) -> Step:
     if cluster.phase in ("own", "none"):
         return _after_cutover(machine, board)
     if cluster.phase == "frozen" and stage >= Stage.STANDBY and freeze_of(board) is not Freeze.SERVED:
-        return _call_off(machine, cluster)
+        return _cancel_freeze(machine, cluster)
     if cluster.is_undoing:
         return Step(Action.GIVE_UP, "the migration is being undone: run the command with --undo on this machine too")
     if cluster.phase == "frozen":
@@ -274,14 +274,14 @@ def _forward(machine: Machine, cluster: Cluster) -> Step:
         return _wait("the cluster to follow ZooKeeper's leader")
     if stage < Stage.AGREED:
         return _agree(machine, board)
-    if behind := _before(Stage.AGREED, machine, board):
-        return _wait(f"the command at {_named(behind)}")
-    if remaining := _before(Stage.MOVED, machine, board):
+    if behind := _yet_to_reach(Stage.AGREED, machine, board):
+        return _wait(f"the command at {_names(behind)}")
+    if remaining := _yet_to_reach(Stage.MOVED, machine, board):
         return _take_turn(machine, board, remaining)
     if not machine.is_proven or board.turn is not None:
         return _take_turn(machine, board, [machine.server])
     if machine.unattended:  # ZooKeeper would not be stopped on those machines
-        return _wait(f"the command at {_named(machine.unattended)}")
+        return _wait(f"the command at {_names(machine.unattended)}")
     return _cut_over(machine, board)
 
 
@@ -295,7 +295,7 @@ def _cut_over(machine: Machine, board: Board) -> Step:
     if fence is Fence.PLANNED:
         return _set_fence(Fence.UP, machine, board, text)
     if unfenced := [server for server in machine.modes if _fence(board, server) is not Fence.UP]:
-        return _wait(f"the fence at {_named(unfenced)}")
+        return _wait(f"the fence at {_names(unfenced)}")
     if board.is_undoing:
         return _set(board, "every ZooKeeper is fenced again", is_undoing=False)
     return Step(Action.CUT_OVER, "cutting over")
@@ -308,8 +308,8 @@ def _agree(machine: Machine, board: Board) -> Step:
         if not machine.is_confirmed:
             return Step(Action.CONFIRM, "following ZooKeeper; verifying")
         return _reach(Stage.READY, machine, board, "ready")
-    if behind := _before(Stage.READY, machine, board):
-        return _wait(f"{_named(behind)} to be verified and confirmed")
+    if behind := _yet_to_reach(Stage.READY, machine, board):
+        return _wait(f"{_names(behind)} to be verified and confirmed")
     if not machine.has_agreed:
         return Step(Action.RECORD_AGREED, "all machines are ready")
     return _reach(Stage.AGREED, machine, board, "all machines are ready")
@@ -318,18 +318,18 @@ def _agree(machine: Machine, board: Board) -> Step:
 def _take_turn(machine: Machine, board: Board, remaining: list[int]) -> Step:
     """Return a step that takes or awaits the turn to restart ZooKeeper. `remaining` servers go by id, leader last."""
     if board.turn is not None:
-        return _wait(f"{_named([board.turn])}, whose turn it is")
+        return _wait(f"{_names([board.turn])}, whose turn it is")
     if waiting := _wait_for_quorum(machine, machine.modes):
         return waiting
     first = min(remaining, key=lambda server: (machine.modes[server] == "leader", server))
     if first != machine.server:
-        return _wait(f"{_named([first])}, whose turn it is")
+        return _wait(f"{_names([first])}, whose turn it is")
     return _set(board, "it is this machine's turn", turn=machine.server)
 
 
 def _wait_for_quorum(machine: Machine, servers: Iterable[int]) -> Step | None:
     if absent := [server for server in servers if machine.modes[server] not in SERVING_MODES]:
-        return _wait(f"{_named(absent)}: ZooKeeper must be in the quorum there, and the command must run")
+        return _wait(f"{_names(absent)}: ZooKeeper must be in the quorum there, and the command must run")
     return None
 
 
@@ -430,10 +430,10 @@ def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
     if _stage(board, machine.server) is not Stage.LEAVING:
         return _reach(Stage.LEAVING, machine, board, "ZooKeeper has all client ports")
     # Skip machines without a running command: they may have left while there was no leader, or can leave alone later.
-    running = [each for each in _before(Stage.LEAVING, machine, board) if machine.modes[each]]
+    running = [each for each in _yet_to_reach(Stage.LEAVING, machine, board) if machine.modes[each]]
     running = [each for each in running if each not in machine.unattended]
     if staying := [each for each in running if _stage(board, each) >= Stage.AGREED]:
-        return _wait(f"the command with --undo at {_named(staying)}")
+        return _wait(f"the command with --undo at {_names(staying)}")
     return leave
 
 
@@ -449,13 +449,13 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
     if cluster.phase != "following":
         return _prepare_freeze(machine, board) if cluster.phase == "own" else _hand_data_back(machine, cluster)
     if board.turn == machine.server:
-        return _give_back(machine, board, Stage.RETURNED)
+        return _return_ports(machine, board, Stage.RETURNED)
     if repair := _keep_running(machine, board):
         return repair
-    remaining = [each for each in _before(Stage.RETURNED, machine, board) if _stage(board, each) >= Stage.MOVED]
+    remaining = [each for each in _yet_to_reach(Stage.RETURNED, machine, board) if _stage(board, each) >= Stage.MOVED]
     gone = may_have_left(machine.modes, machine.unattended) if machine.is_stalled else []
     if board.turn is not None and board.turn in gone:  # if its command does come back, it takes another turn
-        text = f"going on without {_named([board.turn])}, where ZooKeeper has its client ports"
+        text = f"going on without {_names([board.turn])}, where ZooKeeper has its client ports"
         return _set(board, text, turn=None, stages={**board.stages, board.turn: Stage.MOVED})
     remaining = [each for each in remaining if each not in gone]
     if remaining or board.turn is not None:
@@ -480,9 +480,9 @@ def _prepare_freeze(machine: Machine, board: Board) -> Step:
     if step := _stand_by(machine, board, keeps_data=False):
         return step
     if machine.server != min(machine.modes):  # only one machine freezes: a second request could arrive after a thaw
-        return _wait(f"{_named([min(machine.modes)])} to freeze the cluster")
+        return _wait(f"{_names([min(machine.modes)])} to freeze the cluster")
     if machine.unattended:
-        return _wait(f"the command with --undo at {_named(machine.unattended)}")
+        return _wait(f"the command with --undo at {_names(machine.unattended)}")
     if freeze_of(board) is not Freeze.PLANNED:
         return _set_freeze(Freeze.PLANNED, board, "all machines are ready for the export")
     return Step(Action.FREEZE, "freezing the cluster; writes wait until ZooKeeper has started")
@@ -496,15 +496,15 @@ def _stand_by(machine: Machine, board: Board, keeps_data: bool) -> Step | None:
         return _EDIT
     if _stage(board, machine.server) < Stage.STANDBY:
         return _reach(Stage.STANDBY, machine, board, "ready for the export")
-    behind = _before(Stage.STANDBY, machine, board)
-    return _wait(f"the command with --undo at {_named(behind)}") if behind else None
+    behind = _yet_to_reach(Stage.STANDBY, machine, board)
+    return _wait(f"the command with --undo at {_names(behind)}") if behind else None
 
 
 def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
     """Return the next undo step while the cluster is frozen: export the tree, then start ZooKeeper from it."""
     board, stage = cluster.board, _stage(cluster.board, machine.server)
     if freeze_of(board) in (Freeze.CALLED_OFF, Freeze.THAWING):
-        return _call_off(machine, cluster)
+        return _cancel_freeze(machine, cluster)
     has_export = machine.first_zxid == cluster.zxid or (stage is Stage.EXPORTED and machine.last_zxid > cluster.zxid)
     if stage < Stage.EXPORTED or not has_export:
         if step := _stand_by(machine, board, keeps_data=has_export):
@@ -512,12 +512,12 @@ def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
         if not has_export:
             return Step(Action.EXPORT, "exporting the tree")
         return _reach(Stage.EXPORTED, machine, board, "the tree is exported")
-    if freeze_of(board) is not Freeze.SERVED and (behind := _before(Stage.EXPORTED, machine, board)):
-        return _wait(f"the export at {_named(behind)}")
+    if freeze_of(board) is not Freeze.SERVED and (behind := _yet_to_reach(Stage.EXPORTED, machine, board)):
+        return _wait(f"the export at {_names(behind)}")
     return _keep_running(machine, board) or _wait("the cluster to follow ZooKeeper's leader")
 
 
-def _give_back(machine: Machine, board: Board, stage: Stage) -> Step:
+def _return_ports(machine: Machine, board: Board, stage: Stage) -> Step:
     """Return the next step to hand the client ports back to ZooKeeper, ending this machine's turn at `stage`."""
     if machine.zookeeper is Listens.PRIVATE and (waiting := _wait_to_stop(machine)):
         return waiting if machine.has_ports else _TAKE_PORTS
@@ -539,28 +539,28 @@ def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
     """Return the next step after a failure: restore the service that this run interrupted, then give up."""
     board = cluster.board
     if cluster.phase == "frozen":
-        return _FAILED if freeze_of(board) in (Freeze.FOREIGN, Freeze.SERVED) else _call_off(machine, cluster)
+        return _FAILED if freeze_of(board) in (Freeze.FOREIGN, Freeze.SERVED) else _cancel_freeze(machine, cluster)
     if cluster.phase != "following":
         return _FAILED
     if board.turn == machine.server:
-        return _take_turn_back(machine, board, is_undo)
+        return _roll_back_turn(machine, board, is_undo)
     # ZooKeeper may have been stopped for a thaw just as the cluster began to follow it.
     is_missed = freeze_of(board) > Freeze.PLANNED and not cluster.is_linked
     return (_keep_running(machine, board) if is_missed else None) or _FAILED
 
 
-def _take_turn_back(machine: Machine, board: Board, is_undo: bool) -> Step:
+def _roll_back_turn(machine: Machine, board: Board, is_undo: bool) -> Step:
     """Return the next step to hand the client ports back to their previous owner after a failed restart.
 
     If that owner is ZooKeeper and it fails again, the member serves the ports.
     """
     if machine.zookeeper is Listens.PUBLIC or not (is_undo or machine.has_ports or machine.failures > 1):
-        return _give_back(machine, board, Stage.RETURNED if is_undo else Stage.AGREED)
+        return _return_ports(machine, board, Stage.RETURNED if is_undo else Stage.AGREED)
     step = _keep_moved(machine) or _end_turn(Stage.MOVED, machine, board)
     return _FAILED if step.action is Action.RESTART_ZOOKEEPER and machine.failures > 1 else step
 
 
-def _call_off(machine: Machine, cluster: Cluster) -> Step:
+def _cancel_freeze(machine: Machine, cluster: Cluster) -> Step:
     """Return the next step to cancel a freeze: fence all exports, then thaw, unless ZooKeeper has accepted a write."""
     board = cluster.board
     if freeze_of(board) is Freeze.THAWING:
@@ -572,7 +572,7 @@ def _call_off(machine: Machine, cluster: Cluster) -> Step:
     exported = [each for each in machine.modes if _stage(board, each) is Stage.EXPORTED]
     if machine.server not in exported:
         if exported:
-            return _wait(f"{_named(exported)} to start ZooKeeper, or to fence its export")
+            return _wait(f"{_names(exported)} to start ZooKeeper, or to fence its export")
         return _set_freeze(Freeze.THAWING, board, "no export has served, and all are fenced")
     if machine.last_zxid > cluster.zxid:
         return _set_freeze(Freeze.SERVED, board, "ZooKeeper has taken a write, so the cluster must not thaw")
@@ -612,7 +612,7 @@ def _stage(board: Board, server: int) -> Stage:
     return Stage(board.stages.get(server, Stage.NEW))
 
 
-def _before(stage: Stage, machine: Machine, board: Board) -> list[int]:
+def _yet_to_reach(stage: Stage, machine: Machine, board: Board) -> list[int]:
     return [server for server in machine.modes if _stage(board, server) < stage]
 
 
@@ -628,5 +628,5 @@ def _wait(what: str) -> Step:
     return Step(Action.WAIT, f"waiting for {what}")
 
 
-def _named(servers: Iterable[int]) -> str:
+def _names(servers: Iterable[int]) -> str:
     return ", ".join(f"server.{server}" for server in sorted(servers))

@@ -115,13 +115,13 @@ class WorkDir:
                     parent.mkdir(exist_ok=True)
                     parent.chmod(0o755)  # the member's user needs access, whatever the umask
             os.makedirs(path, mode=0o750, exist_ok=True)
-            give_to(path, plan.owner)
+            set_owner(path, plan.owner)
         for name, text in ensemble_files(plan, offers).items():
             write_file(plan.ensemble_dir / name, text.encode(), plan.owner)
         write_file(Path(plan.config_path), to_toml(member_config(plan, offers)).encode(), plan.owner)
         write_file(self.path / "offers.json", json.dumps([asdict(offer) for offer in offers.values()]).encode())
 
-    def put_away(self, plan: Plan) -> Path:
+    def archive(self, plan: Plan) -> Path:
         """Move the work directory and the member's files aside after an undo, and return the directory's new path.
 
         Afterwards no supervisor can start the member, and a new run starts from scratch.
@@ -151,7 +151,7 @@ def open_to_append(path: Path) -> BinaryIO:
     return open(path, "ab", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW, 0o600))
 
 
-def give_to(path: str | Path, owner: tuple[int, int]) -> None:
+def set_owner(path: str | Path, owner: tuple[int, int]) -> None:
     """Change the owner of `path` if we are root. Other users run the member as themselves, and need no change."""
     if os.geteuid() == 0:
         os.chown(path, *owner, follow_symlinks=False)

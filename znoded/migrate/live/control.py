@@ -16,14 +16,14 @@ from znoded.common.feature_level import Level
 from znoded.common.lock_queue import MAX_DELAY_MS
 from znoded.jute.primitives import encode_buffer
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.migrate.checks.behaviour import Behaviour, mismatches, try_port
+from znoded.migrate.checks.behaviour import Behaviour, mismatches, probe_behaviour
 from znoded.migrate.checks.comparison import Comparison, Verdict, verify
 from znoded.migrate.checks.named import Check, Judgement, Problem, judge
 from znoded.migrate.checks.old_ports import WATCH_S, OldPorts
 from znoded.migrate.checks.probe import Prober
 from znoded.migrate.checks.rehearsal import Result, judge_rehearsal
-from znoded.migrate.checks.survey import Report, Survey, Surveyed
-from znoded.migrate.checks.whereabouts import stragglers_of
+from znoded.migrate.checks.session_locator import stragglers_of
+from znoded.migrate.checks.survey import Report, Survey, SurveyResult
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot
 from znoded.migrate.files.exporter import export_report, why_not_exportable
@@ -45,7 +45,7 @@ from znoded.zab_raft.replica.replica import Replica
 log = Logger()
 
 #: How long a step waits for its command to take effect, and the polling interval.
-TIMEOUT_S, LOOK_S = 20.0, 0.01
+TIMEOUT_S, POLL_S = 20.0, 0.01
 #: The leader's digest check interval. It grows with the tree, since a large digest occupies a thread for seconds.
 DIGEST_CHECK_S, DIGEST_ZNODES_PER_S = 30.0, 3_000
 _OPERATOR = Viewer((SUPER,))
@@ -146,7 +146,7 @@ class Control:
         """Return the phase, the next step and its blockers. `viewer` is None for a caller without client access."""
         if not self._availability.serving:
             raise StepRefused("the member is starting or stopping, or waits for the other members of its cluster")
-        surveyed = None if self._tree.migration is None else await self._survey.look()
+        surveyed = None if self._tree.migration is None else await self._survey.run()
         status = status_of(self._tree, surveyed, self._follower is not None, waive)
         if surveyed is None:
             return status
@@ -154,39 +154,39 @@ class Control:
             clients = await self._ports.clients_at(surveyed.serving)
             status.stragglers = stragglers_of(self._tree, surveyed.strays, clients, surveyed.servers, viewer)
         if status.step == "cutover":
-            problems = (await self._verifications.next()).problems + self._rehearsed(surveyed.reports).problems
+            problems = (await self._verifications.next()).problems + self._judge_reports(surveyed.reports).problems
             hidden = "the verification found problems; a caller who has logged in is told which"
             status.add(problems if viewer else {Problem(each.check, hidden): 0 for each in problems}, waive)
         return status
 
     async def verify(self) -> Verdict:
         """Compare the cluster's data and settings with ZooKeeper's, and return the problems found."""
-        migration = await self._current(Phase.FOLLOWING)
+        migration = await self._require_phase(Phase.FOLLOWING)
         if not migration.has_whole_tree:
             raise StepRefused("the cluster does not have ZooKeeper's tree yet; znoded migrate status says why")
         self._comparison.end_back_off()
-        verdict, surveyed = await self._verifications.next(), await self._survey.look()
+        verdict, surveyed = await self._verifications.next(), await self._survey.run()
         clients = await self._ports.clients_at(surveyed.serving)
         hosts = surveyed.client_hosts | {session: host_of(address) for session, (address, _) in clients.items()}
         # after the survey, which would count the sessions that this opens
         servers = await self._comparison.with_every_server()
-        await self._try_ports(surveyed.serving)
-        problems, notes, figures = self._rehearsed(surveyed.reports, hosts)
+        await self._probe_ports(surveyed.serving)
+        problems, notes, metrics = self._judge_reports(surveyed.reports, hosts)
         problems += (each for each in problems_of(self._tree, surveyed) if each.check is Check.MEMBERS)
         problems, notes = verdict.problems + servers.problems + problems, verdict.notes + servers.notes + notes
-        return replace(verdict, problems=problems, notes=notes, rehearsal=figures)
+        return replace(verdict, problems=problems, notes=notes, rehearsal=metrics)
 
-    async def _try_ports(self, serving: Mapping[str, bool]) -> None:
+    async def _probe_ports(self, serving: Mapping[str, bool]) -> None:
         if self._prober is not None:
-            tries = (try_port(self._prober, *each, self._state.config) for each in serving.items())
-            self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, tries)), strict=True))
+            probes = (probe_behaviour(self._prober, *each, self._state.config) for each in serving.items())
+            self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, probes)), strict=True))
 
-    def shown_to(self, viewer: Viewer | None, answer: dict[str, object]) -> dict[str, object]:
+    def mask_paths(self, viewer: Viewer | None, response: dict[str, object]) -> dict[str, object]:
         """Return a status or verify response with the paths masked that `viewer` could not find by listing."""
-        shown: dict[str, object] = without_hidden_paths(answer, self._tree, viewer)
+        shown: dict[str, object] = without_hidden_paths(response, self._tree, viewer)
         return shown
 
-    def _rehearsed(self, reports: Mapping[int, Report], hosts: Mapping[int, str] | None = None) -> Result:
+    def _judge_reports(self, reports: Mapping[int, Report], hosts: Mapping[int, str] | None = None) -> Result:
         """Collect the members' settings that differ from ZooKeeper's, and the writes that they would have refused."""
         rehearsals = {number: each.rehearsal for number, each in reports.items() if each.rehearsal}
         result = judge_rehearsal(self._tree, rehearsals, hosts or {})
@@ -224,13 +224,13 @@ class Control:
 
     # ---- steps
 
-    async def _pass_checks(self, step: str, waive: Collection[Check], refusal: str) -> tuple[Surveyed, Judgement]:
+    async def _pass_checks(self, step: str, waive: Collection[Check], refusal: str) -> tuple[SurveyResult, Judgement]:
         """Run all checks that guard a step. Raises StepRefused unless each passes or is waived."""
         problems = list((await self._verifications.next()).problems) if step == "cutover" else []
         if step == "discard" and not self._migration.is_up and not await self._ports.has_leader():
             problems.append(Problem(Check.OLD_LEADER, "ZooKeeper has no leader to send its tree; start it first"))
-        surveyed = await self._survey.look()  # last, because its result goes stale fastest
-        problems = [*problems_of(self._tree, surveyed), *self._rehearsed(surveyed.reports).problems, *problems]
+        surveyed = await self._survey.run()  # last, because its result goes stale fastest
+        problems = [*problems_of(self._tree, surveyed), *self._judge_reports(surveyed.reports).problems, *problems]
         judgement = judge((each for each in problems if step in each.check.steps), waive)
         if judgement.failed:
             raise StepRefused(refusal, judgement)
@@ -241,7 +241,7 @@ class Control:
 
         `force` skips the checks. If the link is down, it also skips the marker txn that flushes ZooKeeper's writes.
         """
-        migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
+        migration = await self._require_phase(Phase.FOLLOWING, Phase.DIVERGED)
         generation = migration.generation
         if not migration.has_whole_tree:
             raise StepRefused("the cluster does not have a whole tree of ZooKeeper's; znoded migrate status says why")
@@ -257,8 +257,8 @@ class Control:
         # Without a link, only a forced command takes effect. With a link, forcing skips the final session check.
         is_forced = force or not migration.is_up or Check.SESSIONS in waive
         began_s = self._reactor.seconds()
-        await self._decide(commands.cutover(wall_ms(), generation, is_forced), generation)
-        await self._until(lambda: not self._migration.is_holding)
+        await self._propose_and_wait(commands.cutover(wall_ms(), generation, is_forced), generation)
+        await self._wait_until(lambda: not self._migration.is_holding)
         if self._migration.phase is not Phase.OWN:
             why = "a session left the cluster" if self._migration.is_up else "the link was lost"
             why = "an undo began" if self._migration.board.is_undoing else why
@@ -268,7 +268,7 @@ class Control:
 
     async def retreat(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """Send clients back to ZooKeeper: list its addresses in /zookeeper/config for Curator, and disconnect them."""
-        migration = await self._current(Phase.FOLLOWING)
+        migration = await self._require_phase(Phase.FOLLOWING)
         servers = [server for server in self._ports.servers if server.clients]
         if not servers:
             raise StepRefused(
@@ -282,13 +282,13 @@ class Control:
 
     async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
         """Stop sending clients back to ZooKeeper or, with `discard`, replace the cluster's tree with ZooKeeper's."""
-        migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
+        migration = await self._require_phase(Phase.FOLLOWING, Phase.DIVERGED)
         if discard:
             reloaded_at = migration.generation + 3  # at the earliest: after the discard, LINK and LINK_UP
-            answer = await self._checked_decision("discard", waive, Command.MIGRATION_DISCARD, Phase.FOLLOWING)
+            response = await self._run_step("discard", waive, Command.MIGRATION_DISCARD, Phase.FOLLOWING)
             if self._migration.has_whole_tree and self._generation < reloaded_at:
                 raise StepRefused("the cluster changed meanwhile and has kept its tree; try again")
-            return answer
+            return response
         if migration.phase is Phase.DIVERGED:
             raise StepRefused("the cluster has diverged; --discard drops the writes that only the cluster has")
         await self._show_config(migration, None)
@@ -296,12 +296,12 @@ class Control:
 
     async def finish(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """End the migration after the cutover, which also stops the monitoring of the old servers."""
-        await self._current(Phase.OWN)
-        return await self._checked_decision("finish", waive, Command.MIGRATION_FINISH, None)
+        await self._require_phase(Phase.OWN)
+        return await self._run_step("finish", waive, Command.MIGRATION_FINISH, None)
 
     async def freeze(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """Stop writes for an export to ZooKeeper, once all lock-delays have expired. May be repeated while frozen."""
-        await self._caught_up()
+        await self._catch_up()
         tree = self._tree
         if self._phase not in (None, Phase.OWN, Phase.FROZEN):
             raise StepRefused(
@@ -316,13 +316,13 @@ class Control:
             _, judgement = await self._pass_checks("freeze", waive, "the cluster cannot be frozen yet")
         if self._phase is not Phase.FROZEN:
             try:
-                await self._until(lambda: not tree.kept, MAX_DELAY_MS / 1000 + TIMEOUT_S)
+                await self._wait_until(lambda: not tree.kept, MAX_DELAY_MS / 1000 + TIMEOUT_S)
             except OutcomeUnknown:
                 raise StepRefused(f"lock-delays keep {len(tree.kept)} locks; try again") from None
             generation, term = tree.migration.generation if tree.migration else 0, tree.term
             self._propose(commands.begin(wall_ms(), Phase.FROZEN, term, generation))
-            await self._until(lambda: self._generation != generation or bool(tree.kept) or tree.term != term)
-            await self._caught_up()
+            await self._wait_until(lambda: self._generation != generation or bool(tree.kept) or tree.term != term)
+            await self._catch_up()
         self._require(Phase.FROZEN, "the cluster changed meanwhile and is not frozen; try again")
         zxid, report = tree.zxid, await self._offload(partial(export_report, copy_of(tree)))
         sizes = {"znodes": len(tree.nodes), "sessions": len(tree.sessions)}
@@ -340,9 +340,9 @@ class Control:
 
     async def thaw(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """Resume writes after `freeze`. The operator must be sure that no ZooKeeper has served the exported data."""
-        migration = await self._current(Phase.FROZEN)
+        migration = await self._require_phase(Phase.FROZEN)
         outcome = None if migration.was_finished else Phase.OWN
-        return await self._checked_decision("thaw", waive, Command.MIGRATION_THAW, outcome) | {"zxid": self._tree.zxid}
+        return await self._run_step("thaw", waive, Command.MIGRATION_THAW, outcome) | {"zxid": self._tree.zxid}
 
     # ---- reading the state and proposing commands
 
@@ -368,61 +368,59 @@ class Control:
         if self._phase is not phase:
             raise StepRefused(otherwise)
 
-    async def _current(self, *phases: Phase) -> Migration:
+    async def _require_phase(self, *phases: Phase) -> Migration:
         """Catch up with the log and return the migration's state. Raises StepRefused unless it is in `phases`."""
-        await self._caught_up()
+        await self._catch_up()
         if self._migration.phase not in phases:
             expected = " or ".join(phase.name.lower() for phase in phases)
             raise StepRefused(f"the cluster is in phase {self._phase_name}, and this step is for phase {expected}")
         return self._migration
 
-    async def _caught_up(self) -> None:
+    async def _catch_up(self) -> None:
         """Wait until this member has applied every committed entry. Raises StepRefused if it reaches no leader."""
-        replica, answers = self._replica, list[bool]()
+        replica, results = self._replica, list[bool]()
         if self._availability.serving and replica.standalone:
             return
         if self._availability.serving:
-            replica.confirm_reads(answers.append)
+            replica.confirm_reads(results.append)
             try:
-                await self._until(lambda: bool(answers))
+                await self._wait_until(lambda: bool(results))
             except OutcomeUnknown:
-                answers.append(False)
-        if True not in answers:
+                results.append(False)
+        if True not in results:
             raise StepRefused("the cluster has no leader, or this member does not reach it; nothing was done")
 
     async def _show_config(self, migration: Migration, text: bytes | None) -> None:
         """Publish `text` as /zookeeper/config, or restore the cluster's own text if it is None."""
         generation = migration.generation
         self._propose(commands.decision(wall_ms(), Command.SHOW_CONFIG, generation, encode_buffer(text)))
-        await self._until(lambda: self._generation != generation)
+        await self._wait_until(lambda: self._generation != generation)
         if (self._migration.own_config is None) != (text is None):
             raise StepRefused("the cluster changed meanwhile; try again")
 
-    async def _checked_decision(
-        self, step: str, waive: Collection[Check], op: int, outcome: Phase | None
-    ) -> dict[str, object]:
+    async def _run_step(self, step: str, waive: Collection[Check], op: int, outcome: Phase | None) -> dict[str, object]:
         """Run the checks for `step`, propose `op`, and raise StepRefused unless the phase is then `outcome`.
 
         The command has no effect if the phase or the link changes during the checks.
         """
         generation = self._generation
         _, judgement = await self._pass_checks(step, waive, f"the cluster cannot {step} yet")
-        await self._decide(commands.decision(wall_ms(), op, generation), generation)
+        await self._propose_and_wait(commands.decision(wall_ms(), op, generation), generation)
         self._require(outcome, "the cluster changed meanwhile; see znoded migrate status, and try again")
         return {"waived_checks": judgement.waived}
 
-    async def _decide(self, command: bytes, generation: int) -> None:
+    async def _propose_and_wait(self, command: bytes, generation: int) -> None:
         """Propose `command`, and wait until it has taken effect or another change has made it stale."""
         self._propose(command)
-        await self._until(lambda: self._tree.migration is None or self._generation != generation)
+        await self._wait_until(lambda: self._tree.migration is None or self._generation != generation)
 
     def _propose(self, command: bytes) -> None:
         if not self._replica.propose([command]):
             raise StepRefused("the log takes no writes: the disk is full, or the member stops")
 
-    async def _until(self, condition: Callable[[], bool], timeout_s: float = TIMEOUT_S) -> None:
+    async def _wait_until(self, condition: Callable[[], bool], timeout_s: float = TIMEOUT_S) -> None:
         deadline_s = self._reactor.seconds() + timeout_s
         while not condition():
             if self._reactor.seconds() > deadline_s:
                 raise OutcomeUnknown(f"no outcome within {timeout_s:.0f} s; znoded migrate status shows the phase")
-            await deferLater(self._reactor, LOOK_S)
+            await deferLater(self._reactor, POLL_S)

@@ -39,36 +39,36 @@ class Conversation(Protocol):
         self._dialogue, self._age_ms = dialogue, 0
         self._timer = Periodic(reactor, self._tick)
         self._timer.start(TICK_MS / 1000, now=False)
-        self._dialling = connect(address, self).addErrback(self._failed)
+        self._dialling = connect(address, self).addErrback(self._dial_failed)
 
     def connectionMade(self) -> None:
         self._dialogue.opened()
-        self._settle()
+        self._flush()
 
     def dataReceived(self, data: bytes) -> None:
         self._dialogue.received(data)
-        self._settle()
+        self._flush()
 
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
         self._end("it closed the connection")
 
-    def _failed(self, failure: Failure) -> None:
+    def _dial_failed(self, failure: Failure) -> None:
         self._end(REFUSED if failure.check(ConnectionRefusedError) else failure.getErrorMessage().rstrip("."))
 
     def _tick(self) -> None:
         self._age_ms += TICK_MS
         if self.transport is not None:
             self._dialogue.tick(TICK_MS, SILENCE_MS)
-            self._settle()
+            self._flush()
         elif self._age_ms >= CONNECT_MS:
             self._end("it does not answer")
             self._dialling.cancel()
 
     def _end(self, problem: str) -> None:
         self._dialogue.end(problem)
-        self._settle()
+        self._flush()
 
-    def _settle(self) -> None:
+    def _flush(self) -> None:
         """Send the dialogue's output or, if it has ended, close the connection and fire `ended`."""
         if not self._dialogue.has_ended:
             if (output := self._dialogue.take_output()) and self.transport is not None:

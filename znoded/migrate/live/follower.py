@@ -31,7 +31,7 @@ from znoded.net.tls.contexts import explained
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.tree.commands import Command, with_time
-from znoded.tree.migration.commands import LINK_COUNT_BITS, of_link
+from znoded.tree.migration.commands import LINK_COUNT_BITS, link_command
 from znoded.tree.migration.state import ELSEWHERE, Phase
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.replica import Replica
@@ -47,7 +47,7 @@ TICK_MS = 50
 #: The delay before redialling an address. The longer delay applies after the cutover, when no client needs the link.
 REDIAL_MS, WATCH_REDIAL_MS = 200, 2_000
 #: The longest reconnect backoff, and the uptime after which a link resets it. Syncs are costly for ZooKeeper's leader.
-BACKOFF_MS_MOST = 10_000
+MAX_BACKOFF_MS = 10_000
 NONCE_BYTES = 24
 _REFUSED = "connection refused"
 
@@ -68,7 +68,7 @@ class _Connection(Protocol):
     def dataReceived(self, data: bytes) -> None:
         if self.link is not None:
             self.link.received(data)
-            self._follower.settle(self)
+            self._follower.flush(self)
 
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
         why = (
@@ -77,7 +77,7 @@ class _Connection(Protocol):
             else explained(reason.value or ConnectionDone())
         )
         if self.link is not None:
-            self._follower.doubt_max_buffer(self.link.largest_unanswered_bytes)
+            self._follower.lower_max_buffer(self.link.largest_unanswered_bytes)
         self._follower.close(self, why)
 
 
@@ -110,8 +110,8 @@ class Follower:
         self._current: _Connection | None = None
         self._problems: dict[str, str] = {}
         self._redial_at_ms: dict[str, int] = {}
-        self._backoff_ms = Backoff(TICK_MS, BACKOFF_MS_MOST)
-        self._now_ms = self._paused_until_ms = self._heard_since_ms = self._touched_at_ms = 0
+        self._backoff_ms = Backoff(TICK_MS, MAX_BACKOFF_MS)
+        self._now_ms = self._paused_until_ms = self._active_since_ms = self._touched_at_ms = 0
         self._silence_ms = ensemble.tick_ms
         self._numbers = count(1)
         self._ended_link = 0
@@ -140,9 +140,9 @@ class Follower:
     @property
     def problem(self) -> str:
         """A message that says why the latest connection attempts failed; empty if none did."""
-        telling = [f"{address}: {why}" for address, why in sorted(self._problems.items()) if why != _REFUSED]
-        if telling or not self._problems:
-            return "; ".join(telling)
+        errors = [f"{address}: {why}" for address, why in sorted(self._problems.items()) if why != _REFUSED]
+        if errors or not self._problems:
+            return "; ".join(errors)
         return f"no quorum port is open ({', '.join(sorted(self._problems))}): ZooKeeper is down or has no leader"
 
     # ---- Host
@@ -158,14 +158,14 @@ class Follower:
     def propose(self, commands: list[bytes]) -> bool:
         return self._replica.propose(with_time(commands, wall_ms()))
 
-    def take_heard(self) -> Iterable[tuple[int, int]]:
+    def take_active_sessions(self) -> Iterable[tuple[int, int]]:
         """Return (id, timeout in ms) of the sessions active since the last call, and update the link's idle timeout.
 
         Skips sessions that may be connected elsewhere: when the cluster resets their timeout, that is no sign of life.
         """
         state = self._state
         ensemble = self.ensemble
-        since_ms, self._heard_since_ms = self._heard_since_ms, state.monotonic_ms()
+        since_ms, self._active_since_ms = self._active_since_ms, state.monotonic_ms()
         self._touched_at_ms = self._now_ms
         here = [session for session in state.tree.sessions.values() if session.sequence != ELSEWHERE]
         longest_ms = ensemble.sync_ticks * ensemble.tick_ms
@@ -175,11 +175,11 @@ class Follower:
         return [(live.session_id, live.timeout_ms) for live in tracked if live and live.silent_since_ms >= since_ms]
 
     def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
-        self._offload(job).addCallbacks(then, lambda failure: then(failure.value)).addCallback(self._offloaded)
+        self._offload(job).addCallbacks(then, lambda failure: then(failure.value)).addCallback(self._on_job_done)
 
-    def _offloaded(self, _result: None) -> None:
+    def _on_job_done(self, _result: None) -> None:
         if self._current is not None:
-            self.settle(self._current)
+            self.flush(self._current)
 
     # ---- LinkListener
 
@@ -204,7 +204,7 @@ class Follower:
         for connection in list(self._connections.values()):
             if connection.link is not None:
                 connection.link.applied()
-                self.settle(connection)
+                self.flush(connection)
 
     # ---- connections
 
@@ -223,9 +223,9 @@ class Follower:
             wants_snapshot=self._wants_snapshot,
         )
         connection.link.opened()
-        self.settle(connection)
+        self.flush(connection)
 
-    def settle(self, connection: _Connection) -> None:
+    def flush(self, connection: _Connection) -> None:
         """Send the link's output and react to its stage. Call this after every call into the connection's link."""
         link, transport = connection.link, connection.transport
         if link is None or transport is None:
@@ -245,7 +245,7 @@ class Follower:
             self._problems.clear()
             log.info("migration: linked to ZooKeeper's leader {at}, epoch {epoch}", at=self.address, epoch=link.epoch)
 
-    def doubt_max_buffer(self, unanswered_bytes: int) -> None:
+    def lower_max_buffer(self, unanswered_bytes: int) -> None:
         """Lower the assumed `jute.maxbuffer` if the link closed while a very large request was in flight.
 
         ZooKeeper closes the link at twice its `jute.maxbuffer`, and the client would retry that request forever.
@@ -264,7 +264,7 @@ class Follower:
         link, connection.link = connection.link, None
         if self._connections.get(connection.address) is connection:
             del self._connections[connection.address]
-            self._closed(connection, problem)
+            self._schedule_redial(connection, problem)
         if link is not None:
             link.end(problem)
             self._wants_snapshot = link.wants_snapshot if link.epoch else self._wants_snapshot
@@ -274,7 +274,7 @@ class Follower:
         elif connection.dialling is not None:
             connection.dialling.cancel()
 
-    def _closed(self, connection: _Connection, problem: str) -> None:
+    def _schedule_redial(self, connection: _Connection, problem: str) -> None:
         address, migration = connection.address, self.tree.migration
         is_watching = migration is None or migration.phase is Phase.OWN
         self._redial_at_ms[address] = self._now_ms + (WATCH_REDIAL_MS if is_watching else REDIAL_MS)
@@ -285,7 +285,7 @@ class Follower:
             self._problems[address] = problem
         if connection is self._current:
             self._current = None
-            has_lasted = connection.synced_ms is not None and self._now_ms - connection.synced_ms > BACKOFF_MS_MOST
+            has_lasted = connection.synced_ms is not None and self._now_ms - connection.synced_ms > MAX_BACKOFF_MS
             if has_lasted:
                 self._backoff_ms.reset()
             self._paused_until_ms = self._now_ms + (0 if has_lasted else int(self._backoff_ms.next()))
@@ -334,14 +334,14 @@ class Follower:
         for connection in list(self._connections.values()):
             if connection.link is not None:
                 connection.link.tick(TICK_MS, self._silence_ms)
-                self.settle(connection)
+                self.flush(connection)
         if migration.link not in (0, self._ended_link, self.link and self.link.id):
             if migration.phase is Phase.FOLLOWING:
                 self._listener.drop_clients()  # without waiting for the log, whose disk may be full
-            if self.propose([of_link(Command.LINK_DOWN, migration.link)]):
+            if self.propose([link_command(Command.LINK_DOWN, migration.link)]):
                 self._ended_link = migration.link
         if self._may_link and self._now_ms >= self._paused_until_ms:
-            self._heard_since_ms = self._state.monotonic_ms()
+            self._active_since_ms = self._state.monotonic_ms()
             servers = (*self.ensemble.servers, *decode_servers(migration.servers))
             for address in dict.fromkeys(server.peer for server in servers if not server.is_observer):
                 is_due = self._now_ms >= self._redial_at_ms.get(address, 0)

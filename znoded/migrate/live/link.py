@@ -19,13 +19,13 @@ from typing import Protocol
 
 from znoded.access.sasl import DigestMd5Client, SaslFailure
 from znoded.config.old_ensemble import OldEnsemble, OldServer
-from znoded.config.schema import CELL_COMMAND_BYTES_MOST
+from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, NULL, JuteError, Reader, encode_buffer
 from znoded.jute.txns import TXN_HEADER, Failed, SetData, Txn, decode_txn
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.live.old_servers import decode_servers, encode_servers, merged, servers_in
+from znoded.migrate.live.old_servers import decode_servers, encode_servers, merge_servers, parse_servers
 from znoded.migrate.live.packets import (
     Kind,
     Packet,
@@ -41,7 +41,7 @@ from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES, Command
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands
 from znoded.tree.migration.apply import follows
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 from znoded.tree.migration.pieces import PIECE_BYTES
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.tree import Tree
@@ -49,13 +49,13 @@ from znoded.tree.tree import Tree
 #: Added to the member's number to form the observer's server id, which no real ensemble uses.
 OBSERVER_ID = 0x7A6E << 32
 #: The link stops proposing while this many bytes are proposed but not yet applied.
-PROPOSED_BYTES = 4 << 20
+MAX_PROPOSED_BYTES = 4 << 20
 #: Limits on txns not yet proposed, and on requests in flight to ZooKeeper. Exceeding either ends the link.
 BACKLOG_BYTES_LIMIT = 512 << 20
 PENDING_BYTES_LIMIT = 256 << 20
-OWNER_QUESTIONS_LIMIT = 10_000
+MAX_OWNER_QUERIES = 10_000
 #: The largest command that fits a frame between members. A snapshot piece may hold other znodes besides a large one.
-COMMAND_BYTES_MOST = CELL_COMMAND_BYTES_MOST + PIECE_BYTES
+MAX_LINK_COMMAND_BYTES = MAX_CLUSTER_COMMAND_BYTES + PIECE_BYTES
 SASL_URI = b"zookeeper-quorum/zk-quorum-sasl-md5"
 
 _PROTOCOL_VERSION = 0x10000
@@ -65,8 +65,8 @@ _TOUCH = struct.Struct(">qi")
 _REVALIDATED = struct.Struct(">q?")
 _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
 #: Sent as the last zxid, this makes every ZooKeeper release answer with a snapshot.
-_NOTHING = -1
-_FOREIGN = Asked()
+_NO_ZXID = -1
+_FOREIGN = TxnRequest()
 #: The cxid of `check_moved` requests. It is negative, so their txns do not count as writes of ZooKeeper's own clients.
 _OWNER_CXID = -(1 << 31)
 
@@ -84,7 +84,7 @@ class Host(Protocol):
     def propose(self, commands: list[bytes]) -> bool:
         """Propose commands to Raft. Return False if the log accepts no writes."""
 
-    def take_heard(self) -> Iterable[tuple[int, int]]:
+    def take_active_sessions(self) -> Iterable[tuple[int, int]]:
         """Return (id, timeout in ms) of each session whose client has contacted the cluster since the last call."""
 
     def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
@@ -107,7 +107,7 @@ class _Pending:
     session: int
     attach: int
     sequence: int
-    asked: Asked
+    txn_request: TxnRequest
     size_bytes: int
     since_ms: int
 
@@ -151,7 +151,7 @@ class Link:
         self._reader = PacketReader(has_sasl=ensemble.login is not None)
         self._output: list[bytes] = []
         self._abilities = Abilities(ensemble.max_buffer_bytes)
-        self._owner_questions: deque[tuple[int, Callable[[bool], None]]] = deque()
+        self._owner_queries: deque[tuple[int, Callable[[bool], None]]] = deque()
         self._sync: Packet | None = None
         self._has_acknowledged = False
         self._proposals: dict[int, bytes] = {}
@@ -162,7 +162,7 @@ class Link:
         self._pending: dict[int, _Pending] = {}
         self._pending_bytes = 0
         self._revalidating: deque[_Pending | None] = deque()
-        self._now_ms = self._heard_ms = 0
+        self._now_ms = self._last_input_ms = 0
 
     @property
     def backlog(self) -> int:
@@ -176,7 +176,7 @@ class Link:
     @property
     def largest_unanswered_bytes(self) -> int:
         """The size of the largest request in flight to ZooKeeper, or 0 if there is none."""
-        sent = (each.size_bytes for each in self._pending.values() if not each.asked.is_placeholder)
+        sent = (each.size_bytes for each in self._pending.values() if not each.txn_request.is_placeholder)
         return max(sent, default=0)
 
     @property
@@ -203,7 +203,7 @@ class Link:
             self._greet()
 
     def received(self, data: bytes) -> None:
-        self._heard_ms = self._now_ms
+        self._last_input_ms = self._now_ms
         try:
             for packet in self._reader.feed(data):
                 if self.stage is Stage.ENDED:
@@ -211,7 +211,7 @@ class Link:
                 if isinstance(packet, SaslPacket):
                     self._log_in(packet)
                 else:
-                    self._take(packet)
+                    self._handle_packet(packet)
         except (ProtocolError, JuteError) as error:
             self.end(f"protocol error: {error}")
         except SaslFailure as error:
@@ -223,7 +223,7 @@ class Link:
         self._now_ms += elapsed_ms
         ensemble, oldest = self._ensemble, next(iter(self._pending.values()), None)
         limit_ms = silence_ms if self.stage is Stage.UP else ensemble.init_ticks * ensemble.tick_ms
-        if self._now_ms - self._heard_ms > limit_ms:
+        if self._now_ms - self._last_input_ms > limit_ms:
             self.end(f"ZooKeeper was silent for {limit_ms} ms")
         elif oldest and self._now_ms - oldest.since_ms > (ensemble.init_ticks + ensemble.sync_ticks) * ensemble.tick_ms:
             self.end(f"ZooKeeper has not answered a write for {self._now_ms - oldest.since_ms} ms")
@@ -244,23 +244,25 @@ class Link:
         request = to_request(op, command[record_at:], self._abilities)
         # Derived from the log index, so it cannot collide with a cxid of an earlier link, whose txn may still arrive.
         cxid = -1 - index % (1 << 31)
-        pending = self._pending[cxid] = _Pending(session, attach, sequence, request.asked, len(command), self._now_ms)
+        pending = self._pending[cxid] = _Pending(
+            session, attach, sequence, request.txn_request, len(command), self._now_ms
+        )
         self._pending_bytes += len(command)
-        if op == ATTACH and not request.asked.error:
-            self._revalidate(session, INT.unpack(request.asked.detail)[0], pending)
+        if op == ATTACH and not request.txn_request.error:
+            self._revalidate(session, INT.unpack(request.txn_request.detail)[0], pending)
         data = _REQUEST.pack(session, cxid, request.op) + request.record
         self._output.append(encode_packet(Kind.REQUEST, -1, data, command[HEAD_BYTES:record_at] or INT.pack(0)))
         if self._pending_bytes > PENDING_BYTES_LIMIT:
             self.end(f"more than {PENDING_BYTES_LIMIT} bytes of writes wait for ZooKeeper")
 
-    def ask_owner(self, session: int, then: Callable[[bool], None]) -> None:
+    def check_moved(self, session: int, then: Callable[[bool], None]) -> None:
         """Ask ZooKeeper whether a session has moved from this link to another server, and call `then(has_moved)`.
 
         The query is a no-op write, which fails with SESSION_MOVED in that case. It does not keep the session alive.
         `then` may never be called.
         """
-        if self.stage is Stage.UP and len(self._owner_questions) < OWNER_QUESTIONS_LIMIT:
-            self._owner_questions.append((session, then))
+        if self.stage is Stage.UP and len(self._owner_queries) < MAX_OWNER_QUERIES:
+            self._owner_queries.append((session, then))
             data = _REQUEST.pack(session, _OWNER_CXID, Op.MULTI) + PLACEHOLDER
             self._output.append(encode_packet(Kind.REQUEST, -1, data, INT.pack(0)))
 
@@ -282,50 +284,50 @@ class Link:
         info = _OBSERVER_INFO.pack(OBSERVER_ID + self._member, _PROTOCOL_VERSION, 0)
         self._output.append(encode_packet(Kind.OBSERVERINFO, 0, info))
 
-    def _take(self, packet: Packet) -> None:
+    def _handle_packet(self, packet: Packet) -> None:
         kind = packet.kind
         if self.stage is Stage.GREETING:
-            self._leader_info(packet)
+            self._on_leader_info(packet)
         elif self._sync is None:
             self._begin_sync(packet)
         elif kind is Kind.INFORM:
-            self._committed(packet.data or b"")
+            self._on_commit(packet.data or b"")
         elif kind is Kind.PING:
             self.touch(packet.zxid)
         elif kind is Kind.INFORMANDACTIVATE:
-            self._committed((packet.data or b"")[LONG.size :])
+            self._on_commit((packet.data or b"")[LONG.size :])
         elif kind is Kind.PROPOSAL:
             self._proposals[packet.zxid] = packet.data or b""
             self._count_backlog(len(packet.data or b""))
         elif kind in (Kind.COMMIT, Kind.COMMITANDACTIVATE) and packet.zxid in self._proposals:
             self._backlog_bytes -= len(self._proposals[packet.zxid])
-            self._committed(self._proposals.pop(packet.zxid))
+            self._on_commit(self._proposals.pop(packet.zxid))
         elif kind is Kind.REVALIDATE:
-            self._revalidated(*Reader(packet.data or b"").unpack(_REVALIDATED))
+            self._on_revalidate(*Reader(packet.data or b"").unpack(_REVALIDATED))
         elif kind is Kind.NEWLEADER and not self._has_acknowledged:
             self._abilities = self._abilities._replace(has_extended_types=packet.data is not None)
-            self.servers = servers_in(packet.data or b"")
+            self.servers = parse_servers(packet.data or b"")
             self._has_acknowledged = True
             self._output.append(encode_packet(Kind.ACK, self.epoch << EPOCH_SHIFT))
         elif kind is Kind.UPTODATE and self.stage is Stage.SYNC and self._has_acknowledged:
             self._output.append(encode_packet(Kind.ACK, self.epoch << EPOCH_SHIFT))
-            self._up_to_date(self._sync)
+            self._on_up_to_date(self._sync)
         elif kind not in (Kind.COMMIT, Kind.COMMITANDACTIVATE):
             raise ProtocolError(f"an unexpected {kind.name}")
 
-    def _leader_info(self, packet: Packet) -> None:
+    def _on_leader_info(self, packet: Packet) -> None:
         if packet.kind is not Kind.LEADERINFO:
             raise ProtocolError(f"{packet.kind.name} in place of LEADERINFO")
-        epoch, least = packet.zxid >> EPOCH_SHIFT, self._migration.epoch
-        if epoch < least:
+        epoch, min_epoch = packet.zxid >> EPOCH_SHIFT, self._migration.epoch
+        if epoch < min_epoch:
             self.end(
-                f"its epoch {epoch} is below the cluster's {least}: it is a former leader, another ensemble, or one "
-                "that was not started from the cluster's export"
+                f"its epoch {epoch} is below the cluster's {min_epoch}: it is a former leader, another ensemble, "
+                "or one that was not started from the cluster's export"
             )
             return
         self.stage, self.epoch = Stage.SYNC, epoch
         needs_all = self.wants_snapshot or not self._migration.has_whole_tree
-        self._output.append(encode_packet(Kind.ACKEPOCH, _NOTHING if needs_all else self._offered, NULL))
+        self._output.append(encode_packet(Kind.ACKEPOCH, _NO_ZXID if needs_all else self._offered, NULL))
 
     def _begin_sync(self, packet: Packet) -> None:
         migration = self._migration
@@ -343,24 +345,24 @@ class Link:
         else:
             self._diverge(f"its leader of epoch {self.epoch} ends at zxid {packet.zxid:#x}")
 
-    def _up_to_date(self, sync: Packet) -> None:
+    def _on_up_to_date(self, sync: Packet) -> None:
         migration, staged, self._staged = self._migration, self._staged, []
         self.stage, self._sync = Stage.COMPARING, sync._replace(snapshot=())
         self._backlog_bytes = sum(map(len, self._proposals.values()))
         dump = Dump(sync.snapshot, sync.zxid, staged)
         if sync.kind is Kind.DIFF:
-            self._go_up([self._command(txn) for txn in staged], Resync(0))
+            self._finish_sync([self._command(txn) for txn in staged], Resync(0))
         elif self._take_dump is not None:
             self._take_dump(dump)
             self.end("")
         elif migration.phase is Phase.OWN:
-            self._host.offload(partial(count_strays, dump, self._offered), self._compared)
+            self._host.offload(partial(count_strays, dump, self._offered), self._on_compared)
         else:
             ours = copy_of(self._host.tree)
             job = partial(resync, dump, ours, self._offered, migration.is_loading)
-            self._host.offload(job, self._compared)
+            self._host.offload(job, self._on_compared)
 
-    def _compared(self, result: Resync | Exception) -> None:
+    def _on_compared(self, result: Resync | Exception) -> None:
         """Handle the result of comparing the leader's snapshot with the cluster's tree."""
         if self.stage is not Stage.COMPARING:
             return
@@ -374,18 +376,20 @@ class Link:
         else:
             # Before a leader's first write, its snapshot has a zxid of the previous epoch, or none at all.
             result = result._replace(zxid=max(result.zxid, self.epoch << EPOCH_SHIFT))
-            self._go_up([commands.of_link(Command.LINK_LOAD, self.id, piece) for piece in result.pieces], result)
+            self._finish_sync(
+                [commands.link_command(Command.LINK_LOAD, self.id, piece) for piece in result.pieces], result
+            )
             self._propose()
 
-    def _go_up(self, catching_up: list[bytes], result: Resync) -> None:
+    def _finish_sync(self, catching_up: list[bytes], result: Resync) -> None:
         """Finish the sync: queue LINK, the catch-up commands, LINK_UP, and then the txns received meanwhile."""
         migration, staged, self._staged = self._migration, self._staged, []
-        servers = encode_servers(merged(self._ensemble.servers, self.servers, decode_servers(migration.servers)))
+        servers = encode_servers(merge_servers(self._ensemble.servers, self.servers, decode_servers(migration.servers)))
         synced = commands.SYNCED.pack(self.epoch, result.zxid, result.stray_writes) + encode_buffer(servers)
         self.stage, self.wants_snapshot = Stage.UP, False
-        self._backlog.append(commands.of_link(Command.LINK, self.id, generation=self._generation))
+        self._backlog.append(commands.link_command(Command.LINK, self.id, generation=self._generation))
         self._backlog += catching_up
-        self._backlog.append(commands.of_link(Command.LINK_UP, self.id, synced))
+        self._backlog.append(commands.link_command(Command.LINK_UP, self.id, synced))
         self._backlog += map(self._command, staged)
         self._backlog_bytes = sum(map(len, self._backlog))
         self._backlog_limit_bytes += sum(map(len, catching_up))  # a large snapshot does not count as lag
@@ -403,7 +407,7 @@ class Link:
 
     # ---- txns and sessions
 
-    def _committed(self, txn: bytes) -> None:
+    def _on_commit(self, txn: bytes) -> None:
         decoded = decode_txn(txn)  # decode it fully, because every member must be able to apply it
         zxid = decoded.zxid
         if zxid <= self.received_zxid:
@@ -421,12 +425,12 @@ class Link:
         self._count_backlog(len(txn))
 
     def _learn_from(self, txn: Txn) -> None:
-        questions = self._owner_questions
-        if txn.cxid == _OWNER_CXID and questions and questions[0][0] == txn.session:
+        queries = self._owner_queries
+        if txn.cxid == _OWNER_CXID and queries and queries[0][0] == txn.session:
             errors = [change.error for change in txn.changes if type(change) is Failed]
-            questions.popleft()[1](ErrorCode.SESSION_MOVED in errors)
+            queries.popleft()[1](ErrorCode.SESSION_MOVED in errors)
         elif txn.op == Op.RECONFIG and type(change := txn.changes[0]) is SetData:
-            self.servers = merged(servers_in(change.data or b""), self.servers)
+            self.servers = merge_servers(parse_servers(change.data or b""), self.servers)
 
     def _count_backlog(self, added_bytes: int) -> None:
         self._backlog_bytes += added_bytes
@@ -441,18 +445,18 @@ class Link:
             return commands.legacy_txn(self.id, 0, 0, 0, _FOREIGN, txn)
         del self._pending[cxid]
         self._pending_bytes -= pending.size_bytes
-        return commands.legacy_txn(self.id, session, pending.attach, pending.sequence, pending.asked, txn)
+        return commands.legacy_txn(self.id, session, pending.attach, pending.sequence, pending.txn_request, txn)
 
     def _propose(self) -> None:
-        batch, room_bytes = [], PROPOSED_BYTES - self._host.outstanding_bytes
-        while self._backlog and room_bytes > 0:
-            if len(self._backlog[0]) > COMMAND_BYTES_MOST:
+        batch, free_bytes = [], MAX_PROPOSED_BYTES - self._host.outstanding_bytes
+        while self._backlog and free_bytes > 0:
+            if len(self._backlog[0]) > MAX_LINK_COMMAND_BYTES:
                 self.end(
-                    f"it has a znode or txn of more than {CELL_COMMAND_BYTES_MOST} bytes, which a cluster cannot log"
+                    f"it has a znode or txn of more than {MAX_CLUSTER_COMMAND_BYTES} bytes, which a cluster cannot log"
                 )
                 return
             batch.append(self._backlog.popleft())
-            room_bytes -= len(batch[-1])
+            free_bytes -= len(batch[-1])
         self._backlog_bytes -= sum(map(len, batch))
         if batch and not self._host.propose(batch):
             self.end("the cluster's log takes no writes; is the disk full?")
@@ -460,8 +464,8 @@ class Link:
     def touch(self, zxid: int = 0) -> None:
         """Send a PING that lists the active sessions. After the cutover it lists none, so ZooKeeper expires them."""
         if self._has_acknowledged:
-            heard = self._host.take_heard()
-            touches = b"" if self._migration.phase is Phase.OWN else b"".join(_TOUCH.pack(*each) for each in heard)
+            active = self._host.take_active_sessions()
+            touches = b"" if self._migration.phase is Phase.OWN else b"".join(_TOUCH.pack(*each) for each in active)
             self._output.append(encode_packet(Kind.PING, zxid, touches))
 
     def _revalidate(self, session: int, timeout_ms: int, pending: _Pending | None) -> None:
@@ -469,12 +473,12 @@ class Link:
         self._revalidating.append(pending)
         self._output.append(encode_packet(Kind.REVALIDATE, -1, _TOUCH.pack(session, timeout_ms)))
 
-    def _revalidated(self, session: int, is_valid: bool) -> None:
+    def _on_revalidate(self, session: int, is_valid: bool) -> None:
         if not self._revalidating:
             raise ProtocolError(f"an unexpected REVALIDATE of session {session:#x}")
         pending = self._revalidating.popleft()
         if pending is not None and not is_valid:
-            pending.asked = pending.asked._replace(error=ErrorCode.SESSION_EXPIRED)
+            pending.txn_request = pending.txn_request._replace(error=ErrorCode.SESSION_EXPIRED)
 
     @property
     def _migration(self) -> Migration:

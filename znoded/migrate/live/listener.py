@@ -64,9 +64,9 @@ class MigrationListener(TreeObserver):
     def confirm(self, then: Callable[[bool], None]) -> None:
         """Call `then(True)` once all of ZooKeeper's commits so far are applied, or `then(False)` if the link fails."""
         self._collecting.append(then)
-        self._ask()
+        self._send_barrier()
 
-    def _ask(self) -> None:
+    def _send_barrier(self) -> None:
         if self._pending or not self._collecting:
             return
         self._pending, self._collecting = self._collecting, []
@@ -98,9 +98,9 @@ class MigrationListener(TreeObserver):
         if self.follower:
             self.follower.rehearse(txn, change)
 
-    def noted(self, payload: bytes) -> None:
-        for noted in self.notes:
-            noted(payload)
+    def note_received(self, payload: bytes) -> None:
+        for callback in self.notes:
+            callback(payload)
 
     def stray_write(self, link: int, txn: Txn) -> None:
         if self.follower:
@@ -139,7 +139,7 @@ class MigrationListener(TreeObserver):
             passed, self._pending = self._pending, []
             for then in passed:
                 then(True)
-            self._ask()
+            self._send_barrier()
 
     def retreated(self) -> None:
         self._reactor.callLater(RETREAT_S, self._make_clients_reconnect)

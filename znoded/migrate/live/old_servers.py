@@ -16,8 +16,8 @@ from znoded.common.addresses import Address
 from znoded.config.old_ensemble import OldServer
 from znoded.config.zoo_cfg.servers import server_line
 
-SERVERS_MOST = 255
-CLIENT_ADDRESSES_MOST = 16
+MAX_SERVERS = 255
+MAX_CLIENT_ADDRESSES = 16
 
 
 def encode_servers(servers: Iterable[OldServer]) -> bytes:
@@ -29,7 +29,7 @@ def decode_servers(stored: bytes) -> list[OldServer]:
     return [OldServer(number, peer, is_observer, tuple(clients)) for number, peer, is_observer, clients in rows]
 
 
-def servers_in(config_text: bytes) -> list[OldServer]:
+def parse_servers(config_text: bytes) -> list[OldServer]:
     """Parse the `server.N` lines of a /zookeeper/config value, skipping invalid ones."""
     found = []
     for number, line in re.findall(r"^server\.([0-9]{1,18})=(.*)$", config_text.decode(errors="replace"), re.MULTILINE):
@@ -38,14 +38,14 @@ def servers_in(config_text: bytes) -> list[OldServer]:
     return found
 
 
-def merged(*lists: Iterable[OldServer]) -> list[OldServer]:
+def merge_servers(*lists: Iterable[OldServer]) -> list[OldServer]:
     """Merge server lists by server number. Client addresses are combined; for other fields the first list wins."""
     found: dict[int, OldServer] = {}
     for server in (server for servers in lists for server in servers):
         first = found.get(server.number, server)
-        clients = tuple(dict.fromkeys(first.clients + server.clients))[:CLIENT_ADDRESSES_MOST]
+        clients = tuple(dict.fromkeys(first.clients + server.clients))[:MAX_CLIENT_ADDRESSES]
         found[server.number] = replace(first, clients=clients)
-    return sorted(found.values(), key=lambda server: server.number)[:SERVERS_MOST]
+    return sorted(found.values(), key=lambda server: server.number)[:MAX_SERVERS]
 
 
 def retreat_targets(

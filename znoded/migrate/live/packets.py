@@ -12,17 +12,17 @@ from typing import NamedTuple, TypeAlias
 
 from znoded.jute.primitives import INT, LONG, NULL, encode_buffer
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
+from znoded.migrate.files.snapshot import MAX_FIELD_BYTES
 from znoded.migrate.files.state import STORED_STAT
 
 #: The size limit for a snapshot, which is held in memory until the sync ends.
-SNAPSHOT_BYTES_MOST = 8 << 30
+MAX_SNAPSHOT_BYTES = 8 << 30
 SASL_MAGIC = -0xA0DBCAFECAFE1234 % (1 << 64)
 
 _HEAD = struct.Struct(">iq")
 _SASL_HEAD = struct.Struct(">qi")
 _SESSION_BYTES = 12
-_IDENTITIES_MOST = 10_000
+_MAX_IDENTITIES = 10_000
 _SIGNATURE = encode_buffer(b"BenWasHere")
 
 
@@ -81,7 +81,7 @@ def encode_sasl(token: bytes, status: int = 0) -> bytes:
 
 
 #: A parser step that yields whenever it needs more input.
-_Waits: TypeAlias = Generator[None, None, None]
+_ParseStep: TypeAlias = Generator[None, None, None]
 
 
 class PacketReader:
@@ -103,7 +103,7 @@ class PacketReader:
         found, self._found = self._found, []
         return found
 
-    def _packets(self, has_sasl: bool) -> _Waits:
+    def _packets(self, has_sasl: bool) -> _ParseStep:
         while has_sasl:
             yield from self._need(_SASL_HEAD.size)
             magic, status = _SASL_HEAD.unpack(self._take(_SASL_HEAD.size))
@@ -117,7 +117,7 @@ class PacketReader:
             if number not in _KINDS:
                 raise ProtocolError(f"a packet of the unknown type {number}; is this a quorum port, and is TLS set?")
             data = yield from self._bytes()
-            for _ in range(2 * (yield from self._count(_IDENTITIES_MOST))):
+            for _ in range(2 * (yield from self._count(_MAX_IDENTITIES))):
                 yield from self._bytes()
             snapshot = (yield from self._read_snapshot()) if number == Kind.SNAP else ()
             self._found.append(Packet(_KINDS[number], zxid, data, snapshot))
@@ -126,7 +126,7 @@ class PacketReader:
         self._drop_taken()
         chunks: list[bytes] = []
         self._snapshot = chunks
-        yield from self._skip(_SESSION_BYTES * max(0, (yield from self._count(BUFFER_BYTES_MOST // _SESSION_BYTES))))
+        yield from self._skip(_SESSION_BYTES * max(0, (yield from self._count(MAX_FIELD_BYTES // _SESSION_BYTES))))
         for _ in range((yield from self._count())):
             yield from self._skip(LONG.size)
             for _ in range((yield from self._count())):
@@ -159,11 +159,11 @@ class PacketReader:
             position = end
         self._position = position
 
-    def _count(self, most: int = BUFFER_BYTES_MOST) -> Generator[None, None, int]:
+    def _count(self, limit: int = MAX_FIELD_BYTES) -> Generator[None, None, int]:
         """Read a length or an item count, where -1 means null. Raises ProtocolError if it is out of range."""
         yield from self._need(INT.size)
         count: int = INT.unpack(self._take(INT.size))[0]
-        if not -1 <= count <= most:
+        if not -1 <= count <= limit:
             raise ProtocolError(f"{count} is not a valid length")
         return count
 
@@ -174,11 +174,11 @@ class PacketReader:
         yield from self._need(size_bytes)
         return self._take(size_bytes)
 
-    def _skip(self, size_bytes: int) -> _Waits:
+    def _skip(self, size_bytes: int) -> _ParseStep:
         yield from self._need(size_bytes)
         self._position += size_bytes
 
-    def _need(self, size_bytes: int) -> _Waits:
+    def _need(self, size_bytes: int) -> _ParseStep:
         while len(self._buffer) - self._position < size_bytes:
             self._drop_taken()
             yield
@@ -191,7 +191,7 @@ class PacketReader:
         if self._snapshot is not None and self._position:
             self._snapshot.append(bytes(self._buffer[: self._position]))
             self.snapshot_bytes += self._position
-            if self.snapshot_bytes > SNAPSHOT_BYTES_MOST:
-                raise ProtocolError(f"a snapshot of more than {SNAPSHOT_BYTES_MOST} bytes")
+            if self.snapshot_bytes > MAX_SNAPSHOT_BYTES:
+                raise ProtocolError(f"a snapshot of more than {MAX_SNAPSHOT_BYTES} bytes")
         del self._buffer[: self._position]
         self._position = 0

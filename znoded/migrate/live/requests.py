@@ -26,7 +26,7 @@ from znoded.jute.records import (
 )
 from znoded.tree.commands import ATTACH, Command
 from znoded.tree.create import MAX_TTL_MS
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 
 PLACEHOLDER = MultiRequest(((Op.CHECK, CheckRequest(b"/", -1)),)).encode()
 _REQUEST_HEADER_BYTES = 8
@@ -47,7 +47,7 @@ class Request(NamedTuple):
 
     op: int
     record: bytes
-    asked: Asked
+    txn_request: TxnRequest
 
 
 class Abilities(NamedTuple):
@@ -68,7 +68,7 @@ def to_request(op: int, record: bytes, abilities: Abilities) -> Request:
 
 
 def _placeholder(op: int, error: int = 0, detail: bytes = b"") -> Request:
-    return Request(Op.MULTI, PLACEHOLDER, Asked(op, error, True, detail))
+    return Request(Op.MULTI, PLACEHOLDER, TxnRequest(op, error, True, detail))
 
 
 def _request(op: int, record: bytes, abilities: Abilities) -> Request:
@@ -78,19 +78,19 @@ def _request(op: int, record: bytes, abilities: Abilities) -> Request:
     if op in _RECORDS:
         request = _RECORDS[op].decode(reader)
         _check(op, request, abilities)
-        return Request(_for_all_releases(Op(op)), request.encode(), Asked(op))
+        return Request(_portable_op(Op(op)), request.encode(), TxnRequest(op))
     if op == Op.MULTI:
         operations = MultiRequest.decode(reader).ops
         if not operations:
             return _placeholder(op, detail=MULTI_END)
         for each, request in operations:
             _check(each, request, abilities)
-        multi = MultiRequest(tuple((_for_all_releases(each), request) for each, request in operations))
-        return Request(op, multi.encode(), Asked(op, detail=bytes(each == Op.CREATE2 for each, _ in operations)))
+        multi = MultiRequest(tuple((_portable_op(each), request) for each, request in operations))
+        return Request(op, multi.encode(), TxnRequest(op, detail=bytes(each == Op.CREATE2 for each, _ in operations)))
     if op == Op.CREATE_SESSION:
-        return Request(op, encode_int(reader.int()), Asked(op))
+        return Request(op, encode_int(reader.int()), TxnRequest(op))
     if op == Op.CLOSE_SESSION:
-        return Request(op, b"", Asked(op))
+        return Request(op, b"", TxnRequest(op))
     if op == Op.SYNC:
         path = PathRequest.decode(reader).path
         return _placeholder(op, detail=encode_ustring(None if path is None else readable(path)))
@@ -103,7 +103,7 @@ def _request(op: int, record: bytes, abilities: Abilities) -> Request:
     raise Refused(ErrorCode.RECONFIG_DISABLED if op == Op.RECONFIG else ErrorCode.UNIMPLEMENTED)
 
 
-def _for_all_releases(op: Op) -> Op:
+def _portable_op(op: Op) -> Op:
     """Replace create2, which ZooKeeper 3.4 lacks, with create. The two differ only in their reply."""
     return Op.CREATE if op == Op.CREATE2 else op
 

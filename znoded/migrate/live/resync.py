@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from znoded.jute.txns import decode_txn
 from znoded.migrate.checks.differences import Difference, Kind, differences
-from znoded.migrate.errors import MigrationError, shown
+from znoded.migrate.errors import MigrationError, quote_path
 from znoded.migrate.files.convert import to_tree
 from znoded.migrate.files.snapshot import Stream, read_state
 from znoded.migrate.files.state import STAT_AT, STORED_STAT
@@ -79,7 +79,7 @@ def tree_of(dump: Dump, ours: Tree) -> Tree:
         czxid, *_, aversion, _, _ = STORED_STAT.unpack(state.nodes[path][STAT_AT:])
         own = ours.nodes.get(path)
         if own is None or (czxid_of(own), aversion_of(own)) != (czxid, aversion):
-            raise MigrationError(f"the snapshot lacks the ACL of {shown(path)}")
+            raise MigrationError(f"the snapshot lacks the ACL of {quote_path(path)}")
         state.set_acl(path, ours.acls.get(path))
     state.remove_orphans()
     return to_tree(state)
@@ -102,10 +102,10 @@ def _difference(theirs: Tree, ours: Tree) -> Iterator[bytes]:
     for session_id in sorted(theirs.sessions.keys() - ours.sessions.keys()):
         yield session_item(Item.SESSION, session_id, theirs.sessions[session_id].timeout_ms)
     yield from map(removal_item, sorted(ours.nodes.keys() - theirs.nodes.keys(), reverse=True))
-    waiting = [b"/"]
-    while waiting:
-        path = waiting.pop()
-        waiting += reversed(theirs.children.get(path, {}))
+    stack = [b"/"]
+    while stack:
+        path = stack.pop()
+        stack += reversed(theirs.children.get(path, {}))
         if path != CONFIG and (path not in ours.nodes or _stored(theirs, path) != _stored(ours, path)):
             yield node_item(theirs, path)
     for session_id in sorted(ours.sessions.keys() - theirs.sessions.keys()):

@@ -29,9 +29,9 @@ class Rounds(Generic[Result]):
         if self._waiting and not self._is_running:
             self._is_running = True
             served, self._waiting = self._waiting, []
-            Deferred.fromCoroutine(self._work()).addBoth(self._ended, served)
+            Deferred.fromCoroutine(self._work()).addBoth(self._on_done, served)
 
-    def _ended(self, result: Result | Failure, served: list[Deferred[Result]]) -> None:
+    def _on_done(self, result: Result | Failure, served: list[Deferred[Result]]) -> None:
         self._is_running = False
         for each in served:
             if isinstance(result, Failure):

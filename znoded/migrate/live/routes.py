@@ -42,7 +42,7 @@ class Migration:
         viewer = _viewer_of(call)
         with refusals():
             status = await self._control.status(viewer, _waived_in_query(call))
-        return json_reply(self._control.shown_to(viewer, asdict(status)), indent=2)
+        return json_reply(self._control.mask_paths(viewer, asdict(status)), indent=2)
 
     async def verify(self, call: Call) -> Reply:
         """Compare the cluster's tree and settings with ZooKeeper's, and report the problems found."""
@@ -51,7 +51,7 @@ class Migration:
             verdict = await self._control.verify()
         judgement = judge(verdict.problems, waived)
         checks = {"problems": judgement.blockers, "failed_checks": judgement.failed, "waived_checks": judgement.waived}
-        return json_reply(self._control.shown_to(_viewer_of(call), asdict(verdict) | checks), indent=2)
+        return json_reply(self._control.mask_paths(_viewer_of(call), asdict(verdict) | checks), indent=2)
 
     async def step(self, call: Call) -> Reply:
         """Run the migration step that the route names (a key of `STEPS`), with arguments from the JSON body."""

@@ -13,8 +13,8 @@ from znoded.access.viewer import Viewer
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS, Check, Problem, judge
 from znoded.migrate.checks.old_ports import accepting
 from znoded.migrate.checks.probe import UNIDENTIFIED
-from znoded.migrate.checks.survey import Report, Surveyed
-from znoded.migrate.checks.whereabouts import Straggler
+from znoded.migrate.checks.session_locator import Straggler
+from znoded.migrate.checks.survey import Report, SurveyResult
 from znoded.migrate.live.old_servers import retreat_targets
 from znoded.tree.acl import SUPER
 from znoded.tree.migration.state import Phase
@@ -37,7 +37,7 @@ _STEPS = {
     "decide": "znoded migrate cutover --force keeps the cluster's data, znoded migrate follow --discard ZooKeeper's",
 }
 #: The step that fixes each check. While the cluster follows, the first failing check determines the next step.
-_MENDED_BY = {
+_FIXED_BY = {
     Check.LINK: "follow",
     Check.RETREAT: "retreat",
     Check.SESSIONS: "move",
@@ -81,7 +81,7 @@ class Status:
         self.waived_checks |= judgement.waived
 
 
-def status_of(tree: Tree, surveyed: Surveyed | None, is_configured: bool, waived: Collection[Check]) -> Status:
+def status_of(tree: Tree, surveyed: SurveyResult | None, is_configured: bool, waived: Collection[Check]) -> Status:
     """Build the migration's status from the members' reports. `surveyed` is None if the cluster was not migrating."""
     migration = tree.migration
     status = Status(
@@ -101,13 +101,13 @@ def status_of(tree: Tree, surveyed: Surveyed | None, is_configured: bool, waived
         status.link_address, status.lag_txns = leader.link_address, leader.lag_txns
     if unconfigured := sorted(number for number, report in reports.items() if not report.is_configured):
         status.warnings.append(
-            f"member {_listed(unconfigured)} has no [migrate] zoo_cfg, and cannot link when it leads"
+            f"member {_join_numbers(unconfigured)} has no [migrate] zoo_cfg, and cannot link when it leads"
         )
     problems = problems_of(tree, surveyed)
     status.open_ports = sorted(accepting(_open_ports(reports)))
     if migration.phase is Phase.FOLLOWING:
         status.add((problem for problem in problems if "cutover" in problem.check.steps), waived)
-        status.step = next((_MENDED_BY[each] for each in _MENDED_BY if each.label in status.failed_checks), "cutover")
+        status.step = next((_FIXED_BY[each] for each in _FIXED_BY if each.label in status.failed_checks), "cutover")
         elsewhere = surveyed.strays.sessions
         status.sessions_elsewhere_count = len(elsewhere)
         status.sessions_elsewhere = [f"{each % (1 << 64):#x}" for each in sorted(elsewhere)[:SESSIONS_SHOWN]]
@@ -127,7 +127,7 @@ def status_of(tree: Tree, surveyed: Surveyed | None, is_configured: bool, waived
     return status
 
 
-def problems_of(tree: Tree, surveyed: Surveyed) -> Iterator[Problem]:
+def problems_of(tree: Tree, surveyed: SurveyResult) -> Iterator[Problem]:
     """Yield all problems that the migration's state and the members' reports show, whichever step they block."""
     migration, reports = tree.migration, surveyed.reports
     if migration is None:
@@ -152,7 +152,7 @@ def problems_of(tree: Tree, surveyed: Surveyed) -> Iterator[Problem]:
     yield from _port_problems(surveyed, migration.phase is Phase.OWN)
     yield from _retreat_problems(surveyed)
     if silent := sorted(surveyed.members - reports.keys()):
-        yield Problem(Check.MEMBERS, f"member {_listed(silent)} did not answer")
+        yield Problem(Check.MEMBERS, f"member {_join_numbers(silent)} did not answer")
 
 
 def _open_ports(reports: Mapping[int, Report]) -> dict[str, str]:
@@ -162,7 +162,7 @@ def _open_ports(reports: Mapping[int, Report]) -> dict[str, str]:
     return {address: f"{text}, seen from member {number}" for number, ports in views for address, text in ports.items()}
 
 
-def _port_problems(surveyed: Surveyed, has_cut_over: bool) -> Iterator[Problem]:
+def _port_problems(surveyed: SurveyResult, has_cut_over: bool) -> Iterator[Problem]:
     reports = surveyed.reports.values()
     ports = _open_ports(surveyed.reports)
     accepted = accepting(ports)
@@ -178,7 +178,7 @@ def _port_problems(surveyed: Surveyed, has_cut_over: bool) -> Iterator[Problem]:
         )
 
 
-def _retreat_problems(surveyed: Surveyed) -> Iterator[Problem]:
+def _retreat_problems(surveyed: SurveyResult) -> Iterator[Problem]:
     """Yield problems unless a majority of ZooKeeper's voters serves clients, so that clients can be sent back.
 
     Curator keeps the addresses that it is given, so they must survive the failure of a server.
@@ -206,7 +206,7 @@ def _link_problem(leader: Report | None) -> str:
     return f"no link: {leader.link_problem or 'connecting'}"
 
 
-def _listed(numbers: list[int]) -> str:
+def _join_numbers(numbers: list[int]) -> str:
     return ", ".join(map(str, numbers))
 
 
@@ -214,24 +214,24 @@ def _listed(numbers: list[int]) -> str:
 
 HIDDEN = "<hidden path>"
 #: Matches a path from `quote_path`. `repr` uses double quotes only if the path contains a single quote.
-_SHOWN_PATH = re.compile(r"""'/(?:[^'\\]|\\.)*'?|"/[^"']*'[^"]*"?""")
+_QUOTED_PATH = re.compile(r"""'/(?:[^'\\]|\\.)*'?|"/[^"']*'[^"]*"?""")
 
 
-def without_hidden_paths(answer: Any, tree: Tree, viewer: Viewer | None) -> Any:
+def without_hidden_paths(response: Any, tree: Tree, viewer: Viewer | None) -> Any:
     """Return JSON-like data in which each znode path that `viewer` could not find by listing is masked.
 
     `viewer` is None for a caller without client access. Callers share one verification, and some messages come from
     other members or the log. So paths are matched in the finished messages, by the quotes that `quote_path` adds.
     """
     if viewer and SUPER in viewer.identities:
-        return answer
-    if isinstance(answer, dict):
-        return {key: without_hidden_paths(value, tree, viewer) for key, value in answer.items()}
-    if isinstance(answer, list | tuple):
-        return [without_hidden_paths(each, tree, viewer) for each in answer]
-    if isinstance(answer, str):
-        return _SHOWN_PATH.sub(lambda found: found[0] if _may_find(found[0], tree, viewer) else HIDDEN, answer)
-    return answer
+        return response
+    if isinstance(response, dict):
+        return {key: without_hidden_paths(value, tree, viewer) for key, value in response.items()}
+    if isinstance(response, list | tuple):
+        return [without_hidden_paths(each, tree, viewer) for each in response]
+    if isinstance(response, str):
+        return _QUOTED_PATH.sub(lambda found: found[0] if _may_find(found[0], tree, viewer) else HIDDEN, response)
+    return response
 
 
 def _may_find(quoted: str, tree: Tree, viewer: Viewer | None) -> bool:

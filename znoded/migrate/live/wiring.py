@@ -68,7 +68,7 @@ def resolve(host: str) -> Deferred[list[str]]:
     return succeed([host]) if is_ip_address(host) else deferToThread(look_up)
 
 
-class _GivenProtocol(Factory):
+class _InstanceFactory(Factory):
     """A factory that returns an existing protocol without setting its `factory`: a TLS protocol needs its own."""
 
     noisy = False
@@ -85,7 +85,7 @@ def connect(reactor: Reactor, tls: QuorumContexts | None, address: str, protocol
 
     def begin() -> Deferred[Any]:
         host, port = Address.parse(address)
-        factory: Any = _GivenProtocol(protocol)
+        factory: Any = _InstanceFactory(protocol)
         if tls is not None:
             factory = TLSMemoryBIOFactory(tls.creator_for(host), True, factory, reactor)
             factory.noisy = False

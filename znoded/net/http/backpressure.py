@@ -21,8 +21,8 @@ class Unread:
     Watch streams that get the same events share one buffer, which is counted once however many readers it has.
     """
 
-    def __init__(self, reactor: Reactor, limit_bytes: int, were_cut: Callable[[int], None]) -> None:
-        self._were_cut = were_cut
+    def __init__(self, reactor: Reactor, limit_bytes: int, on_cut: Callable[[int], None]) -> None:
+        self._on_cut = on_cut
         self._reactor = reactor
         self._limit_bytes = limit_bytes
         self.total_bytes = 0
@@ -60,11 +60,11 @@ class Unread:
             self._is_enforcing_later = True
             self._reactor.callLater(0, self._enforce)
 
-    def owe(self, consumer: SlowConsumer) -> None:
+    def add_consumer(self, consumer: SlowConsumer) -> None:
         """Register a consumer that has unread output. If it is registered already, it keeps its position."""
         self._consumers.setdefault(consumer)
 
-    def paid(self, consumer: SlowConsumer) -> None:
+    def remove_consumer(self, consumer: SlowConsumer) -> None:
         """Unregister a consumer that has read all its output or has disconnected."""
         self._consumers.pop(consumer, None)
 
@@ -76,4 +76,4 @@ class Unread:
             self.cut_count += consumer.cut()
             assert consumer not in self._consumers, "who is cut owes nothing any more"
         if self.cut_count > before:
-            self._were_cut(self.cut_count - before)
+            self._on_cut(self.cut_count - before)

@@ -75,7 +75,7 @@ DONE = Failure(ConnectionDone())
 #: request. When a connection is closing, the client has the same time to read the rest of its response.
 REQUEST_TIMEOUT_S = 60.0
 #: The limit on the total size of a site's request bodies in progress. Above it, only small requests are accepted.
-BODIES_BYTES = 256 * 1024 * 1024
+MAX_BODIES_BYTES = 256 * 1024 * 1024
 #: Reading pauses once this much input is buffered. Until then it continues, in order to detect a disconnect.
 READ_AHEAD_BYTES = 16 * 1024
 
@@ -121,7 +121,7 @@ class LimitedChannel(HTTPChannel):
         if len(self._first_bytes) < FIRST_BYTES and not self._is_closing:
             self._first_bytes = with_first_bytes(self._first_bytes, data)
             if why := wrong_protocol(self._first_bytes, Spoken.HTTP, self.site.balancers_key):
-                self.complain(why)
+                self.log_close(why)
                 self._respondToBadRequestAndDisconnect()  # type: ignore[no-untyped-call]
         if not self._is_closing:
             self._input += data
@@ -179,9 +179,9 @@ class LimitedChannel(HTTPChannel):
         super().requestDone(request)  # type: ignore[no-untyped-call]
         self._advance()
 
-    def callLater(self, period_s: float, act: Any) -> Any:
+    def callLater(self, period_s: float, callback: Any) -> Any:
         """Schedule a call on the site's reactor. Twisted uses this method for the connection's timeout."""
-        return self.site.reactor.callLater(period_s, act)
+        return self.site.reactor.callLater(period_s, callback)
 
     @property
     def raw_target(self) -> bytes:
@@ -207,9 +207,9 @@ class LimitedChannel(HTTPChannel):
             text, address = "{request} of {address} refused: {code} ({status:d})", f"{self.host}:{self.port}"
             log.debug(text, event="http_refused", request=request, address=address, code=code, status=status)
 
-    def complain(self, why: str) -> None:
+    def log_close(self, why: str) -> None:
         """Log why this connection is being closed, subject to the rate limit."""
-        self.site.complaints.add(self.host, self.port, f"{self.site.name} listener: {why}")
+        self.site.client_log.add(self.host, self.port, f"{self.site.name} listener: {why}")
 
     @property
     def is_blocked(self) -> bool:
@@ -238,16 +238,16 @@ class LimitedChannel(HTTPChannel):
         if self.is_blocked:
             self._unread_bytes += size_bytes
             self.site.unread.add(size_bytes)
-            self.site.unread.owe(self)
+            self.site.unread.add_consumer(self)
 
-    def _was_read(self) -> None:
+    def _clear_unread(self) -> None:
         self.site.unread.add(-self._unread_bytes)
         self._unread_bytes = 0
-        self.site.unread.paid(self)
+        self.site.unread.remove_consumer(self)
 
     def cut(self) -> int:
         """Abort the connection to free its unread output. See `SlowConsumer`."""
-        self._was_read()
+        self._clear_unread()
         self.abort()
         return 1
 
@@ -256,7 +256,7 @@ class LimitedChannel(HTTPChannel):
         self._advance()
 
     def resumeProducing(self) -> None:
-        self._was_read()
+        self._clear_unread()
         super().resumeProducing()  # type: ignore[no-untyped-call]
         self._advance()
 
@@ -274,7 +274,7 @@ class LimitedChannel(HTTPChannel):
         transport.abortConnection()
 
     def connectionLost(self, reason: Failure = DONE) -> None:
-        self._was_read()
+        self._clear_unread()
         self.site.open_channels.discard(self)
         self._is_closing = True
         self._input = b""
@@ -344,13 +344,13 @@ class LimitedRequest(Request):
         peer = self.getClientAddress()  # type: ignore[no-untyped-call]
         return getattr(peer, "host", "a Unix socket"), getattr(peer, "port", 0)
 
-    def on_gone(self, act: Callable[[], object]) -> None:
+    def on_gone(self, callback: Callable[[], object]) -> None:
         """Call `callback` if the client disconnects before the response is finished."""
-        self.notifyFinish().addErrback(lambda _lost: act())
+        self.notifyFinish().addErrback(lambda _lost: callback())
 
     def gotLength(self, length: int | None) -> None:
         self.content = self._body = BytesIO()
-        if length is not None and not self.channel.site.takes_body(self, length):
+        if length is not None and not self.channel.site.accepts_body(self, length):
             self._refuse(Refusal.BODY_TOO_LARGE)
 
     def handleContentChunk(self, data: bytes) -> None:
@@ -359,7 +359,7 @@ class LimitedRequest(Request):
         site.bodies_bytes += len(data)
         if self._is_refused:
             return
-        if not site.takes_body(self, self._body_bytes):
+        if not site.accepts_body(self, self._body_bytes):
             self._refuse(Refusal.BODY_TOO_LARGE)
         elif site.is_full and self._body_bytes > READ_AHEAD_BYTES:
             self._refuse(Refusal.BUSY)
@@ -367,7 +367,7 @@ class LimitedRequest(Request):
             self._body.write(data)
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
-        self._count_out()
+        self._release_body()
         if not self._is_refused:
             self.channel.request_parsed(partial(self._serve, command, path, version))
 
@@ -393,10 +393,10 @@ class LimitedRequest(Request):
 
     def connectionLost(self, reason: Any) -> None:
         self.is_gone = True
-        self._count_out()
+        self._release_body()
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
 
-    def _count_out(self) -> None:
+    def _release_body(self) -> None:
         self.channel.site.bodies_bytes -= self._body_bytes
         self._body_bytes = 0
 
@@ -430,16 +430,16 @@ class LimitedSite(Site):
         self.body_limit_bytes = body_limit_bytes
         #: The total size of the request bodies that are being received or processed.
         self.bodies_bytes = 0
-        self.bodies_limit_bytes = BODIES_BYTES
+        self.bodies_limit_bytes = MAX_BODIES_BYTES
         self.open_channels: set[LimitedChannel] = set()
-        self.complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
+        self.client_log = ClientLog(lambda: int(reactor.seconds() * 1000))
 
     @property
     def is_full(self) -> bool:
         """Whether the request bodies in progress exceed their memory limit."""
         return self.bodies_bytes > self.bodies_limit_bytes
 
-    def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
+    def accepts_body(self, request: LimitedRequest, size_bytes: int) -> bool:
         """Return whether a request may have a body of this size. Its headers have been parsed."""
         return size_bytes <= self.body_limit_bytes
 

@@ -25,14 +25,14 @@ def is_known(hosts: Sequence[bytes], names: Collection[str], local_address: obje
     """
     if not names and not is_loopback(str(getattr(local_address, "host", ""))):
         return True
-    asked = [name_of(host) for host in hosts]
-    return all(_is_known(name, names) or (not names and name.endswith(CLUSTER_SUFFIXES)) for name in asked)
+    requested = [name_of(host) for host in hosts]
+    return all(_is_known(name, names) or (not names and name.endswith(CLUSTER_SUFFIXES)) for name in requested)
 
 
 def is_private(hosts: Sequence[bytes], names: Collection[str]) -> bool:
     """Return whether every Host header is an IP address, one of `names`, or a name that public DNS cannot hold."""
-    asked = map(name_of, hosts)
-    return all(_is_known(name, names) or "." not in name or name.endswith(PRIVATE_SUFFIXES) for name in asked)
+    requested = map(name_of, hosts)
+    return all(_is_known(name, names) or "." not in name or name.endswith(PRIVATE_SUFFIXES) for name in requested)
 
 
 def is_own_page(origin: bytes, fetch_site: bytes | None, hosts: Sequence[bytes], names: Collection[str]) -> bool:

@@ -21,15 +21,17 @@ class LeanReactor(EPollReactor):
     def __init__(self) -> None:
         self._soon: deque[Callable[[], object]] = deque()
         self._is_woken = self._is_polling = False
-        self._bell = os.eventfd(0)
+        self._wakeup_fd = os.eventfd(0)
         super().__init__()  # type: ignore[no-untyped-call]
-        self._poller.register(self._bell, select.EPOLLIN | select.EPOLLET)  # edge-triggered, so it need not be read
+        self._poller.register(
+            self._wakeup_fd, select.EPOLLIN | select.EPOLLET
+        )  # edge-triggered, so it need not be read
 
     def wakeUp(self) -> None:
         """Wake the reactor from any thread. This makes a system call only if the reactor may be blocked in poll."""
         self._is_woken = True
         if self._is_polling:
-            os.eventfd_write(self._bell, 1)
+            os.eventfd_write(self._wakeup_fd, 1)
 
     def call_soon(self, call: Callable[[], object]) -> None:
         """Schedule `call` like `callLater(0, call)`, without a timer's twenty function calls. It cannot be cancelled.

@@ -27,12 +27,12 @@ class Periodic:
     a full pause between runs in which to read its sockets.
     """
 
-    def __init__(self, clock: IReactorTime, call: Callable[[], object], rests: bool = False) -> None:
+    def __init__(self, clock: IReactorTime, call: Callable[[], object], fixed_delay: bool = False) -> None:
         self.running = False
         self.interval_s = 0.0
         self._clock = clock
         self._call = call
-        self._rests = rests
+        self._fixed_delay = fixed_delay
         self._due_us = 0
         self._is_waiting = False
 
@@ -60,7 +60,7 @@ class Periodic:
     def _schedule(self) -> None:
         ticks, interval_us = _ticks_of(self._clock), round(self.interval_s * US)
         now_us = max(ticks.now_us(), self._due_us)
-        since_us = now_us if self._rests else now_us - (now_us - self._due_us) % interval_us
+        since_us = now_us if self._fixed_delay else now_us - (now_us - self._due_us) % interval_us
         step_us = interval_us if interval_us <= US else gcd(interval_us, US)  # long intervals align to seconds
         in_step_us = (since_us + interval_us) // step_us * step_us
         self._due_us = max(in_step_us, since_us + round(interval_us * SHORTEST_PAUSE), now_us + 1)

@@ -106,9 +106,9 @@ class Scheduler:
         if not self._is_scheduled:
             self._is_scheduled = True
             self._scheduled_s = self.clock()
-            self._call_soon(self._next_turn)
+            self._call_soon(self._run_queued)
 
-    def _next_turn(self) -> None:
+    def _run_queued(self) -> None:
         now_s = self.clock()
         ends_s = now_s + min(max(now_s - self._scheduled_s, QUANTUM_S), MAX_SLICE_S)
         while self._lanes:

@@ -122,12 +122,12 @@ class ReloadingContext:
 
     def __init__(self, settings: TlsSettings, clock: Callable[[], float] = time.monotonic) -> None:
         """Load the TLS files, or raise TlsFilesError. `clock` returns monotonic seconds."""
-        self._asks_clients = settings.client_auth in VERIFY_MODES
+        self._verifies_clients = settings.client_auth in VERIFY_MODES
         load = partial(make_contexts, settings, DistributionPoints())
         self._contexts = Reloaded(settings.paths, load, clock, Contexts.is_outdated)
-        self._ca_file = RemovedCas(settings.ca, self._if_usable, clock) if settings.ca else None
+        self._ca_file = RemovedCas(settings.ca, self._usable_context, clock) if settings.ca else None
 
-    def _if_usable(self) -> SSL.Context | None:
+    def _usable_context(self) -> SSL.Context | None:
         contexts = self._contexts.current()
         return None if self._contexts.has_failed else contexts.server
 
@@ -143,14 +143,14 @@ class ReloadingContext:
     def serverConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """Create the OpenSSL connection for an accepted connection."""
         connection = self._new_connection(self._contexts.current().server)
-        if not self._asks_clients:
+        if not self._verifies_clients:
             connection.set_verify(SSL.VERIFY_NONE)
         return connection
 
     def would_accept(self, other: SSL.Connection) -> bool:
         """Return whether this context would accept the client certificate of `other`, another listener's connection."""
         trust, certificate = self._contexts.current().server.get_app_data(), other.get_peer_certificate()
-        if not self._asks_clients or certificate is None or trust is None:
+        if not self._verifies_clients or certificate is None or trust is None:
             return False
         return bool(trust.accepts(certificate, other.get_peer_cert_chain() or ()))
 
@@ -244,7 +244,7 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
         return
     store = context.get_cert_store()
     assert store is not None
-    digest = _digest_if_whole(settings.ca)
+    digest = _digest_if_complete(settings.ca)
     certificates = settings.read_trusted()
     if is_binary_store(settings.ca):
         try:
@@ -256,7 +256,7 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
     else:
         _load(context.load_verify_locations, settings.ca, "the CA certificates to trust")
         context.load_client_ca(os.fsencode(settings.ca))
-    if digest != _digest_if_whole(settings.ca):  # the file changed during loading
+    if digest != _digest_if_complete(settings.ca):  # the file changed during loading
         digest = None
     lists = read_lists(settings.crl) if settings.crl else []
     trust = Trust(store, certificates, lists, points if settings.crl_distribution_points else None, digest)
@@ -264,7 +264,7 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
     context.set_verify(VERIFY_MODES.get(settings.client_auth, SSL.VERIFY_PEER), trust.verify)
 
 
-def _digest_if_whole(path: str) -> bytes | None:
+def _digest_if_complete(path: str) -> bytes | None:
     """Return the SHA-256 of a CA file, or None if the file is truncated in a way that OpenSSL would not notice."""
     content = _load(read_pem_or_der, path, "the CA certificates to trust")
     is_cut_off = not is_binary_store(path) and _CUT_OFF.fullmatch(content.rpartition(b"\n")[2])

@@ -60,12 +60,12 @@ class ClientChains:
             end = deadline(what, first.issuer, first.not_valid_before_utc, first.not_valid_after_utc)
             if now_s < end.warn_s and end.end_s - first.not_valid_before_utc.timestamp() <= NOTICE_S:
                 end = end._replace(warn_s=float("inf"))  # it is normal for a connection to outlive such a certificate
-            shown = self.open[connection] = end, _shared(tuple(cas))
+            entry = self.open[connection] = end, _shared(tuple(cas))
             self._recent.pop(client, None)
-            self._recent[client] = now_s, shown
+            self._recent[client] = now_s, entry
             if len(self._recent) > MAX_RECENT:
                 del self._recent[next(iter(self._recent))]
 
     def in_use(self, now_s: float) -> set[tuple[Deadline, frozenset[Certificate]]]:
         """Return the (earliest expiry, CAs) pairs of all open connections and recent handshakes."""
-        return {*self.open.values(), *(shown for at_s, shown in self._recent.values() if now_s - at_s < RECENT_S)}
+        return {*self.open.values(), *(entry for at_s, entry in self._recent.values() if now_s - at_s < RECENT_S)}

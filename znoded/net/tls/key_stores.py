@@ -198,7 +198,7 @@ def _pkcs12(data: bytes, password: str) -> tuple[list[KeyEntry], list[Certificat
     for encoded, is_encrypted in list(pkcs12_bags.private_keys(data))[len(keys) :]:
         with suppress(ValueError, TypeError, UnsupportedAlgorithm):
             keys.append(load_der_private_key(encoded, password.encode() if is_encrypted else None))
-    pairs = ((key, each) for key in keys for each in dict.fromkeys(certificates) if _is_of(key, each))
+    pairs = ((key, each) for key in keys for each in dict.fromkeys(certificates) if _key_matches(key, each))
     return [KeyEntry(key, _chain(own, certificates)) for key, own in pairs], certificates
 
 
@@ -215,7 +215,7 @@ def _pkcs12_certificates(data: bytes, password: str) -> tuple[list[Certificate],
     return list(entries), [key.chain for key in keys]
 
 
-def _is_of(key: PrivateKeyTypes, certificate: Certificate) -> bool:
+def _key_matches(key: PrivateKeyTypes, certificate: Certificate) -> bool:
     with suppress(ValueError, UnsupportedAlgorithm):
         return certificate.public_key() == key.public_key()
     return False

@@ -96,12 +96,12 @@ def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:
     plain, previous = bytearray(), struct.unpack("<4H", iv)
     for block in struct.iter_unpack("<4H", encrypted):
         words = list(block)
-        for turn in reversed(range(16)):
+        for round_number in reversed(range(16)):
             for at, shift in (3, 5), (2, 3), (1, 2), (0, 1):
                 rotated = words[at] >> shift | words[at] << 16 - shift
                 mixed = (words[at - 1] & words[at - 2]) + (~words[at - 1] & words[at - 3])
-                words[at] = (rotated - keys[4 * turn + at] - mixed) & 0xFFFF
-            if turn in (5, 11):
+                words[at] = (rotated - keys[4 * round_number + at] - mixed) & 0xFFFF
+            if round_number in (5, 11):
                 for at in 3, 2, 1, 0:
                     words[at] = (words[at] - keys[words[at - 1] & 63]) & 0xFFFF
         plain += struct.pack("<4H", *(word ^ other for word, other in zip(words, previous, strict=True)))

@@ -56,7 +56,7 @@ _ESCAPE = re.compile(rb"\\(?:x?([0-9A-Fa-f]{2})|(.))", re.DOTALL)
 
 def is_printed_as(subject: bytes, text: str) -> bool:
     """Return whether `text` is a printed form of the DER-encoded distinguished name `subject`."""
-    return decode_name(subject) in readings(text)
+    return decode_name(subject) in parse_names(text)
 
 
 def decode_name(der: bytes) -> Name:
@@ -71,7 +71,7 @@ def attributes_of(name: Name) -> list[tuple[str, str]]:
 
 
 @lru_cache(maxsize=1024)
-def readings(text: str) -> tuple[Name, ...]:
+def parse_names(text: str) -> tuple[Name, ...]:
     """Parse a printed distinguished name. Return no result if it is invalid, and two if its order is ambiguous."""
     label = _LABEL.match(text)
     assert label is not None

@@ -67,7 +67,7 @@ class Records:
             lib.ERR_clear_error()  # SSL_shutdown fails after a fatal alert
         return self.take_output()
 
-    def let_go(self) -> None:
+    def release(self) -> None:
         """Stop encrypting and drop the `stopped` callback, so that its owner is freed without a garbage collection."""
         self.held, self.is_open = None, False
         self._stopped = lambda _error: None

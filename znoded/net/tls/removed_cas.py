@@ -37,19 +37,19 @@ class RemovedCas:
         self._settled = context if digest and self._clock() - self._since_s >= SETTLE_S else None
         return self._settled not in (None, before)
 
-    def shuts_out(self, connection: SSL.Connection, is_between_servers: bool) -> bool:
+    def rejects(self, connection: SSL.Connection, is_between_servers: bool) -> bool:
         """Return whether to close a connection because the peer's CA has been removed since the handshake.
 
         Links between servers stay open if this server's own CA was removed too. They could not be reopened, so one
         wrong file on all members would cost the quorum.
         """
-        context, shown = self._settled, connection.get_peer_certificate()
-        if shown is None or context is None or context is not self._current():
+        context, presented = self._settled, connection.get_peer_certificate()
+        if presented is None or context is None or context is not self._current():
             return False
         old: Trust = connection.get_context().get_app_data()
         new: Trust = context.get_app_data()
         sent = connection.get_peer_cert_chain() or ()
-        if old.file_digest == new.file_digest or new.has_ca_of(shown, sent):
+        if old.file_digest == new.file_digest or new.has_ca_of(presented, sent):
             return False
         own = SSL.Connection(context).get_certificate() if is_between_servers else None
         own_before = connection.get_certificate()

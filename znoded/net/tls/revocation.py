@@ -28,8 +28,8 @@ from znoded.net.tls.key_stores import TlsFilesError
 
 #: The CRL file that `znoded certs --revoke` writes. A server looks for it next to each CA file.
 LIST_FILE = "ca.crl"
-LIST_BYTES_MOST = 32 << 20
-URLS_MOST = 64
+MAX_LIST_BYTES = 32 << 20
+MAX_URLS = 64
 #: How long a downloaded CRL is cached, the same as in Java.
 REFRESH_S = 30.0
 RETRY_S = 2.0
@@ -67,11 +67,11 @@ class RevocationList:
         """Return whether this CRL lists the certificate's serial number or key. The caller checks the issuer."""
         return certificate.serial_number in self.serials or bool(self.keys and key_id(certificate).value in self.keys)
 
-    def succeeds(self, old: RevocationList) -> bool:
+    def supersedes(self, old: RevocationList) -> bool:
         """Return whether this CRL can replace `old`. It may drop serial numbers, but not revoked keys."""
         return self.issuer == old.issuer and self.keys >= old.keys
 
-    def is_of(self, issuer: x509.Certificate) -> bool:
+    def is_signed_by(self, issuer: x509.Certificate) -> bool:
         if issuer.subject != self.issuer:
             return False
         if issuer not in self._signed_by:
@@ -122,7 +122,7 @@ def _from_der(der: bytes) -> RevocationList:
 def read_lists(path: str) -> list[RevocationList]:
     """Load the CRLs in a PEM or DER file. Raises TlsFilesError."""
     try:
-        return _parse(read_pem_or_der(path, LIST_BYTES_MOST))
+        return _parse(read_pem_or_der(path, MAX_LIST_BYTES))
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else error
         raise TlsFilesError(f"{path} cannot be used for TLS: {why}") from error
@@ -162,7 +162,7 @@ class DistributionPoints:
     def _lists_at(self, url: str) -> list[RevocationList]:
         download = self._downloads.pop(url, _Download([]))
         self._downloads[url] = download  # mark as most recently used
-        if len(self._downloads) > URLS_MOST:
+        if len(self._downloads) > MAX_URLS:
             del self._downloads[next(iter(self._downloads))]
         if not download.is_running and time.monotonic() >= download.due_s:
             download.is_running = True
@@ -195,12 +195,12 @@ def _fetch(url: str) -> list[RevocationList]:
         response = connection.getresponse()
         if response.status != http.HTTPStatus.OK:
             raise ValueError(f"the server answers {response.status}")
-        return _parse(response.read(LIST_BYTES_MOST))
+        return _parse(response.read(MAX_LIST_BYTES))
 
 
 def why_refused(certificate: x509.Certificate, issuer: x509.Certificate, lists: Iterable[RevocationList]) -> str:
     """Return why a certificate fails the revocation check, as a phrase such as "is revoked"; empty if it passes."""
-    issued = [each for each in lists if each.is_of(issuer)]
+    issued = [each for each in lists if each.is_signed_by(issuer)]
     if any(each.revokes(certificate) for each in issued):
         return "is revoked"
     covering = [each for each in issued if each.covers(certificate)]
@@ -221,7 +221,7 @@ def cas_without_list(trusted: Iterable[x509.Certificate], lists: Sequence[Revoca
     """Yield the quoted subject of each trusted CA that has signed none of the CRLs."""
     for ca in trusted:
         with suppress(ValueError):  # a malformed name
-            if is_ca(ca) and not any(each.is_of(ca) for each in lists):
+            if is_ca(ca) and not any(each.is_signed_by(ca) for each in lists):
                 yield quoted_subject(ca)
 
 

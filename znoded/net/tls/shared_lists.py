@@ -34,7 +34,7 @@ class CaFile(Protocol):
 
     def poll(self) -> bool: ...
 
-    def shuts_out(self, connection: SSL.Connection, is_between_servers: bool) -> bool: ...
+    def rejects(self, connection: SSL.Connection, is_between_servers: bool) -> bool: ...
 
 
 def revocations_of(reactor: Reactor) -> Revocations:
@@ -58,7 +58,7 @@ class _ListFile:
         self.stored = []
         if self._in_force or os.path.exists(self._path):
             self.stored = read_lists(self._path)
-        kept = [old for old in self._in_force if not any(new.succeeds(old) for new in self.stored)]
+        kept = [old for old in self._in_force if not any(new.supersedes(old) for new in self.stored)]
         self._in_force = self.stored + kept
         return self._in_force
 
@@ -92,7 +92,7 @@ class Revocations:
 
     def unstored(self) -> list[RevocationList]:
         """Return the CRLs in force that a restart would lose, for example because another CA's CRL overwrote them."""
-        return [old for old in self._in_files() if not any(new.succeeds(old) for new in self.stored())]
+        return [old for old in self._in_files() if not any(new.supersedes(old) for new in self.stored())]
 
     def revoked_in(self, chain: Sequence[crypto.X509]) -> crypto.X509 | None:
         """Return a revoked certificate from a verified chain (leaf first), or None if there is none."""
@@ -100,7 +100,7 @@ class Revocations:
         if not lists and self._points is None:
             return None
         links = pairwise(reversed(chain))
-        return next((shown for issuer, shown in links if self._is_revoked(shown, issuer, lists)), None)
+        return next((presented for issuer, presented in links if self._is_revoked(presented, issuer, lists)), None)
 
     def close_revoked(self) -> None:
         """If a CRL or a CA file has changed, close the open connections that are no longer trusted."""
@@ -116,14 +116,14 @@ class Revocations:
     def _in_files(self) -> list[RevocationList]:
         return [each for file in self._files.values() for each in file.current()]
 
-    def _is_revoked(self, shown: crypto.X509, issuer: crypto.X509, lists: Iterable[RevocationList]) -> bool:
+    def _is_revoked(self, presented: crypto.X509, issuer: crypto.X509, lists: Iterable[RevocationList]) -> bool:
         """Return whether `issuer` has revoked the certificate. A malformed one is revoked if `issuer` has any CRL."""
         issued = []
         with suppress(Exception):  # OpenSSL accepts certificates on which `cryptography` raises various errors
             ca = issuer.to_cryptography()
-            issued = [each for each in lists if each.is_of(ca)]
-            certificate = shown.to_cryptography()
+            issued = [each for each in lists if each.is_signed_by(ca)]
+            certificate = presented.to_cryptography()
             if self._points:
-                issued += [each for each in self._points.lists_for(certificate) if each.is_of(ca)]
+                issued += [each for each in self._points.lists_for(certificate) if each.is_signed_by(ca)]
             return any(each.revokes(certificate) for each in issued)
         return bool(issued)

@@ -27,7 +27,7 @@ from znoded.net.tls.shared_lists import revocations_of
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 
 #: The maximum input buffered for a queued handshake. A connection that sends more skips the queue.
-HELLO_BYTES_MOST = 32 * 1024
+MAX_HELLO_BYTES = 32 * 1024
 #: The first byte of every TLS connection. No frame, four-letter word or HTTP request begins with it.
 HANDSHAKE_RECORD = 0x16
 #: On a port for both TLS and plaintext: how long a new connection may stay silent, and how many may do so at a time.
@@ -49,7 +49,7 @@ class TlsTransport(ProtocolWrapper):
     transport: Any
     wrappedProtocol: Any
     _send: Callable[[bytes], object]
-    _is_greeted = _has_shaken_hands = False
+    _has_hello = _is_handshake_done = False
     _first_bytes = b""
     #: The client's input, buffered while its handshake is queued.
     _hello = b""
@@ -59,12 +59,12 @@ class TlsTransport(ProtocolWrapper):
     def __init__(self, factory: TlsFactory, protocol: Any) -> None:
         super().__init__(cast(Any, factory), protocol)
         self._connection = factory.new_connection()
-        self._records = Records(self._connection, self._stopped, framed=factory.framed)
+        self._records = Records(self._connection, self._on_tls_stopped, framed=factory.framed)
 
     def makeConnection(self, transport: Any) -> None:
         self.transport, self._send = transport, transport.write
         self.factory.revocations.connections.add(self)
-        self._read_with(self._shake_hands if self.factory.dials else self._greet)
+        self._read_with(self._handshake if self.factory.dials else self._receive_hello)
         super().makeConnection(transport)  # type: ignore[no-untyped-call]
         if self.factory.dials:
             self._consume(b"")  # sends the ClientHello
@@ -94,11 +94,11 @@ class TlsTransport(ProtocolWrapper):
         self._consume = consume
         filter_input(self.transport, consume, self.wrappedProtocol)
 
-    def _greet(self, data: bytes) -> bytes:
+    def _receive_hello(self, data: bytes) -> bytes:
         """Buffer a client's first bytes, and queue the expensive reply to its ClientHello with the scheduler."""
         is_first, self._hello = not self._hello, self._hello + data
         if not is_first:
-            if len(self._hello) > HELLO_BYTES_MOST:
+            if len(self._hello) > MAX_HELLO_BYTES:
                 self._answer_hello()
         elif answer := self.factory.answer_plain(data):
             self._hello = b""
@@ -112,11 +112,11 @@ class TlsTransport(ProtocolWrapper):
         """Start the handshake with the buffered ClientHello, unless the client has disconnected in the meantime."""
         hello, self._hello = self._hello, b""
         if hello:
-            self._is_greeted = True
-            self._read_with(self._shake_hands)
+            self._has_hello = True
+            self._read_with(self._handshake)
             self.dataReceived(hello)
 
-    def _shake_hands(self, data: bytes) -> bytes:
+    def _handshake(self, data: bytes) -> bytes:
         records = self._records
         self._first_bytes = with_first_bytes(self._first_bytes, data)
         if why := wrong_protocol(self._first_bytes, Spoken.TLS, "proxy_protocol_from"):
@@ -132,7 +132,7 @@ class TlsTransport(ProtocolWrapper):
         except SSL.Error as error:
             self._fail(error.with_traceback(None))
             return b""
-        self._has_shaken_hands = True
+        self._is_handshake_done = True
         if self._close_if_untrusted():  # the handshake used the CAs from the time of connecting
             return b""
         if self.factory.has_clients and (chain := self._connection.chain):
@@ -173,20 +173,20 @@ class TlsTransport(ProtocolWrapper):
         """
         if self.disconnecting:
             return
-        if not (self._has_shaken_hands or self._records.held):
+        if not (self._is_handshake_done or self._records.held):
             self.abortConnection()
             return
         self.disconnecting = True
         self._close_timer = self.factory.reactor.callLater(CLOSE_WAIT_S, self._close)
         self.transport.resumeProducing()
-        if self._has_shaken_hands:
+        if self._is_handshake_done:
             self._notify_close()
 
     def _notify_close(self) -> None:
-        self._read_with(self._look_for_close)
+        self._read_with(self._read_until_close)
         self._send_any(self._records.close())
 
-    def _look_for_close(self, data: bytes) -> bytes:
+    def _read_until_close(self, data: bytes) -> bytes:
         self._records.decrypt(data)
         return b""
 
@@ -197,28 +197,28 @@ class TlsTransport(ProtocolWrapper):
     def close_if_revoked(self) -> None:
         """Close at once if the other end's certificate was revoked after it was verified."""
         if why := self._connection.why_revoked():
-            self.factory.complain(self.transport, why)
+            self.factory.log_close(self.transport, why)
             self.abortConnection()
 
     def check_ca_soon(self, changed: Container[object]) -> None:
         """If this connection's CA file is in `changed`, verify the peer again. The costly check may be queued."""
-        if self._has_shaken_hands and self._connection.ca_file in changed:
+        if self._is_handshake_done and self._connection.ca_file in changed:
             self.factory.scheduler.run(self._close_if_untrusted, "removed CAs")
 
     def _close_if_untrusted(self) -> bool:
         if why := "" if self.disconnecting else self._connection.why_untrusted(not self.factory.has_clients):
-            self.factory.complain(self.transport, why)
+            self.factory.log_close(self.transport, why)
             self.abortConnection()
         return bool(why)
 
-    def _stopped(self, error: Exception) -> None:
+    def _on_tls_stopped(self, error: Exception) -> None:
         if isinstance(error, SSL.ZeroReturnError):
             # Requests received before the close_notify are served first, as they are before a FIN.
             self._read_with(_discard)
             self.factory.reactor.callLater(0, self._close)
         elif isinstance(error, UnwantedRequestError):
             self._error = error
-            self.factory.complain(self.transport, str(error))
+            self.factory.log_close(self.transport, str(error))
             self.abortConnection()
         else:
             self._fail(error)
@@ -240,7 +240,7 @@ class TlsTransport(ProtocolWrapper):
         timer, self._close_timer = self._close_timer, None
         if timer is not None and timer.active():
             timer.cancel()
-        self._records.let_go()
+        self._records.release()
         self._read_with(_discard)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
@@ -250,7 +250,7 @@ class TlsTransport(ProtocolWrapper):
         self.connected = False
         self._send = _discard
         # A connection that never sent a byte is a TCP health check, not a failed handshake.
-        if self._is_greeted and not self._has_shaken_hands:
+        if self._has_hello and not self._is_handshake_done:
             self._log_failed_handshake()
         if isinstance(self._error, SSL.Error):  # an SSL.Error prints as a list of tuples
             self._error = SSL.Error("; ".join(filter(None, (explained(self._error), self._connection.refusal))))
@@ -262,7 +262,7 @@ class TlsTransport(ProtocolWrapper):
         )
         if isinstance(self._error, NotTls) or why in ("wrong version number", "packet length too long"):
             why += " (the client does not speak TLS)"
-        self.factory.complain(self.transport, f"TLS handshake failed: {why}")
+        self.factory.log_close(self.transport, f"TLS handshake failed: {why}")
 
 
 def _discard(_data: bytes) -> bytes:
@@ -287,7 +287,7 @@ class Undecided(Protocol):
     def give_up(self, why: str) -> None:
         """Abort a connection that has sent nothing, and log the reason."""
         self._forget()
-        self._factory.complain(self.transport, why)
+        self._factory.log_close(self.transport, why)
         self.transport.abortConnection()
 
     def dataReceived(self, data: bytes) -> None:
@@ -341,7 +341,7 @@ class TlsFactory(WrappingFactory):
         self.dials, self.framed = dials, framed
         self.has_clients = not (dials or peers)
         self.reactor, self.answer_plain = reactor, answer_plain
-        self._complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
+        self._client_log = ClientLog(lambda: int(reactor.seconds() * 1000))
         self.scheduler = scheduler_of(reactor)
         self.revocations = revocations_of(reactor)
         #: The connections that have sent nothing yet, with their timers, oldest first.
@@ -370,9 +370,9 @@ class TlsFactory(WrappingFactory):
             self.revocations.ca_files.add(connection.ca_file)
         return connection
 
-    def complain(self, transport: Any, why: str) -> None:
+    def log_close(self, transport: Any, why: str) -> None:
         """Log why a connection is closed."""
-        self._complaints.add(_host(transport), getattr(transport.getPeer(), "port", 0), why)
+        self._client_log.add(_host(transport), getattr(transport.getPeer(), "port", 0), why)
 
 
 def _host(transport: Any) -> str:

@@ -47,8 +47,8 @@ class TlsConnection(SSL.Connection):
 
     def why_untrusted(self, is_between_servers: bool) -> str:
         """Return an error message if the peer's CA was removed after the handshake, or else an empty string."""
-        is_shut_out = self.chain and self.ca_file and self.ca_file.shuts_out(self, is_between_servers)
-        return _refusal(self.chain[0], "is signed by a CA that is no longer trusted") if is_shut_out else ""
+        is_rejected = self.chain and self.ca_file and self.ca_file.rejects(self, is_between_servers)
+        return _refusal(self.chain[0], "is signed by a CA that is no longer trusted") if is_rejected else ""
 
     def why_revoked(self) -> str:
         """Return an error message if any of the process's CRLs revokes the peer's chain, or else an empty string."""
@@ -80,25 +80,25 @@ class Trust:
         self._lists = lists
         self._points = points
 
-    def verify(self, connection: Any, shown: crypto.X509, error: int, depth: int, is_valid: int) -> bool:
+    def verify(self, connection: Any, presented: crypto.X509, error: int, depth: int, is_valid: int) -> bool:
         """Accept or reject a certificate. OpenSSL calls this for each error and each valid certificate, CA first."""
         try:
-            connection.refusal = self._step(connection, shown, error, depth, bool(is_valid))
+            connection.refusal = self._step(connection, presented, error, depth, bool(is_valid))
         except Exception:  # OpenSSL accepts certificates on which `cryptography` raises various errors
             connection.refusal = MALFORMED
         return not connection.refusal
 
-    def accepts(self, own: crypto.X509, others: Sequence[crypto.X509]) -> bool:
+    def accepts(self, leaf: crypto.X509, others: Sequence[crypto.X509]) -> bool:
         """Return whether `leaf`, with the intermediate CAs `others`, is trusted and passes the revocation check."""
-        chain, _ = _verified_chain([self._store, *self._namesakes], own, others)
+        chain, _ = _verified_chain([self._store, *self._namesakes], leaf, others)
         try:
             return bool(chain) and not self._why_revoked(chain)
         except Exception:  # malformed, as in `verify`
             return False
 
-    def has_ca_of(self, own: crypto.X509, others: Sequence[crypto.X509]) -> bool:
+    def has_ca_of(self, leaf: crypto.X509, others: Sequence[crypto.X509]) -> bool:
         """Return whether `leaf` chains to a trusted CA. Dates are ignored: expiry does not close open connections."""
-        chain, _ = _verified_chain([self._store, *self._timeless_stores], own, others)
+        chain, _ = _verified_chain([self._store, *self._timeless_stores], leaf, others)
         return bool(chain)
 
     @cached_property
@@ -108,20 +108,20 @@ class Trust:
             store.set_flags(NO_CHECK_TIME)
         return stores
 
-    def _step(self, connection: TlsConnection, shown: crypto.X509, error: int, depth: int, is_valid: bool) -> str:
+    def _step(self, connection: TlsConnection, presented: crypto.X509, error: int, depth: int, is_valid: bool) -> str:
         if is_valid:
-            connection.passed = (shown, *connection.passed)
+            connection.passed = (presented, *connection.passed)
         elif error in NAMESAKE_ERRORS and self._namesakes:
             connection.needs_namesake = True
         else:
-            return _refusal(shown, _meaning(error))
+            return _refusal(presented, _meaning(error))
         if depth > 0:
             return ""
         connection.chain = connection.passed
         if connection.needs_namesake:
-            connection.chain, error = _verified_chain(self._namesakes, shown, connection.passed)
+            connection.chain, error = _verified_chain(self._namesakes, presented, connection.passed)
             if not connection.chain:
-                return _refusal(shown, _meaning(error))
+                return _refusal(presented, _meaning(error))
         return self._why_revoked(connection.chain) or connection.why_revoked()
 
     def _has_list_for(self, chain: Sequence[crypto.X509]) -> bool:
@@ -129,31 +129,31 @@ class Trust:
 
         Also return True if no trusted CA has signed any of the CRLs: the file is wrong, and no peer may pass unchecked.
         """
-        if self._lists and not any(each.is_of(ca) for each in self._lists for ca in self._trusted):
+        if self._lists and not any(each.is_signed_by(ca) for each in self._lists for ca in self._trusted):
             return True
         cas = [each.to_cryptography() for each in chain[1:]] if self._lists else []
         named = ((ca, each) for ca in cas for each in self._lists if each.issuer == ca.subject)
-        return any(each.is_of(ca) or not any(map(each.is_of, self._trusted)) for ca, each in named)
+        return any(each.is_signed_by(ca) or not any(map(each.is_signed_by, self._trusted)) for ca, each in named)
 
     def _why_revoked(self, chain: Sequence[crypto.X509]) -> str:
         if self._points is None and not self._has_list_for(chain):
             return ""
-        for issuer, shown in pairwise(reversed(chain)):
-            certificate = shown.to_cryptography()
+        for issuer, presented in pairwise(reversed(chain)):
+            certificate = presented.to_cryptography()
             lists = self._lists + (self._points.lists_for(certificate) if self._points else [])
             if why := why_refused(certificate, issuer.to_cryptography(), lists):
-                return _refusal(shown, why)
+                return _refusal(presented, why)
         return ""
 
 
 def _verified_chain(
-    stores: Sequence[crypto.X509Store], own: crypto.X509, others: Sequence[crypto.X509]
+    stores: Sequence[crypto.X509Store], leaf: crypto.X509, others: Sequence[crypto.X509]
 ) -> tuple[list[crypto.X509], int]:
     """Verify `leaf` against each store. Return (chain, 0) on the first success, or ([], most specific error code)."""
     errors = []
     for store in stores:
         try:
-            return crypto.X509StoreContext(store, own, others).get_verified_chain(), 0
+            return crypto.X509StoreContext(store, leaf, others).get_verified_chain(), 0
         except crypto.X509StoreContextError as error:
             errors.append(error.errors[0])
         finally:
@@ -180,8 +180,8 @@ def _with_partial_chains(store: crypto.X509Store) -> crypto.X509Store:
     return store
 
 
-def _refusal(shown: crypto.X509, why: str) -> str:
+def _refusal(presented: crypto.X509, why: str) -> str:
     try:
-        return f"the certificate of {quoted_subject(shown.to_cryptography())} {why}"
+        return f"the certificate of {quoted_subject(presented.to_cryptography())} {why}"
     except Exception:  # as in `Trust.verify`
         return MALFORMED

@@ -24,8 +24,8 @@ from znoded.http.reads import READ_LANE
 from znoded.metrics.metric import Metric
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
-from znoded.proxy.cells.cell import Cell, confirmed
-from znoded.proxy.cells.placement import Unplaced, maybe_in
+from znoded.proxy.cells.cell import Cell, wait_until_current
+from znoded.proxy.cells.placement import RoutingError, unreachable_error
 from znoded.proxy.cells.router import Router
 from znoded.proxy.cells.routes import Caller, Target
 from znoded.tree.acl import Identities
@@ -58,7 +58,7 @@ class SharedSite(ApiSite):
         self.value_limit_bytes = max(each.value_limit_bytes for each in self.sites.values())
 
     async def stop(self) -> None:
-        for answering in list(self.answering):
+        for answering in list(self.in_flight):
             answering.cancel()
         for site in list(self.sites.values()):
             await site.stop()
@@ -82,7 +82,7 @@ class SharedSite(ApiSite):
                     site.feed.end_streams(path, errors.tenant_moved(text_of(path)))
 
     def _is_elsewhere(self, cell: Cell, tenant: bytes) -> bool:
-        return cell.whereabouts(tenant).state is TenantState.ABSENT and self.router.has_left(cell, tenant)
+        return cell.locate(tenant).state is TenantState.ABSENT and self.router.has_left(cell, tenant)
 
 
 class _RoutingApi(Api):
@@ -96,7 +96,7 @@ class _RoutingApi(Api):
             large_calls=site.large_calls,
             reservations=site.reservations,
             requests=site.requests,
-            answering=site.answering,
+            in_flight=site.in_flight,
         )
         self._shared = site
 
@@ -104,9 +104,9 @@ class _RoutingApi(Api):
         """Return no identities. Authentication depends on the cell's settings, so it happens after routing."""
         return ()
 
-    async def answer(self, request: Call, operation: str, asked: Fields, identities: Identities) -> None:
+    async def answer(self, request: Call, operation: str, fields: Fields, identities: Identities) -> None:
         try:
-            cell = await self._cell(request, operation, asked)
+            cell = await self._cell(request, operation, fields)
             if cell not in self._shared.sites or not cell.availability.serving:
                 self._require_any_login(request)
                 raise errors.cell_unreachable(cell.name)
@@ -114,27 +114,27 @@ class _RoutingApi(Api):
             identities = api.identities(request)
             request.setHeader(CELL_HEADER, cell.name.encode())
         except errors.ApiError as error:
-            self.refuse(request, operation, asked, error)
+            self.refuse(request, operation, fields, error)
         except CancelledError:
-            self.refuse(request, operation, asked, errors.stopping())
+            self.refuse(request, operation, fields, errors.stopping())
         except Exception:
             log.failure("internal error in routing an API request")
-            self.refuse(request, operation, asked, errors.internal())
+            self.refuse(request, operation, fields, errors.internal())
         else:
-            await api.answer(request, operation, asked, identities)
+            await api.answer(request, operation, fields, identities)
 
-    async def _cell(self, request: Call, operation: str, asked: Fields) -> Cell:
+    async def _cell(self, request: Call, operation: str, fields: Fields) -> Cell:
         """Return the cell that should handle the request. Raises ApiError if the request cannot be routed."""
         router = self._shared.router
         try:
-            return await _Choice(router, self._shared.reactor, request).cell(operation, asked)
-        except Unplaced as unplaced:
-            reason, error = unplaced.reason, _error_of(unplaced)
+            return await _CellChooser(router, self._shared.reactor, request).cell(operation, fields)
+        except RoutingError as unrouted:
+            reason, error = unrouted.reason, _api_error(unrouted)
         except errors.ApiError as refusal:
             reason, error = "other_cell" if refusal.code == "cross_cell" else "", refusal
         self._require_any_login(request)
         if reason:
-            router.complain(request.channel.host, reason, f"API request refused: {error.body['message']}")
+            router.record_refusal(request.channel.host, reason, f"API request refused: {error.body['message']}")
         raise error
 
     def _require_any_login(self, request: Call) -> None:
@@ -152,25 +152,25 @@ class _RoutingApi(Api):
             raise refusals[0]
 
 
-async def require_cell(router: Router, name: str, request: Call, asked: Fields) -> None:
+async def require_cell(router: Router, name: str, request: Call, fields: Fields) -> None:
     """Raise ApiError unless a transaction, submitted on the web page of cell `name`, routes to that same cell."""
-    choice = _Choice(router, request.channel.site.reactor, request)
-    choice._target = Target(cell=name)
+    chooser = _CellChooser(router, request.channel.site.reactor, request)
+    chooser._target = Target(cell=name)
     try:
-        cell = await choice.cell("txn", asked)
-    except Unplaced as unplaced:
-        raise _error_of(unplaced) from None
+        cell = await chooser.cell("txn", fields)
+    except RoutingError as unrouted:
+        raise _api_error(unrouted) from None
     if cell.name != name:
         raise errors.ApiError("cross_cell", 400, f"this tenant is in cell {cell.name}", "Use the page of that cell.")
 
 
-def _error_of(unplaced: Unplaced) -> errors.ApiError:
-    if unplaced.reason == "moving":
-        return errors.tenant_moving(text_of(b"/" + unplaced.tenant))
-    return errors.placement_unknown(str(unplaced))
+def _api_error(unrouted: RoutingError) -> errors.ApiError:
+    if unrouted.reason == "moving":
+        return errors.tenant_moving(text_of(b"/" + unrouted.tenant))
+    return errors.placement_unknown(str(unrouted))
 
 
-class _Choice:
+class _CellChooser:
     """Chooses the cell for one API request. Its methods raise RoutingError and ApiError."""
 
     def __init__(self, router: Router, reactor: Reactor, request: Call) -> None:
@@ -184,9 +184,9 @@ class _Choice:
     def _target(self) -> Target:
         return self._router.routes.target(Caller(self._transport))
 
-    async def cell(self, operation: str, asked: Fields) -> Cell:
-        keys = _keys(asked)
-        if keys and _is_of_subtree(operation, asked) and is_above_tenants(keys[0]) and not self._target.cell:
+    async def cell(self, operation: str, fields: Fields) -> Cell:
+        keys = _keys(fields)
+        if keys and _spans_subtree(operation, fields) and is_above_tenants(keys[0]) and not self._target.cell:
             raise errors.cross_cell(f"the keys below {text_of(keys[0])} are in several cells", text_of(keys[0]))
         by_cell = await self._by_cell(keys)
         if len(by_cell) > 1:
@@ -194,33 +194,33 @@ class _Choice:
             places = f"{text_of(key)} is in cell {first.name}, and {text_of(other)} is in cell {second.name}"
             raise errors.cross_cell(places, text_of(other))
         cell = next(iter(by_cell), None)
-        if "session" not in asked:
-            return await self._current(lambda: cell or self._own_cell())
-        owner = await self._cell_of_session(asked["session"], cell)
+        if "session" not in fields:
+            return await self._with_catch_up(lambda: cell or self._own_cell())
+        owner = await self._cell_of_session(fields["session"], cell)
         if cell is None or cell is owner:
             return owner
         key = by_cell[cell]
-        if has_ended(owner.state.tree, asked["session"]):
+        if has_ended(owner.state.tree, fields["session"]):
             raise errors.session_expired()
-        if owner.whereabouts(tenant_of(key)).state is TenantState.MOVED:
+        if owner.locate(tenant_of(key)).state is TenantState.MOVED:
             raise errors.tenant_moved(text_of(key))
         places = f"the session is in cell {owner.name}, and {text_of(key)} is in cell {cell.name}"
         raise errors.cross_cell(places, text_of(key))
 
     async def _by_cell(self, keys: list[bytes]) -> dict[Cell, bytes]:
         """Map each cell that holds some of `keys` to the first key that it holds."""
-        return await self._current(lambda: {self._cell_of_key(key): key for key in reversed(keys)})
+        return await self._with_catch_up(lambda: {self._cell_of_key(key): key for key in reversed(keys)})
 
-    async def _current(self, look_up: Callable[[], Found]) -> Found:
+    async def _with_catch_up(self, look_up: Callable[[], Found]) -> Found:
         """Return `look_up()`. If it raises RoutingError, wait for the local copies to catch up and retry once."""
         if self._unconfirmed is None:
-            with suppress(Unplaced):
+            with suppress(RoutingError):
                 return look_up()
             await self._confirm_all()
         return look_up()
 
     async def _confirm_all(self) -> None:
-        answered = confirmed(self._router.cells.values(), self._reactor)
+        answered = wait_until_current(self._router.cells.values(), self._reactor)
         self._unconfirmed = await scheduled(self._reactor, answered, READ_LANE)
 
     def _own_cell(self) -> Cell:
@@ -234,15 +234,15 @@ class _Choice:
         name = tenant_of(key)
         home = self._router.placements.home(name) if name else None
         if home is not None:
-            if self._unconfirmed is None and home.whereabouts(name).state is TenantState.FROZEN:
-                raise Unplaced("moving", name, "it may just have been released")
+            if self._unconfirmed is None and home.locate(name).state is TenantState.FROZEN:
+                raise RoutingError("moving", name, "it may just have been released")
             return home
         own = self._own_cell()
         nodes = own.state.tree.nodes
         if name and (b"/" + name not in nodes or (key in roots_of(name) and key not in nodes)):
-            asked = self._router.cells.values() if self._unconfirmed is None else self._unconfirmed
-            if silent := [cell for cell in asked if cell is not own]:
-                raise maybe_in(name, silent)
+            unconfirmed = self._router.cells.values() if self._unconfirmed is None else self._unconfirmed
+            if silent := [cell for cell in unconfirmed if cell is not own]:
+                raise unreachable_error(name, silent)
         return own
 
     async def _cell_of_session(self, secret: str, preferred: Cell | None) -> Cell:
@@ -264,12 +264,12 @@ class _Choice:
         raise errors.session_expired()
 
 
-def _keys(asked: Fields) -> list[bytes]:
-    keys = [asked[field] for field in PATH_FIELDS if field in asked]
-    keys += (op["key"] for field in ("compare", "then", "else") for op in asked.get(field, ()))
-    keys += [f"/{asked['tenant']}"] if "tenant" in asked else []
+def _keys(fields: Fields) -> list[bytes]:
+    keys = [fields[field] for field in PATH_FIELDS if field in fields]
+    keys += (op["key"] for field in ("compare", "then", "else") for op in fields.get(field, ()))
+    keys += [f"/{fields['tenant']}"] if "tenant" in fields else []
     return [key.encode() for key in dict.fromkeys(keys)]
 
 
-def _is_of_subtree(operation: str, asked: Fields) -> bool:
-    return "prefix" in asked or operation == "list" or bool(asked.get("recursive"))
+def _spans_subtree(operation: str, fields: Fields) -> bool:
+    return "prefix" in fields or operation == "list" or bool(fields.get("recursive"))

@@ -15,11 +15,11 @@ from znoded.server.availability import Availability
 from znoded.server.connections import Connections
 from znoded.server.state import ServerState
 from znoded.status.server_status import ServerStatus
-from znoded.tree.moves.state import TenantState, Whereabouts
+from znoded.tree.moves.state import TenantState, TenantStatus
 
 #: The timeout for another cell's read confirmation. Pings are blocked meanwhile, so it is well below a session timeout.
 CONFIRM_TIMEOUT_S = 1.0
-_NOWHERE = Whereabouts(TenantState.ABSENT, 0)
+_ABSENT = TenantStatus(TenantState.ABSENT, 0)
 
 
 @dataclass(frozen=True, eq=False)
@@ -45,12 +45,12 @@ class Cell:
         """The age of the local copy: it contains everything that was committed more than this many seconds ago."""
         return self.upstream.leader_silent_ms / 1000
 
-    def whereabouts(self, tenant: bytes) -> Whereabouts:
+    def locate(self, tenant: bytes) -> TenantStatus:
         """Return the tenant's last known state in this cell; ABSENT if the copy was never current or has failed."""
-        return self.state.tree.moves.whereabouts(tenant) if self.availability.serving else _NOWHERE
+        return self.state.tree.moves.tenant_status(tenant) if self.availability.serving else _ABSENT
 
 
-def confirmed(cells: Collection[Cell], reactor: Reactor) -> Deferred[list[Cell]]:
+def wait_until_current(cells: Collection[Cell], reactor: Reactor) -> Deferred[list[Cell]]:
     """Wait until the local copy of each cell contains everything that was committed before this call.
 
     Fires with the cells that did not confirm this in time. Cells known to be unreachable are listed without a wait.

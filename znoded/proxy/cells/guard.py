@@ -12,8 +12,8 @@ from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError
 from znoded.net.reactor.interface import Reactor
-from znoded.proxy.cells.cell import Cell, confirmed
-from znoded.proxy.cells.placement import Placements, Unplaced, maybe_in
+from znoded.proxy.cells.cell import Cell, wait_until_current
+from znoded.proxy.cells.placement import Placements, RoutingError, unreachable_error
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
 from znoded.server.hooks import GRANTED_ONCE, HELD, REFUSED, UNCHECKED, Admit, Verdict
 from znoded.server.state import ServerState
@@ -29,7 +29,7 @@ _HELD: Verdict = (HELD, *GRANTED_ONCE[1:])
 _REFUSED: Verdict = (REFUSED, *GRANTED_ONCE[1:])
 
 #: Counts and logs a refusal, given the client's address, the metric's `reason` label and the message.
-Complain = Callable[[str, str, str], None]
+RecordRefusal = Callable[[str, str, str], None]
 
 
 class Guard:
@@ -42,7 +42,7 @@ class Guard:
         cells: Collection[Cell],
         placements: Placements,
         reactor: Reactor,
-        complain: Complain,
+        record_refusal: RecordRefusal,
     ) -> None:
         self._state = state
         self._tree = state.tree
@@ -50,7 +50,7 @@ class Guard:
         self._cells = cells
         self._placements = placements
         self._reactor = reactor
-        self._complain = complain
+        self._record_refusal = record_refusal
         #: While a held request is retried: its connection, and the cells that were not confirmed as current.
         self._confirmed: tuple[ClientConnection, list[Cell]] | None = None
 
@@ -75,33 +75,33 @@ class Guard:
                 is_local = b"/" + name in self._tree.nodes and not begins_copy
                 home = self._placements.home(name) if is_local else self._placements.reachable_home(name)
                 if home is None and begins_copy and unconfirmed:
-                    raise maybe_in(name, unconfirmed)
-            except Unplaced as unplaced:
+                    raise unreachable_error(name, unconfirmed)
+            except RoutingError as unrouted:
                 # No error code means "try later". As for a full disk, use SYSTEM_ERROR, which every client knows.
-                error = ErrorCode.SYSTEM_ERROR if unplaced.reason == "unreachable" else ErrorCode.NO_AUTH
-                return self._refuse(connection, data, start, error, unplaced.reason, str(unplaced))
+                error = ErrorCode.SYSTEM_ERROR if unrouted.reason == "unreachable" else ErrorCode.NO_AUTH
+                return self._refuse(connection, data, start, error, unrouted.reason, str(unrouted))
             if home is not None:
                 why = f"its session is in cell {self._state.cell_name}, and the path is a tenant's in cell {home.name}"
                 return self._refuse(connection, data, start, ErrorCode.NO_AUTH, "other_cell", why)
             must_confirm |= begins_copy and unconfirmed is None
         if must_confirm:
-            connection.keep(data[start:], UNTIL_CONFIRMED)
+            connection.buffer(data[start:], UNTIL_CONFIRMED)
             others = [cell for cell in self._cells if cell.state is not self._state]
-            confirmed(others, self._reactor).addCallback(self._go_on, connection)
+            wait_until_current(others, self._reactor).addCallback(self._resume, connection)
             return _HELD
         return GRANTED_ONCE if tenants is None else self._throttle(tenants, connection, op, data, start, end)
 
-    def _go_on(self, unconfirmed: list[Cell], connection: ClientConnection) -> None:
-        if connection.state is OPEN and connection.kept:
+    def _resume(self, unconfirmed: list[Cell], connection: ClientConnection) -> None:
+        if connection.state is OPEN and connection.buffered:
             self._confirmed = connection, unconfirmed
-            connection.server.pipeline.serve([(connection, connection.take_kept())], turn="cells")
+            connection.server.pipeline.serve([(connection, connection.take_buffered())], from_lane="cells")
             self._confirmed = None
-            connection.go_on()
+            connection.resume_reading()
 
     def _refuse(
         self, connection: ClientConnection, data: bytes, start: int, error: ErrorCode, reason: str, why: str
     ) -> Verdict:
-        self._complain(connection.host, reason, f"request refused: {why}")
+        self._record_refusal(connection.host, reason, f"request refused: {why}")
         connection.server.pipeline.refuse(connection, INT.unpack_from(data, start + 4)[0], error)
         return _REFUSED
 

@@ -47,15 +47,15 @@ class CellsOperators(OperatorListeners):
     """The admin listeners of a multi-cell proxy. `cell_metrics` adds per-cell metrics, and `sources` process ones."""
 
     def __init__(
-        self, router: Router, reactor: Reactor, of_cell: Callable[[Cell], Iterator[Metric]], *sources: MetricSource
+        self, router: Router, reactor: Reactor, cell_metrics: Callable[[Cell], Iterator[Metric]], *sources: MetricSource
     ) -> None:
         self._router = router
-        self._of_cell = of_cell
+        self._cell_metrics = cell_metrics
         super().__init__(router.default.status, reactor, router.metrics, *sources)
 
     def _own_collector(self, *sources: MetricSource) -> Collector:
         cells = {
-            name: MetricCollector(*server_sources(cell.status), partial(self._of_cell, cell))
+            name: MetricCollector(*server_sources(cell.status), partial(self._cell_metrics, cell))
             for name, cell in self._router.cells.items()
         }
         return ByCell(cells, MetricCollector(*sources))

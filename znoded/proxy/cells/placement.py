@@ -20,7 +20,7 @@ MAX_NAME_CHARACTERS = 200
 Claims = dict[Cell, int]
 
 
-class Unplaced(Exception):
+class RoutingError(Exception):
     """A tenant's cell cannot be determined. `reason` is `moving`, `unreachable`, `conflict` or `no_tenant`."""
 
     def __init__(self, reason: str, tenant: bytes, why: str) -> None:
@@ -30,9 +30,11 @@ class Unplaced(Exception):
         self.tenant = tenant
 
 
-def maybe_in(tenant: bytes, unreachable: Iterable[Cell]) -> Unplaced:
+def unreachable_error(tenant: bytes, unreachable: Iterable[Cell]) -> RoutingError:
     """Return the error for a tenant that is in no reachable cell, but may be in one of the `unreachable` cells."""
-    return Unplaced("unreachable", tenant, f"it may be a tenant of {_named(unreachable)}, which cannot be reached")
+    return RoutingError(
+        "unreachable", tenant, f"it may be a tenant of {_describe(unreachable)}, which cannot be reached"
+    )
 
 
 class Placements:
@@ -50,7 +52,7 @@ class Placements:
         arriving: list[Cell] = []
         left, left_generation, settled_generation = None, 0, 0
         for cell in self._cells:
-            state, generation = cell.whereabouts(tenant)
+            state, generation = cell.locate(tenant)
             if state is TenantState.INCOMING:
                 arriving.append(cell)
             elif state is not TenantState.MOVED:
@@ -62,10 +64,10 @@ class Placements:
         if len(claims) < 2:
             self._disputed.pop(tenant, None)
         if arriving and (not claims or left_generation > settled_generation):
-            raise Unplaced("moving", tenant, f"it is being moved to {_named(arriving)}")
+            raise RoutingError("moving", tenant, f"it is being moved to {_describe(arriving)}")
         if left is not None and left_generation > settled_generation:
-            why = f"it has left {_named([left])} for a cell that this proxy cannot reach or does not follow"
-            raise Unplaced("unreachable", tenant, why)
+            why = f"it has left {_describe([left])} for a cell that this proxy cannot reach or does not follow"
+            raise RoutingError("unreachable", tenant, why)
         return self._decide(tenant, claims) if len(claims) > 1 else next(iter(claims), None)
 
     def _decide(self, tenant: bytes, claims: Claims) -> Cell:
@@ -80,17 +82,17 @@ class Placements:
         newest = max(claims, key=claims.__getitem__)
         others = (cell for cell in claims if cell is not newest)
         if any(claims[cell] == claims[newest] or cell.age_s < now_s - since_s for cell in others):
-            raise Unplaced("conflict", tenant, f"{_named(claims)} each have its policy; remove all but one")
+            raise RoutingError("conflict", tenant, f"{_describe(claims)} each have its policy; remove all but one")
         return newest
 
     def reachable_home(self, tenant: bytes) -> Cell | None:
         """Return the tenant's cell like `home`, but raise RoutingError instead of None if a cell is unreachable."""
         home = self.home(tenant)
         if home is None and (unreachable := [cell for cell in self._cells if not cell.is_reachable]):
-            raise maybe_in(tenant, unreachable)
+            raise unreachable_error(tenant, unreachable)
         return home
 
-    def conflicts(self) -> list[Unplaced]:
+    def conflicts(self) -> list[RoutingError]:
         """Return an error for each tenant that several cells claim."""
         seen: set[bytes] = set()
         shared: set[bytes] = set(self._disputed)
@@ -102,11 +104,11 @@ class Placements:
         for tenant in sorted(shared):
             try:
                 self.home(tenant)
-            except Unplaced as unplaced:
-                found += [unplaced] if unplaced.reason == "conflict" else []
+            except RoutingError as error:
+                found += [error] if error.reason == "conflict" else []
         return found
 
 
-def _named(cells: Iterable[Cell]) -> str:
+def _describe(cells: Iterable[Cell]) -> str:
     names = [cell.name for cell in cells]
     return f"cell {names[0]}" if len(names) == 1 else f"cells {', '.join(names[:-1])} and {names[-1]}"

@@ -20,7 +20,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.guard import Guard
-from znoded.proxy.cells.placement import CLAIMS, Placements, Unplaced
+from znoded.proxy.cells.placement import CLAIMS, Placements, RoutingError
 from znoded.proxy.cells.routes import Caller, Routes, Target
 from znoded.server.connection import NEW, ClientConnection
 from znoded.server.hooks import Admit
@@ -29,8 +29,8 @@ from znoded.server.state import ServerState
 log = Logger()
 
 #: The interval between checks for tenants that have moved to another cell.
-LOOK_S = 0.1
-LOGGED_CHARACTERS = 600
+CHECK_S = 0.1
+MAX_LOG_CHARACTERS = 600
 REASONS = ("conflict", "moving", "no_tenant", "other_cell", "unreachable")
 
 
@@ -53,21 +53,21 @@ class Router:
         self._twins: set[str] = set()
         self._faults = dict.fromkeys(self.cells, "")
         self._placed: object = None
-        self._look_count = 0
-        self._looking = Periodic(reactor, self._look)
+        self._check_count = 0
+        self._check_timer = Periodic(reactor, self._check)
 
     def guard(self, state: ServerState, throttle: Admit) -> Admit:
         """Return an admission hook that rejects requests for other cells' tenants, and calls `throttle` otherwise."""
-        return Guard(state, throttle, self.cells.values(), self.placements, self._reactor, self.complain).admit
+        return Guard(state, throttle, self.cells.values(), self.placements, self._reactor, self.record_refusal).admit
 
     # ---- lifecycle
 
     def start(self) -> None:
         """Start checking for moved tenants. The caller starts the cells' proxies, and need not wait for them."""
-        self._looking.start(LOOK_S, now=False)
+        self._check_timer.start(CHECK_S, now=False)
 
     def stop(self) -> None:
-        self._looking.stop()
+        self._check_timer.stop()
 
     # ---- connections
 
@@ -76,8 +76,8 @@ class Router:
         by_server: dict[Any, list[tuple[ClientConnection, bytes]]] = {}
         for each in received:
             by_server.setdefault(each[0].server, []).append(each)
-        for server, its in by_server.items():
-            server.serve_polled(its)
+        for server, batch in by_server.items():
+            server.serve_polled(batch)
 
     def cell_of(self, target: Target) -> Cell:
         """Return the cell that a route's target currently resolves to. Raises RoutingError."""
@@ -85,7 +85,7 @@ class Router:
             return self.cells[target.cell] if target.cell else self.default
         home = self.placements.reachable_home(target.tenant)
         if home is None:
-            raise Unplaced("no_tenant", target.tenant, "a route names it as a tenant, but no cell has its policy")
+            raise RoutingError("no_tenant", target.tenant, "a route names it as a tenant, but no cell has its policy")
         return home
 
     def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
@@ -96,7 +96,7 @@ class Router:
         connection.tenant = target.tenant
         try:
             server = self.cell_of(target).connections
-        except Unplaced:
+        except RoutingError:
             return False  # four-letter words still work here; `admits` rejects a session request
         if server is connection.server:
             return False
@@ -110,16 +110,16 @@ class Router:
         try:
             if not connection.tenant or self.cell_of(Target(tenant=connection.tenant)).connections is connection.server:
                 return True
-        except Unplaced as unplaced:
-            self.complain(connection.host, unplaced.reason, f"connection refused: {unplaced}")
+        except RoutingError as error:
+            self.record_refusal(connection.host, error.reason, f"connection refused: {error}")
         connection.abort()
         return False
 
-    def complain(self, host: str, reason: str, why: str) -> None:
+    def record_refusal(self, host: str, reason: str, why: str) -> None:
         """Count a request or connection that routing refused, and log it at a limited rate."""
         self._refusals[reason] += 1
         if self.default.state.client_log.allows(reason):
-            log.warn("client {host}: {why}", host=host, why="".join(filter(str.isprintable, why[:LOGGED_CHARACTERS])))
+            log.warn("client {host}: {why}", host=host, why="".join(filter(str.isprintable, why[:MAX_LOG_CHARACTERS])))
 
     # ---- placement changes
 
@@ -127,10 +127,10 @@ class Router:
         """Return whether `cell` is no longer the right cell for the clients of `tenant`."""
         try:
             return self.placements.home(tenant) not in (cell, None)
-        except Unplaced as unplaced:
-            return unplaced.reason != "conflict" or cell.whereabouts(tenant).state not in CLAIMS
+        except RoutingError as error:
+            return error.reason != "conflict" or cell.locate(tenant).state not in CLAIMS
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         trees = [(cell.availability.serving, cell.state.tree.tenants) for cell in self.cells.values()]
         placed = [(serving, tenants, tenants and tenants.changed_zxid) for serving, tenants in trees]
         if placed != self._placed:
@@ -139,8 +139,8 @@ class Router:
                 self._close_strays(cell)
             for changed in self.on_change:
                 changed()
-        self._look_count += 1
-        if self._look_count % round(1 / LOOK_S) == 0:
+        self._check_count += 1
+        if self._check_count % round(1 / CHECK_S) == 0:
             self._log_changes()
 
     def _close_strays(self, cell: Cell) -> None:

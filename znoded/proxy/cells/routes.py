@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.net.tls.distinguished_name import subject_of
-from znoded.net.tls.printed_names import attributes_of, decode_name, readings
+from znoded.net.tls.printed_names import attributes_of, decode_name, parse_names
 
 
 class Target(NamedTuple):
@@ -68,7 +68,7 @@ class _Route:
         self._port = config.port
         name = (config.server_name or "").lower().removesuffix(".")
         self._server_name = _pattern(name, "[^.]+") if name else None
-        names = readings(config.certificate or "")
+        names = parse_names(config.certificate or "")
         self._is_unreadable = bool(config.certificate) and not names
         self._subject = [(kind, _pattern(value, ".+")) for kind, value in attributes_of(names[0] if names else ())]
         self._target = Target(config.cell or "", (config.tenant or "").encode())

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from znoded.config.inherited import settings_of
-from znoded.config.schema import CELL_COMMAND_BYTES_MOST, FRAME_BYTES_MOST, MIB
+from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES, MAX_FRAME_BYTES, MIB
 from znoded.jute.ops import Op
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.net.rate_limited_log import printable
@@ -52,13 +52,13 @@ ROWS_FRAMES_IN_FLIGHT = 4
 #: The send queue's space beyond a full backlog. If the ROWS frames in flight need more, they get it.
 QUEUE_MARGIN_BYTES = 16 * MIB
 #: The maximum size of a proxy's proposals that are buffered while the log accepts none. A correct proxy sends less.
-HELD_BYTES_LIMIT = FRAME_BYTES_MOST + 16 * MIB
+HELD_BYTES_LIMIT = MAX_FRAME_BYTES + 16 * MIB
 #: The largest command in a cluster. With a larger one, the members would reject each other's frames endlessly.
-COMMAND_BYTES_LIMIT = CELL_COMMAND_BYTES_MOST + MIB // 2
+COMMAND_BYTES_LIMIT = MAX_CLUSTER_COMMAND_BYTES + MIB // 2
 STATUSES_LIMIT = 1_000
 RETRY_S = 0.05
 #: The interval between progress notices (`wire.NO_READ`) to a proxy while one of its frames is still arriving.
-ARRIVING_MS = 100
+PROGRESS_MS = 100
 
 
 class Downstream:
@@ -75,14 +75,14 @@ class Downstream:
         self.is_subscribed = False
         #: Whether this is a proxy's second connection, which carries only session reports and their confirmations.
         self.only_reports = False
-        self._has_asked = False
-        self._counts_on_room = True
+        self._got_subscribe = False
+        self._reported_writable = True
         self._rows: Iterator[Row] | None = None
         #: Proposals that the back end has not accepted yet, in order.
         self._held: deque[tuple[Kind, list[bytes]]] = deque()
         self._held_bytes = 0
         self._statuses: list[ProxyStatus] = []
-        self._reported_ms = self.heard_ms = self._state.monotonic_ms()
+        self._reported_ms = self.last_contact_ms = self._state.monotonic_ms()
         self._frame_began_ms: int | None = None
         connection.on_bytes = self._bytes_arrived
         config = self._state.config
@@ -92,7 +92,7 @@ class Downstream:
         self._when_confirmed(self._welcome)
 
     @property
-    def takes_snapshot(self) -> bool:
+    def is_loading_snapshot(self) -> bool:
         return self._rows is not None
 
     @property
@@ -115,7 +115,7 @@ class Downstream:
     def _neighbour(self) -> Neighbour:
         connection = self._connection
         fault = TOO_OLD if connection.hello.versions.supported < wire.SURVEY_LEVEL else ""
-        fault = fault or ("is loading a snapshot" if self.takes_snapshot else "")
+        fault = fault or ("is loading a snapshot" if self.is_loading_snapshot else "")
         place = Place.WORKER if connection.host.startswith(wire.WORKER) else Place.PROXY
         name = self._statuses[0].name if self._statuses else connection.where
         return Neighbour(self, place, name, lambda message: self.send(wire.encode(Kind.SURVEY, message)), fault)
@@ -228,10 +228,10 @@ class Downstream:
     # ---- receiving
 
     def _bytes_arrived(self, _size_bytes: int) -> None:
-        self.heard_ms = now_ms = self._state.monotonic_ms()
+        self.last_contact_ms = now_ms = self._state.monotonic_ms()
         if self._frame_began_ms is None:
             self._frame_began_ms = now_ms
-        elif now_ms - self._frame_began_ms >= ARRIVING_MS and self.is_subscribed and not self.takes_snapshot:
+        elif now_ms - self._frame_began_ms >= PROGRESS_MS and self.is_subscribed and not self.is_loading_snapshot:
             self._frame_began_ms = now_ms
             self._send_confirmed(wire.NO_READ)
 
@@ -240,23 +240,23 @@ class Downstream:
         kind, reader = wire.decode(payload)
         self._frame_began_ms = None
         backend = self._feed.backend
-        if kind == Kind.SUBSCRIBE and not self._has_asked:
-            self._asked_to_subscribe(reader)
-        elif kind in (Kind.TELL, Kind.READ) and not self._has_asked:
-            self._take_report(kind, reader)
+        if kind == Kind.SUBSCRIBE and not self._got_subscribe:
+            self._handle_subscribe(reader)
+        elif kind in (Kind.TELL, Kind.READ) and not self._got_subscribe:
+            self._handle_report(kind, reader)
         elif not self.is_subscribed:
             raise JuteError(f"the proxy sent a frame of kind {kind} before it had subscribed")
         elif kind == Kind.READ:
             self._propose_held()
-            backend.confirm_reads(partial(self._confirmed, reader.long()))
+            backend.confirm_reads(partial(self._read_confirmed, reader.long()))
         elif kind == Kind.TELL:
-            backend.tell_leader(wire.rest(reader))
+            backend.send_to_leader(wire.rest(reader))
         elif kind in ALLOWED_OPS:
             self._propose(Kind(kind), wire.decode_list(reader))
         elif kind == Kind.OPEN:
             request, attach, timeout_ms = reader.unpack(wire.OPEN)
-            if not self._feed.open_session(attach, timeout_ms, partial(self._assigned, request)):
-                self._assigned(request, 0)
+            if not self._feed.open_session(attach, timeout_ms, partial(self._send_assigned, request)):
+                self._send_assigned(request, 0)
         elif kind == Kind.TAKEN:
             self._send_rows()
         elif kind == Kind.USAGE:
@@ -264,54 +264,54 @@ class Downstream:
         elif kind == Kind.SURVEY:
             self._feed.survey.received(self._neighbour(), wire.rest(reader))
         elif kind == Kind.STATUS:
-            self._take_statuses(wire.decode_statuses(reader)[:STATUSES_LIMIT])
+            self._handle_statuses(wire.decode_statuses(reader)[:STATUSES_LIMIT])
         else:
             raise JuteError(f"the proxy sent a frame of the unknown kind {kind}")
 
-    def _take_statuses(self, statuses: list[ProxyStatus]) -> None:
+    def _handle_statuses(self, statuses: list[ProxyStatus]) -> None:
         """Store a status report, in which the proxy's own status comes first, and warn if its settings are laxer.
 
         Inherited settings are fixed for the life of a connection, so one warning is enough.
         """
         is_first = not self._statuses
-        self._statuses, self._reported_ms = statuses, self.heard_ms
+        self._statuses, self._reported_ms = statuses, self.last_contact_ms
         if is_first and statuses and statuses[0].laxer:
             laxer = printable(statuses[0].laxer)
             log.warn("proxy {name} is laxer than this server in: {laxer}", name=self.name, laxer=laxer)
 
-    def _take_report(self, kind: int, reader: Reader) -> None:
+    def _handle_report(self, kind: int, reader: Reader) -> None:
         if not self._feed.availability.serving:
             raise JuteError("the proxy sent a report to a server that is starting or stopping")
         self.only_reports = True
         if kind == Kind.TELL:
-            self._feed.backend.tell_leader(wire.rest(reader))
+            self._feed.backend.send_to_leader(wire.rest(reader))
         else:
-            self._feed.confirm_reports(partial(self._confirmed, reader.long()))
+            self._feed.confirm_reports(partial(self._read_confirmed, reader.long()))
 
-    def _asked_to_subscribe(self, reader: Reader) -> None:
+    def _handle_subscribe(self, reader: Reader) -> None:
         """Handle a SUBSCRIBE frame: confirm a read, then start the stream at the proxy's position.
 
         A proxy may be ahead of a follower. If it is still ahead after the read, it has a different history.
         """
         cluster, index, checksum, history_bytes = reader.unpack(wire.SUBSCRIBE)
-        self._has_asked = True
+        self._got_subscribe = True
         if index and not any(cluster):
             self._feed.diverged_proxies += 1
         position = Position(index, checksum) if cluster.hex() == self._feed.backend.cluster_id else None
         self._when_confirmed(partial(self._subscribe, position, history_bytes))
 
-    def _confirmed(self, number: int, is_confirmed: bool) -> None:
+    def _read_confirmed(self, number: int, is_confirmed: bool) -> None:
         if is_confirmed:
-            self._counts_on_room = self._feed.backend.writable
+            self._reported_writable = self._feed.backend.writable
             self._send_confirmed(number)
 
     def _send_confirmed(self, number: int) -> None:
-        record = wire.CONFIRMED.pack(number, self._counts_on_room, *wire.summary(self._state.tree))
+        record = wire.CONFIRMED.pack(number, self._reported_writable, *wire.summary(self._state.tree))
         if grade := self._feed.backend.grade:
             record += bytes([grade])
         self.send_now(wire.encode(Kind.CONFIRMED, record))
 
-    def _assigned(self, request: int, session_id: int) -> None:
+    def _send_assigned(self, request: int, session_id: int) -> None:
         self.send(wire.encode(Kind.ASSIGNED, wire.ASSIGNED.pack(request, session_id)))
 
     def _propose(self, kind: Kind, commands: list[bytes]) -> None:
@@ -330,9 +330,9 @@ class Downstream:
             self._held.extendleft(reversed(held))
         else:
             self._held.extend(held)
-        if self._counts_on_room and not self._feed.backend.writable:
+        if self._reported_writable and not self._feed.backend.writable:
             # RETELL makes the proxy send a read at once, whose confirmation tells it to reject further writes.
-            self._counts_on_room = False
+            self._reported_writable = False
             self.send_now(wire.encode(Kind.RETELL))
         self._propose_held()
 

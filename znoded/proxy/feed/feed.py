@@ -109,7 +109,7 @@ class Feed(TreeObserver):
             downstream.close("it is stopping" if self._is_stopped else f"it has {MAX_PROXIES} proxies already")
             return
         self._downstreams[connection] = downstream
-        self._checking = self._checking or self.reactor.callLater(CHECK_S, self._check)
+        self._checking = self._checking or self.reactor.callLater(CHECK_S, self._drop_silent)
 
     def gone(self, connection: PeerConnection) -> None:
         """Forget a proxy whose connection has closed."""
@@ -118,7 +118,7 @@ class Feed(TreeObserver):
             log.info("proxy {name} disconnected", name=downstream.name)
 
     def may_send_snapshot(self) -> bool:
-        return sum(each.takes_snapshot for each in self._downstreams.values()) < MAX_SNAPSHOTS
+        return sum(each.is_loading_snapshot for each in self._downstreams.values()) < MAX_SNAPSHOTS
 
     def stopping(self) -> None:
         """Disconnect all proxies at shutdown, so that they switch to another upstream."""
@@ -126,17 +126,17 @@ class Feed(TreeObserver):
         if self._checking is not None:
             self._checking.cancel()
             self._checking = None
-        self._dismiss("it is stopping")
+        self._disconnect_all("it is stopping")
 
-    def _dismiss(self, why: str) -> None:
+    def _disconnect_all(self, why: str) -> None:
         for downstream in list(self._downstreams.values()):
             downstream.close(why)
 
-    def _check(self) -> None:
-        self._checking = self.reactor.callLater(CHECK_S, self._check) if self._downstreams else None
+    def _drop_silent(self) -> None:
+        self._checking = self.reactor.callLater(CHECK_S, self._drop_silent) if self._downstreams else None
         now_ms = self.state.monotonic_ms()
         for downstream in list(self._downstreams.values()):
-            if now_ms - downstream.heard_ms > MAX_SILENT_MS:
+            if now_ms - downstream.last_contact_ms > MAX_SILENT_MS:
                 downstream.close(f"the proxy was silent for {MAX_SILENT_MS // 1000} s")
 
     # ---- events from the front end
@@ -164,7 +164,7 @@ class Feed(TreeObserver):
 
     def settings_changed(self) -> None:
         """Disconnect the downstream proxies, so that they inherit this proxy's new settings when they reconnect."""
-        self._dismiss("its settings have changed")
+        self._disconnect_all("its settings have changed")
 
     def digest_begun(self, index: int) -> None:
         """Ask the proxies to compute their state digests. The stream must be exactly at log index `index`."""
@@ -187,7 +187,7 @@ class Feed(TreeObserver):
         """Send a digest frame to each proxy with a complete copy, if the cluster's feature level allows it."""
         if self.state.tree.level >= Level.SAFETY:
             for downstream in self._subscribed():
-                if not downstream.takes_snapshot:
+                if not downstream.is_loading_snapshot:
                     downstream.send_now(frame)
 
     def leader_reached(self) -> None:
@@ -202,7 +202,7 @@ class Feed(TreeObserver):
         """Send this process's tenant usage report to the other members (or the upstream) and to the proxies."""
         backend = self.backend
         if not backend.standalone:
-            backend.tell_members(from_sender(self._sender, report) if self.state.config.is_proxy else report)
+            backend.send_to_members(from_sender(self._sender, report) if self.state.config.is_proxy else report)
         self._pass_down(from_sender(self._sender, report))
 
     def usage_from_above(self, sender: int, report: bytes) -> None:
@@ -214,7 +214,7 @@ class Feed(TreeObserver):
         """Record a usage report from a proxy, and forward it in all other directions. It contains its sender's id."""
         self._usage.reported(0, report)
         if not self.backend.standalone:
-            self.backend.tell_members(report)
+            self.backend.send_to_members(report)
         self._pass_down(report, source)
 
     def _pass_down(self, report: bytes, source: Downstream | None = None) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.logger import Logger
 
-from znoded.access.peer_credentials import is_unprotected, peer_tls, proxy_door
+from znoded.access.peer_credentials import is_unprotected, peer_tls, proxy_access
 from znoded.config import Config
 from znoded.net.listen import Listener, listen
 from znoded.net.reactor.interface import Reactor
@@ -59,7 +59,7 @@ def proxy_acceptor(reactor: Reactor, config: Config, feed: Proxies) -> Acceptor:
         incarnations=guests,
         holders=Holders(reactor.seconds),
         pinning=pinning,
-        proxy_door=proxy_door(config, feed),
+        proxy_access=proxy_access(config, feed),
     )
     return Acceptor(reactor, gate, RefusalLog(reactor.seconds), guests, os.urandom)
 

@@ -24,7 +24,7 @@ from struct import Struct, pack, unpack_from
 from typing import Any, NamedTuple
 
 from znoded.common.feature_level import Level
-from znoded.config.schema import FRAME_BYTES_MOST, MIB
+from znoded.config.schema import MAX_FRAME_BYTES, MIB
 from znoded.jute.primitives import INT, LONG, JuteError, Reader
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.fitness.ranking import FIT
@@ -32,7 +32,7 @@ from znoded.zab_raft.replica.fitness.ranking import FIT
 #: A list is continued in a new frame once the current frame has this many bytes.
 CHUNK_BYTES = MIB
 #: The maximum frame size. A history row contains a znode's data twice: before and after a change.
-FRAME_BYTES_LIMIT = 2 * FRAME_BYTES_MOST + 16 * MIB
+FRAME_BYTES_LIMIT = 2 * MAX_FRAME_BYTES + 16 * MIB
 MAX_TEXT_CHARACTERS = 200
 #: The prefix of `host` on a worker's connection to its parent.
 WORKER = "worker "

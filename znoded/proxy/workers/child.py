@@ -50,7 +50,7 @@ class Child(ProcessProtocol):
         #: Whether the worker has failed to take a connection or answer a query since its last heartbeat.
         self.is_stalled = False
         #: The number of the parent's periodic checks since the worker's last heartbeat.
-        self.silent_looks = 0
+        self.silent_checks = 0
         #: The worker's open connections at its last heartbeat, plus those sent to it since.
         self.load = 0
         self.is_killed = False
@@ -81,7 +81,7 @@ class Child(ProcessProtocol):
     @property
     def is_responsive(self) -> bool:
         """Whether the worker has sent a recent heartbeat and is not stalled."""
-        return bool(self.serves) and not self.is_stalled and self.silent_looks <= 2
+        return bool(self.serves) and not self.is_stalled and self.silent_checks <= 2
 
     def send(self, message: object) -> None:
         self._channel.send(message)
@@ -94,12 +94,12 @@ class Child(ProcessProtocol):
         self._sent_count += len(clients)
         return True
 
-    def take_back(self, place: Callable[[str, list[socket.socket]], None]) -> None:
+    def take_back(self, dispatch: Callable[[str, list[socket.socket]], None]) -> None:
         """Reclaim the sockets that the worker has not picked up, and pass them to `dispatch`."""
         self.is_stalled = True
         while (datagram := self.inbox.receive()) is not None:
             self._sent_count -= len(datagram[1])
-            place(*datagram)
+            dispatch(*datagram)
 
     def kill(self) -> None:
         self.is_killed = True
@@ -110,9 +110,9 @@ class Child(ProcessProtocol):
         if self._has_ended:
             return
         if isinstance(message, Heartbeat):
-            self.serves, self.is_stalled, self.silent_looks = message.serves, False, 0
-            on_the_way = self._sent_count - message.taken_count
-            self.load = sum(report.connection_count for report in message.reports) + on_the_way
+            self.serves, self.is_stalled, self.silent_checks = message.serves, False, 0
+            in_transit = self._sent_count - message.taken_count
+            self.load = sum(report.connection_count for report in message.reports) + in_transit
         self._events.received(self, message)
 
     def mark_stalled(self) -> None:

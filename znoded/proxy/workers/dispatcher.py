@@ -14,8 +14,8 @@ from typing import Any
 from twisted.internet.tcp import Port
 
 from znoded.net.listen import Listener, is_plain_socket
-from znoded.net.mailbox import SOCKETS_MOST
-from znoded.net.open_files import room_for_connections
+from znoded.net.mailbox import MAX_SOCKETS
+from znoded.net.open_files import connection_capacity
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
@@ -23,21 +23,21 @@ from znoded.proxy.workers.child import Child
 from znoded.server.listeners import Ports
 
 #: A connection that a worker has not picked up in this time is reassigned, and the worker is marked as stalled.
-TAKE_S = 0.25
+PICKUP_TIMEOUT_S = 0.25
 
 
 class Dispatcher(Ports):
     """The client ports of a process with workers. Balances new connections over that process and its workers."""
 
-    def __init__(self, reactor: Reactor, takers: Callable[[], list[Child]], may_accept: Callable[[], bool]) -> None:
+    def __init__(self, reactor: Reactor, workers: Callable[[], list[Child]], may_accept: Callable[[], bool]) -> None:
         """Create the dispatcher. When `may_accept()` returns False, accepting pauses until `resume` is called."""
         super().__init__(reactor)
-        self._takers = takers
+        self._ready_workers = workers
         self._may_accept = may_accept
-        self._entrances: dict[str, tuple[SocketPoller, Any]] = {}
+        self._handlers: dict[str, tuple[SocketPoller, Any]] = {}
         self._paused: list[Port] = []
         self._watched: set[Child] = set()
-        self._max_descriptors = room_for_connections()
+        self._max_descriptors = connection_capacity()
         #: The parent's `Child.load`. If it were fresher than the workers', the parent would get all short connections.
         self.own_load = 0
 
@@ -45,7 +45,7 @@ class Dispatcher(Ports):
         super().opened(label, listener, poller)
         for port in listener.ports:
             if isinstance(port, Port) and is_plain_socket(listener.endpoint):
-                self._entrances[label] = poller, port.factory
+                self._handlers[label] = poller, port.factory
                 port.doRead = partial(self._accept, label, port, port.doRead)  # type: ignore[method-assign]
 
     def resume(self) -> None:
@@ -71,11 +71,11 @@ class Dispatcher(Ports):
             port.stopReading()
             self._paused.append(port)
             return False
-        if not self._takers():
+        if not self._ready_workers():
             accept_here()
             return False
         clients: list[socket.socket] = []
-        while len(clients) < SOCKETS_MOST:
+        while len(clients) < MAX_SOCKETS:
             try:
                 clients.append(port.socket.accept()[0])
             except BlockingIOError:
@@ -83,17 +83,17 @@ class Dispatcher(Ports):
             except OSError:
                 accept_here()  # Twisted's own accept handles running out of descriptors or memory
                 break
-        may_go_on = len(clients) == SOCKETS_MOST and clients[-1].fileno() < self._max_descriptors
-        self.place(label, clients)
-        return may_go_on
+        has_more = len(clients) == MAX_SOCKETS and clients[-1].fileno() < self._max_descriptors
+        self.dispatch(label, clients)
+        return has_more
 
-    def place(self, label: str, clients: Sequence[socket.socket]) -> None:
+    def dispatch(self, label: str, clients: Sequence[socket.socket]) -> None:
         """Assign each client socket to the least loaded process. `label` identifies the port that accepted them."""
-        takers = self._takers()
+        workers = self._ready_workers()
         shares: dict[Child, list[socket.socket]] = {}
         own = []
         for client in clients:
-            child = min(takers, key=lambda each: each.load, default=None)
+            child = min(workers, key=lambda each: each.load, default=None)
             if child is None or child.load > self.own_load:
                 own.append(client)
                 self.own_load += 1
@@ -105,16 +105,16 @@ class Dispatcher(Ports):
                 own += share
             elif child not in self._watched:
                 self._watched.add(child)
-                self._reactor.callLater(TAKE_S, self._check, child)
-        poller, factory = self._entrances[label]
+                self._reactor.callLater(PICKUP_TIMEOUT_S, self._check, child)
+        poller, factory = self._handlers[label]
         poller.adopt(own, factory)
 
     def _check(self, child: Child) -> None:
         """Reassign the sockets in a worker's inbox if the oldest has timed out."""
         age_s = child.inbox.oldest_age_s()
-        if age_s is not None and age_s < TAKE_S:
-            self._reactor.callLater(TAKE_S - age_s, self._check, child)
+        if age_s is not None and age_s < PICKUP_TIMEOUT_S:
+            self._reactor.callLater(PICKUP_TIMEOUT_S - age_s, self._check, child)
             return
         self._watched.remove(child)
         if age_s is not None:
-            child.take_back(self.place)
+            child.take_back(self.dispatch)

@@ -18,7 +18,7 @@ class HandedPorts(Ports):
 
     def __init__(self, reactor: Reactor) -> None:
         super().__init__(reactor)
-        self._entrances: dict[str, tuple[SocketPoller, Any]] = {}
+        self._handlers: dict[str, tuple[SocketPoller, Any]] = {}
         self.taken_count = 0
 
     async def open(
@@ -26,11 +26,11 @@ class HandedPorts(Ports):
     ) -> list[Listener]:
         for endpoint in endpoints:
             wrapped = wrapped_factory(self._reactor, endpoint, factory, framed=True, balancers=balancers)
-            self._entrances[label_of(kind, endpoint)] = poller, wrapped
+            self._handlers[label_of(kind, endpoint)] = poller, wrapped
         return []
 
     def take(self, label: str, clients: list[socket.socket]) -> None:
         """Start serving client sockets that the parent accepted on the port `label`."""
         self.taken_count += len(clients)
-        poller, factory = self._entrances[label]
+        poller, factory = self._handlers[label]
         poller.adopt(clients, factory)

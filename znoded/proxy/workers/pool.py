@@ -47,7 +47,7 @@ from znoded.status.cluster_survey import ClusterSurvey, Neighbour, Place, Reply
 from znoded.status.four_letter_words import Words
 from znoded.status.server_status import ServerStatus
 from znoded.status.survey_messages import Row
-from znoded.status.worker_report import QUESTIONS
+from znoded.status.worker_report import QUERIES
 from znoded.zab_raft.replica.waiters import Waiters
 
 #: A worker without a heartbeat for this long is killed. A starting worker gets longer, to load a large snapshot.
@@ -104,13 +104,13 @@ class Pool:
         self._newest_indexes: list[MutableSequence[int]] = []
         self._slots = [_Slot(number) for number in range(1, config.client.workers + 1)]
         self._waiters = Waiters(reactor)
-        self._looking = Periodic(reactor, self._look)
+        self._check_timer = Periodic(reactor, self._check)
         self._is_stopping = False
         self._spawn_count = 0
         self._memory = -1
         self._settings: Settings
         self._awaited_since_s: float | None = None
-        self.ports = Dispatcher(reactor, self._takers, self._may_accept)
+        self.ports = Dispatcher(reactor, self._ready_workers, self._may_accept)
         self.listeners = Listeners(reactor, self.ports)
         self.mark = new_mark()
         self.cpu_s = 0.0
@@ -128,7 +128,7 @@ class Pool:
         """Register a cell, in `proxy.cells` order. Return its four-letter word handler, which includes the workers."""
         cell = len(self._cells)
         survey = ClusterSurvey(self._reactor, lambda: "parent", None, partial(self._neighbours, cell))
-        survey.on("words", lambda _question: None, is_paced=False)
+        survey.on("words", lambda _query: None, is_paced=False)
         words = Words(status, state.config.words.allow, partial(self._refresh, cell))
         status.register(partial(self._metrics, cell))
         self._cells.append(_Cell(state, availability, feed, words, survey))
@@ -151,28 +151,28 @@ class Pool:
         self._settings = self._current_settings()
         for slot in self._slots:
             self._spawn(slot)
-        self._looking.start(HEARTBEAT_S, now=False)
+        self._check_timer.start(HEARTBEAT_S, now=False)
         return self._waiters.until(lambda: all(child.serves for child in self._children), LAUNCH_S)
 
     def drain(self) -> Deferred[None]:
         """Tell the workers to drain and exit. Fires when they have, after `client.drain_ms`, or when cancelled."""
-        self._ask_to_stop(with_drain=True)
+        self._request_stop(with_drain=True)
         ended = self._waiters.until(lambda: not self._children, self._config.client.drain_ms / 1000)
         return ended.addErrback(lambda _cancelled: None)
 
     async def stop(self) -> None:
         """Stop all workers. The front ends must serve until this returns, so that writes in flight are answered."""
-        self._ask_to_stop(with_drain=False)
+        self._request_stop(with_drain=False)
         await self._waiters.until(lambda: not self._children, STOP_S)
         for child in self._children:
             log.warn("worker {worker} did not stop within {s:g} s; killing it", worker=child.number, s=STOP_S)
             child.kill()
         await self._waiters.until(lambda: not self._children, STOP_S)
-        if self._looking.running:
-            self._looking.stop()
+        if self._check_timer.running:
+            self._check_timer.stop()
             os.close(self._memory)
 
-    def _ask_to_stop(self, *, with_drain: bool) -> None:
+    def _request_stop(self, *, with_drain: bool) -> None:
         self._is_stopping = True
         self.listeners.close()
         for slot in self._slots:
@@ -195,7 +195,7 @@ class Pool:
             self._restart_later(slot, f"cannot be started: {error}")
             return
         log.info("started worker {worker} as process {pid}", worker=slot.number, pid=child.pid)
-        child.mailbox.start_reading(self._reactor, partial(self._dialled, child))
+        child.mailbox.start_reading(self._reactor, partial(self._connect_to_feed, child))
         config = replace(self._config, auth=replace(self._config.auth, sasl_users=self._settings.sasl_users))
         lists = revocations_of(self._reactor).by_file()
         child.send(Start(config, self._cells[0].state.number, mark, self._settings.log_level, lists))
@@ -207,7 +207,7 @@ class Pool:
         log.error("worker {worker} {what}; restarting it in {s:g} s", worker=slot.number, what=what, s=delay_s)
         slot.timer = self._reactor.callLater(delay_s, self._spawn, slot)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         """Refresh the parent's load, kill hung workers, and send the workers any changed settings.
 
         Silence is counted in checks, not in seconds: a parent that was paused has not read the heartbeats yet.
@@ -215,9 +215,9 @@ class Pool:
         self.ports.own_load = sum(len(cell.state.admission) for cell in self._cells)
         self.ports.resume()
         for child in self._children:
-            child.silent_looks += 1
+            child.silent_checks += 1
             limit_s = HUNG_S if any(child.serves) and self._serves_all(child) else HUNG_WHILE_STARTING_S
-            if child.silent_looks >= limit_s / HEARTBEAT_S and not child.is_killed:
+            if child.silent_checks >= limit_s / HEARTBEAT_S and not child.is_killed:
                 log.error("worker {worker} has not responded for {s} s; killing it", worker=child.number, s=limit_s)
                 child.kill()
         if (settings := self._current_settings()) != self._settings:
@@ -231,7 +231,7 @@ class Pool:
 
     # ---- events from the workers
 
-    def _dialled(self, child: Child, label: str, ends: list[socket.socket]) -> None:
+    def _connect_to_feed(self, child: Child, label: str, ends: list[socket.socket]) -> None:
         """Connect sockets from a worker to the feed of the cell numbered `label`. They need no secret or TLS."""
         acceptor = proxy_acceptor(self._reactor, Config(), self._cells[int(label)].feed)
         for end in ends:
@@ -244,24 +244,24 @@ class Pool:
             case Heartbeat(serves, reports):
                 self.cpu_s += message.cpu_s
                 for server, report in zip(self._servers, reports, strict=True):
-                    server.clients.reported(child.number, report)
+                    server.clients.store_report(child.number, report)
                 if any(serves) and self._serves_all(child):
                     self._slots[child.number - 1].is_new = False
                     self.ports.resume()
                 self._waiters.poke()
             case SurveyAnswer(cell, number, report, lists):
-                self._servers[cell].clients.reported(child.number, report)
-                self._cells[cell].survey.answered(child, number, [Row("", None, "", "", decoded=lists)])
+                self._servers[cell].clients.store_report(child.number, report)
+                self._cells[cell].survey.add_rows(child, number, [Row("", None, "", "", decoded=lists)])
             case Word(cell, number, word, argument):
                 self._cells[cell].words.ask(word, argument, lambda text: child.send(WordAnswer(number, text)))
 
     def ended(self, child: Child, how: str) -> None:
         slot = self._slots[child.number - 1]
         slot.child = None
-        child.take_back(self.ports.place)
+        child.take_back(self.ports.dispatch)
         for cell in self._cells:
             cell.words.server.clients.worker_ended(child.number)
-            cell.survey.gone(child)
+            cell.survey.drop_neighbour(child)
         if not self._is_stopping:
             if self._reactor.seconds() - child.started_s >= STABLE_S:
                 slot.backoff.reset()
@@ -278,7 +278,7 @@ class Pool:
         return all(serves or not own.has_leader for serves, own in zip(child.serves, self._servers, strict=True))
 
     @property
-    def _shares(self) -> bool:
+    def _may_dispatch(self) -> bool:
         """Whether connections may be passed to workers.
 
         False during a live migration from ZooKeeper, whose cutover needs each member to know all its sessions.
@@ -287,12 +287,12 @@ class Pool:
             return False
         return any(server.has_leader for server in self._servers)
 
-    def _takers(self) -> list[Child]:
-        return list(filter(self._serves_all, self._responsive())) if self._shares else []
+    def _ready_workers(self) -> list[Child]:
+        return list(filter(self._serves_all, self._responsive())) if self._may_dispatch else []
 
-    def _awaited_s(self) -> float:
+    def _startup_wait_s(self) -> float:
         """Return how long the ready parent has waited for the workers' first start; infinity if it is not waiting."""
-        if not (any(slot.is_new for slot in self._slots) and self._shares):
+        if not (any(slot.is_new for slot in self._slots) and self._may_dispatch):
             return math.inf
         now_s: float = self._reactor.seconds()
         if self._awaited_since_s is None:
@@ -304,7 +304,7 @@ class Pool:
 
         After a restart all clients reconnect at once, and would otherwise all end up at the parent.
         """
-        return self._awaited_s() >= min(self._cells[0].state.config.session_timeout_min_ms / 2000, MAX_HOLD_S)
+        return self._startup_wait_s() >= min(self._cells[0].state.config.session_timeout_min_ms / 2000, MAX_HOLD_S)
 
     # ---- status for operators
 
@@ -327,9 +327,9 @@ class Pool:
                 then()
             clients.lists = []
 
-        if question := QUESTIONS.get(word):
-            timeout_ms = LISTS_TIMEOUT_MS if question in ("cons", "wchc") else COUNTS_TIMEOUT_MS
-            Deferred.fromCoroutine(self._cells[cell].survey.ask("words", question, timeout_ms)).addCallback(answer)
+        if query := QUERIES.get(word):
+            timeout_ms = LISTS_TIMEOUT_MS if query in ("cons", "wchc") else COUNTS_TIMEOUT_MS
+            Deferred.fromCoroutine(self._cells[cell].survey.ask("words", query, timeout_ms)).addCallback(answer)
         else:
             then()
 
@@ -338,7 +338,7 @@ class Pool:
         """The reason why the workers keep the server unready (their first start, or shutdown); otherwise empty."""
         if self._is_stopping:
             return "the workers are stopping"
-        return "the workers are starting" if self._awaited_s() < HUNG_WHILE_STARTING_S else ""
+        return "the workers are starting" if self._startup_wait_s() < HUNG_WHILE_STARTING_S else ""
 
     def _metrics(self, cell: int) -> Iterator[Metric]:
         yield gauge("workers", len(self._slots), "workers", "Workers that are configured", PARENT)

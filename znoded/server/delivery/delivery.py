@@ -35,7 +35,7 @@ SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
 #: The offset of the op in a command. Internal ops are negative, so their first byte is 0xFF.
 OP_OFFSET = struct.calcsize(">qqqq")
 #: The internal ops that produce a reply to a client's request.
-ANSWERS = (int(Command.DECIDED_RECONFIG), TXN)
+REPLYING_OPS = (int(Command.DECIDED_RECONFIG), TXN)
 #: The threshold for notifying directly. With fewer watchers, one may well be the writer, whose notification and reply
 #: are better sent together.
 MANY_WATCHERS = 8
@@ -109,7 +109,7 @@ class Delivery:
         gap = sampler.gap
         for command in commands:
             if lagging:
-                self._catch_up(command)
+                self._answer_earlier_reads(command)
             session_id, attach, sequence, error, body = next(applied)
             gap -= 1
             if not gap:
@@ -122,7 +122,7 @@ class Delivery:
                 # Never send early for an internal command: an expired session must be closed without its events.
                 self._notify(tree.zxid, tree.zxid == last_zxid and command[OP_OFFSET] != 0xFF)
             events.clear()
-            if command[OP_OFFSET] == 0xFF and self._changed_session(command, session_id, attach, sequence, error):
+            if command[OP_OFFSET] == 0xFF and self._handle_internal(command, session_id, attach, sequence, error):
                 if tree.migration is not migration:
                     break  # a migration has begun, and its rules apply to the remaining commands
                 continue
@@ -178,7 +178,7 @@ class Delivery:
             delay_ms = max(0, wall_ms() - HEAD.unpack_from(first_command)[0])
             self._state.stats.watch_delays.observe(delay_ms / 1000, count)
 
-    def _catch_up(self, command: bytes) -> None:
+    def _answer_earlier_reads(self, command: bytes) -> None:
         """Answer the queued reads that the command's session sent before it, since they must not see its effect."""
         connection = self._flusher.lagging.get(HEAD.unpack_from(command)[1]) if len(command) >= HEAD.size else None
         if connection is None:
@@ -199,26 +199,26 @@ class Delivery:
                 self._queue_bundle(bundle)
             return
         frame = b""
-        told: list[ClientConnection] = []  # the recipients of `frame`, queued once it is known if it is the last
+        targets: list[ClientConnection] = []  # the recipients of `frame`, queued once it is known if it is the last
         for event_type, path, acl in state.tree.events:
             if watchers := state.watches.fire(event_type, path):
                 state.tree.pulse()
-                self._queue(frame, told)
+                self._queue(frame, targets)
                 frame = notification_frame(zxid, event_type, path)
-                told = watchers
+                targets = watchers
                 if acl is not None or state.tree.tenants is not None:
-                    told = readers(state.tree, watchers, path, acl)
-                if len(told) >= SORTED_WATCHERS:
-                    told.sort(key=attrgetter("accepted_ms"))
-                self._notified += len(told)
+                    targets = readers(state.tree, watchers, path, acl)
+                if len(targets) >= SORTED_WATCHERS:
+                    targets.sort(key=attrgetter("accepted_ms"))
+                self._notified += len(targets)
                 if state.load.recording.slices:
-                    state.load.events((path,), told)
-        if ends_batch and len(told) >= MANY_WATCHERS:
-            others = ClientConnection.notify_idle(told, frame)
-            state.stats.packets_sent += len(told) - len(others)
+                    state.load.events((path,), targets)
+        if ends_batch and len(targets) >= MANY_WATCHERS:
+            others = ClientConnection.notify_idle(targets, frame)
+            state.stats.packets_sent += len(targets) - len(others)
             self._queue(frame, others)
-        elif told:
-            self._queue(frame, told)
+        elif targets:
+            self._queue(frame, targets)
 
     def _queue(self, frame: bytes, watchers: list[ClientConnection]) -> None:
         for watcher in watchers:
@@ -241,7 +241,7 @@ class Delivery:
             self._state.load.events(bundle.frames, watchers, NOTIFICATION.size)
         self._queue(last, watchers)
 
-    def _changed_session(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:
+    def _handle_internal(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:
         """Handle an applied session command or other internal command. Return False if it still needs a reply."""
         op: int = HEAD.unpack_from(command)[4]
         if op == Op.CREATE_SESSION:
@@ -258,10 +258,10 @@ class Delivery:
                         self._flusher.flush_later(connection)  # this also resumes reading
         elif op == Op.CLOSE_SESSION:
             self._session_ended(session_id, attach, sequence, error)
-        elif op not in ANSWERS:
+        elif op not in REPLYING_OPS:
             for observer in self._observers:
                 observer.internal_applied(op, command, error)
-        return op not in ANSWERS
+        return op not in REPLYING_OPS
 
     def _session_ended(self, session_id: int, attach: int, sequence: int, error: int) -> None:
         """Close an ended session's connections. A closeSession gets a reply; an expiry gets none, as in ZooKeeper."""

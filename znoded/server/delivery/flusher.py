@@ -52,7 +52,7 @@ class Flusher:
                 if connection.waiting_bytes:  # zero if the connection only got an event
                     connection.forget_waiting_bytes()
                 if not connection.is_reading:
-                    connection.go_on()
+                    connection.resume_reading()
             except Exception:
                 self.failed(connection)
 

@@ -78,10 +78,10 @@ def _bundles_of_block(tree: Tree, frames: list[bytes], audiences: dict[Hashable,
     events_of: dict[ClientConnection, int] = {}
     for audience in audiences.values():
         tree.pulse()
-        told = audience.watchers
+        targets = audience.watchers
         if audience.acl is not None or tree.tenants is not None:
-            told = readers(tree, told, audience.path, audience.acl)
-        for watcher in told:
+            targets = readers(tree, targets, audience.path, audience.acl)
+        for watcher in targets:
             events_of[watcher] = events_of.get(watcher, 0) | audience.events
     watchers_of: dict[int, list[ClientConnection]] = {}
     for watcher, events in events_of.items():

@@ -83,7 +83,7 @@ class Listener:
         self._is_marked = True
         self._marks: deque[Mark] = deque()
 
-    def pinged(self, now_ms: int, timeout_ms: int, frames: int, sent_zxid: int | None) -> int:
+    def on_ping(self, now_ms: int, timeout_ms: int, frames: int, sent_zxid: int | None) -> int:
         """Record a ping, and return the zxid up to which it proves that the client has received its events, or 0.
 
         `frames` counts the frames queued for the connection so far. `sent_zxid` is None while some are still unsent.
@@ -144,7 +144,7 @@ class Receipts:
         self._renewed_ms = state.monotonic_ms()
         self._renewed_bytes = 0
 
-    def pinged(self, connection: ClientConnection, listener: Listener) -> None:
+    def on_ping(self, connection: ClientConnection, listener: Listener) -> None:
         """Handle a ping before its reply. If it proves that events were received, queue that receipt for proposal."""
         live = connection.live
         if live is None or not connection.owns_session:
@@ -154,7 +154,7 @@ class Receipts:
             listener.notified()
         sent_zxid = None if connection.is_blocked or self._tree.migration is not None else self._tree.zxid
         now_ms = self._state.monotonic_ms()
-        if zxid := listener.pinged(now_ms, live.timeout_ms, connection.stats.packets_sent, sent_zxid):
+        if zxid := listener.on_ping(now_ms, live.timeout_ms, connection.stats.packets_sent, sent_zxid):
             if not self._collected:
                 self._reactor.callLater(BATCH_S, self._propose)
             self._collected[live.session_id] = zxid

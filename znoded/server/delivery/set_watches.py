@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 BEFORE_ALL_ZXID = -1
 
 
-class TreeAsSeen:
+class ClientTreeView:
     """The `TreeView` for finding missed events: the tree and its history, with one client's permissions."""
 
     def __init__(self, tree: Tree, identities: tuple[Identity, ...]) -> None:
@@ -75,9 +75,9 @@ def set_watches(
     state: ServerState, limiter: Limiter, backend: Backend, connection: ClientConnection, request: SetWatches2Request
 ) -> ErrorCode:
     """Restore the watches of a setWatches request, queue the missed events, and return the reply's error code."""
-    given = (request.data, request.exist, request.child, request.persistent, request.persistent_recursive)
-    lists = [paths for paths in given if paths is not None]
-    if len(lists) < len(given):
+    requested = (request.data, request.exist, request.child, request.persistent, request.persistent_recursive)
+    lists = [paths for paths in requested if paths is not None]
+    if len(lists) < len(requested):
         return ErrorCode.MARSHALLING_ERROR
     tree = state.tree
     left = (has_left(tree, path, request.relative_zxid) for paths in lists for path in paced(paths, tree.pulse))
@@ -103,7 +103,7 @@ def set_watches(
     missed = catch_up(
         state.watches,
         connection,
-        TreeAsSeen(state.tree, connection.identities),
+        ClientTreeView(state.tree, connection.identities),
         BEFORE_ALL_ZXID if has_seen_lost_state else request.relative_zxid,
         data=data,
         exist=exist,

@@ -28,7 +28,7 @@ class Alarms:
     def raised(self) -> list[Alarm]:
         return sorted({**self._unstored, **self._tree.alarms}.values())
 
-    def found(self, subject: str, log_index: int) -> None:
+    def report_divergence(self, subject: str, log_index: int) -> None:
         """Raise an alarm that the state of the process `subject` differed from the cluster's at `log_index`."""
         key = subject.encode(errors="replace")[:SUBJECT_BYTES_LIMIT]
         if key not in self._unstored and len(self._unstored) < ALARMS_LIMIT and alarms.is_new(self._tree, key):

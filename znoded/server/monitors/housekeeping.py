@@ -27,7 +27,7 @@ SWEEP_STEP_NODES = 1_000
 SWEEP_PAUSE_S = 0.002
 LOBBY_CHECK_S = 1.0
 #: The interval between checks for ended lock-delays. It is short, because clients are waiting for those locks.
-DELAYS_LOOK_S = 0.2
+DELAYS_CHECK_S = 0.2
 #: The interval between samples of the applied zxid. A TTL znode may outlive its TTL by this much.
 AGES_SAMPLE_S = 0.2
 
@@ -57,10 +57,10 @@ class Housekeeping:
         self._wall_offset_ms = 0  # the wall clock minus the monotonic clock, at startup
         tree = state.config.tree
         self._timers = (
-            (Periodic(reactor, self._end_delays), DELAYS_LOOK_S),
+            (Periodic(reactor, self._end_delays), DELAYS_CHECK_S),
             (Periodic(reactor, self._sample_ages), AGES_SAMPLE_S),
             (Periodic(reactor, self._sweep), tree.sweep_interval_ms / 1000),
-            (Periodic(reactor, self._close_silent_connections), LOBBY_CHECK_S),
+            (Periodic(reactor, self._run_checks), LOBBY_CHECK_S),
         )
 
     def start(self) -> None:
@@ -70,7 +70,7 @@ class Housekeeping:
         for timer, interval_s in self._timers:
             timer.start(interval_s, now=False)
         self._sample_ages()
-        self._look_at_tree()
+        self._check_tree()
 
     def stop(self) -> None:
         for timer, _ in self._timers:
@@ -81,7 +81,7 @@ class Housekeeping:
 
     def _end_delays(self) -> None:
         """Delete the znodes whose lock-delay has ended. Followers only time the delays, in case they become leader."""
-        over = self._delays.over(self._state.tree, self._state.monotonic_ms(), SWEEPS_PER_ROUND)
+        over = self._delays.expired(self._state.tree, self._state.monotonic_ms(), SWEEPS_PER_ROUND)
         if self._availability.ends_sessions:
             self._propose_sweeps(over)
 
@@ -125,19 +125,19 @@ class Housekeeping:
         time_ms = wall_ms()
         return all(self._backend.propose([sweep_node(time_ms, *candidate)]) for candidate in candidates)
 
-    def _look_at_tree(self) -> None:
+    def _check_tree(self) -> None:
         if not self._state.is_worker:  # the parent process logs the warnings
-            self.tree_monitor.look()
+            self.tree_monitor.check()
 
-    def _close_silent_connections(self) -> None:
+    def _run_checks(self) -> None:
         """Report limit hits, check the tree, and close connections that timed out or whose login was revoked."""
         state = self._state
         state.client_log.end_period()
         self._limiter.report()
         revocations_of(self._reactor).close_revoked()
-        for connection, login in state.admission.withdrawn():
+        for connection, login in state.admission.revoked_logins():
             self._limiter.cut_off(connection, f"its login with {login} is no longer valid")
-        self._look_at_tree()
+        self._check_tree()
         for connection in state.admission.overstayed(state.monotonic_ms()):
             if connection.has_ended:
                 connection.abort()  # it is closing, but the client does not read the remaining output

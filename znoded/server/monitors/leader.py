@@ -41,10 +41,10 @@ class LeaderMonitor:
         """Restart the no-leader timer when the member begins to serve, so that recovery time does not count."""
         self._leaderless_since_ms = self._state.monotonic_ms()
 
-    def look(self, now_ms: int) -> None:
+    def check(self, now_ms: int) -> None:
         """Disconnect clients after too long without a leader. A leader that confirms no reads counts as absent."""
         state = self._state
-        self._look_for_stall()
+        self._check_stall()
         # A confirmation can wait for an expiry to commit and, in a reconnect storm, for many other commands.
         timeout_ms = state.config.cell.election_ms + self._disk_slack_ms()
         is_answered = self._availability.has_storm or self._leases.unconfirmed_ms <= timeout_ms
@@ -61,23 +61,25 @@ class LeaderMonitor:
             log.warn(
                 "no leader for {ms} ms (quorum lost or network partition); closing client connections{of_cell}",
                 ms=now_ms - self._leaderless_since_ms,
-                of_cell=self._of_cell,
+                of_cell=self._cell_suffix,
             )
             state.admission.abort(
                 lambda connection: not connection.is_serializable or connection.state is State.OPENING
             )
 
-    def _look_for_stall(self) -> None:
+    def _check_stall(self) -> None:
         """Disconnect clients while replication is stalled: they would miss events, such as the release of a lock."""
         before, self._stall = self._stall, self._backend.stall
         if self._stall:
             if not before:
-                log.error("Closing client connections{of_cell}: {stall}", of_cell=self._of_cell, stall=self._stall)
+                log.error("Closing client connections{of_cell}: {stall}", of_cell=self._cell_suffix, stall=self._stall)
             self._state.admission.abort(lambda connection: connection.state in (State.OPENING, State.OPEN))
         elif before:
             kind = "proxy" if self._state.config.is_proxy else "member"
-            log.info("This {kind} has caught up and serves clients{of_cell} again", kind=kind, of_cell=self._of_cell)
+            log.info(
+                "This {kind} has caught up and serves clients{of_cell} again", kind=kind, of_cell=self._cell_suffix
+            )
 
     @property
-    def _of_cell(self) -> str:
+    def _cell_suffix(self) -> str:
         return f" of cell {self._state.cell_name}" if self._state.cell_name else ""

@@ -23,27 +23,27 @@ class Readiness:
         self._reactor = reactor
         self._confirm = confirm
         self._missing = missing
-        self._is_asking = False
+        self._is_in_flight = False
         self._waiting: list[tuple[Deferred[str], Any]] = []
 
-    def look(self) -> Deferred[str]:
+    def check(self) -> Deferred[str]:
         """Return a Deferred that fires within `PROBE_TIMEOUT_S` with the reason for not being ready; "" if ready."""
-        answer: Deferred[str] = Deferred()
-        self._waiting.append((answer, self._reactor.callLater(PROBE_TIMEOUT_S, self._give_up, answer)))
-        if not self._is_asking:
-            self._is_asking = True
-            self._confirm(self._answered)
-        return answer
+        result: Deferred[str] = Deferred()
+        self._waiting.append((result, self._reactor.callLater(PROBE_TIMEOUT_S, self._give_up, result)))
+        if not self._is_in_flight:
+            self._is_in_flight = True
+            self._confirm(self._on_confirmation)
+        return result
 
-    def _answered(self, is_confirmed: bool) -> None:
-        self._is_asking = False
+    def _on_confirmation(self, is_confirmed: bool) -> None:
+        self._is_in_flight = False
         waiting, self._waiting = self._waiting, []
         text = "" if is_confirmed or not waiting else self._missing()
-        for answer, timer in waiting:
+        for result, timer in waiting:
             timer.cancel()
-            answer.callback(text)
+            result.callback(text)
 
-    def _give_up(self, answer: Deferred[str]) -> None:
+    def _give_up(self, result: Deferred[str]) -> None:
         """Report "not ready" to a probe that timed out. The read stays in flight, and later probes wait for it."""
-        self._waiting = [each for each in self._waiting if each[0] is not answer]
-        answer.callback(self._missing())
+        self._waiting = [each for each in self._waiting if each[0] is not result]
+        result.callback(self._missing())

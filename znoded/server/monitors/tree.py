@@ -17,8 +17,8 @@ from znoded.tree.znode import INT32_MAX
 #: Warn when a sequence counter reaches 3/4 of its range. At 1,000 creates a second, six days are left.
 SEQUENCE_WARNING = 3 << 29
 #: The pause between scans of the sequence counters, as a multiple of the last scan's duration.
-SEARCH_GOOD_FOR = 1_000
-QUOTAS_PER_LOOK = 200
+SEARCH_PAUSE_FACTOR = 1_000
+QUOTAS_PER_CHECK = 200
 #: Limits on the number and name length of top-level znodes with quota metrics. Exceeded quotas have priority.
 MAX_NAMESPACES = 200
 MAX_NAME_BYTES = 255
@@ -56,25 +56,25 @@ class TreeMonitor:
         self._namespaces: dict[bytes, _Namespace] = {}
         self._exceeded = 0
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Check the next chunk of quotas and, when due, the sequence counters. Log a warning for each problem."""
         now_ms = self._monotonic_ms()
         if now_ms >= self._repeat_at_ms:
             self._warned, self._repeat_at_ms = {}, now_ms + REPEAT_MS
         if now_ms >= self._search_at_ms:
             self._search_counters()
-            self._search_at_ms = now_ms + SEARCH_GOOD_FOR * (self._monotonic_ms() - now_ms)
-        self._look_at_quotas()
+            self._search_at_ms = now_ms + SEARCH_PAUSE_FACTOR * (self._monotonic_ms() - now_ms)
+        self._check_quotas()
 
     def metrics(self) -> Iterator[Metric]:
         """Yield the sequence counter and quota metrics. As in ZooKeeper, the label `key` names a top-level znode."""
-        self.look()
+        self.check()
         yield gauge("sequence_number_max", self._highest_counter, "creates", "The highest sequence counter", PARENT)
         yield gauge("quotas_exceeded", self._exceeded, "quotas", "Quotas with a usage above a limit", PARENT)
         for name, sums in self._namespaces.items():
             yield from _namespace_metrics(_text(name), sums, self._tree.quota_refusals[name])
 
-    def _is_new(self, kind: str, path: bytes, detail: object = None) -> bool:
+    def _should_warn(self, kind: str, path: bytes, detail: object = None) -> bool:
         warned = self._warned.setdefault(kind, set())
         if (path, detail) in warned or len(warned) >= MAX_WARNINGS:
             return False
@@ -90,7 +90,7 @@ class TreeMonitor:
             if (count := signed % (1 << 32)) < SEQUENCE_WARNING:
                 continue
             self._highest_counter = max(self._highest_counter, count)
-            if self._is_new("sequence", path, count > INT32_MAX):
+            if self._should_warn("sequence", path, count > INT32_MAX):
                 log.warn(
                     "the sequence counter of {path} {state}; after it wraps, sequential children sort wrongly and a "
                     "lock there can have two holders. Delete and recreate the znode while it has no children",
@@ -98,16 +98,16 @@ class TreeMonitor:
                     state="has wrapped" if count > INT32_MAX else f"is at {count} of {INT32_MAX}",
                 )
 
-    def _look_at_quotas(self) -> None:
+    def _check_quotas(self) -> None:
         if not self._unseen:
             self._unseen, self._summing = list(self._tree.quotas), {}
-        for _ in range(min(QUOTAS_PER_LOOK, len(self._unseen))):
+        for _ in range(min(QUOTAS_PER_CHECK, len(self._unseen))):
             if (top := self._unseen.pop()) in self._tree.quotas:
-                self._look_at_quota(top)
+                self._check_quota(top)
         if not self._unseen:
             self._end_pass()
 
-    def _look_at_quota(self, top: bytes) -> None:
+    def _check_quota(self, top: bytes) -> None:
         usage = quota.usage_of(self._tree, top)
         if usage is None:
             return
@@ -122,7 +122,7 @@ class TreeMonitor:
             for kind, limit in ("soft", soft), ("hard", hard):
                 if 0 <= limit < used:
                     is_exceeded = True
-                    if self._is_new("quota", top, (what, kind)):
+                    if self._should_warn("quota", top, (what, kind)):
                         text = "Quota exceeded: {path} {what}={used}, {kind} limit {limit}"
                         log.warn(text, path=_text(top), what=what, used=used, kind=kind, limit=limit)
         sums.exceeded += is_exceeded

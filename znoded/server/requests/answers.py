@@ -28,7 +28,7 @@ from znoded.server.limiter import Limiter
 from znoded.server.state import ServerState
 from znoded.tree import reads
 from znoded.tree.reads import EXISTS, Reply, SplitReply, read
-from znoded.tree.tenants.policy import ASK_ROLES
+from znoded.tree.tenants.policy import ROLES_REQUEST
 
 ROOT = b"/"
 NO_NODE = int(ErrorCode.NO_NODE)
@@ -94,10 +94,10 @@ class Answers:
         return read(self._tree, op, path, connection.identities)
 
     def _get_acl(self, connection: ClientConnection, record: bytes) -> Reply:
-        return reads.get_acl(self._tree, _required(_path(record)) or ROOT, connection.identities)
+        return reads.get_acl(self._tree, _require_path(_path(record)) or ROOT, connection.identities)
 
     def _get_all_children_number(self, connection: ClientConnection, record: bytes) -> Reply:
-        return reads.get_all_children_number(self._tree, _required(_path(record)), connection.identities)
+        return reads.get_all_children_number(self._tree, _require_path(_path(record)), connection.identities)
 
     def _get_ephemerals(self, connection: ClientConnection, record: bytes) -> Reply:
         return reads.get_ephemerals(self._tree, connection.session_id, _path(record), connection.identities)
@@ -109,7 +109,7 @@ class Answers:
         return error, body
 
     def _who_am_i(self, connection: ClientConnection, record: bytes) -> Reply:
-        if record[: -INT.size] == ASK_ROLES:
+        if record[: -INT.size] == ROLES_REQUEST:
             return reads.own_roles(self._tree, connection.identities, int.from_bytes(record[-INT.size :]))
         return reads.who_am_i(connection.identities)
 
@@ -120,14 +120,14 @@ class Answers:
 
     def _ping(self, connection: ClientConnection, record: bytes) -> Reply:
         if connection.listener is not None:
-            self._receipts.pinged(connection, connection.listener)
+            self._receipts.on_ping(connection, connection.listener)
         return ErrorCode.OK, b""
 
     # ---- watches
 
     def _add_watch(self, connection: ClientConnection, record: bytes) -> Reply:
         request = AddWatchRequest.decode(Reader(record))
-        path = _watched(request.path)
+        path = _watch_path(request.path)
         if request.mode == AddWatchMode.PERSISTENT:
             add = self._watches.add_persistent
         elif request.mode == AddWatchMode.PERSISTENT_RECURSIVE:
@@ -143,17 +143,17 @@ class Answers:
         return ErrorCode.OK, encode_int(0)
 
     def _check_watches(self, connection: ClientConnection, record: bytes) -> Reply:
-        return self._by_kind(connection, record, self._watches.check)
+        return self._check_or_remove(connection, record, self._watches.check)
 
     def _remove_watches(self, connection: ClientConnection, record: bytes) -> Reply:
-        return self._by_kind(connection, record, self._watches.remove)
+        return self._check_or_remove(connection, record, self._watches.remove)
 
-    def _by_kind(
+    def _check_or_remove(
         self, connection: ClientConnection, record: bytes, act: Callable[[int, bytes, ClientConnection], bool]
     ) -> Reply:
         request = WatchKindRequest.decode(Reader(record))
         try:
-            found = act(request.type, _watched(request.path), connection)
+            found = act(request.type, _watch_path(request.path), connection)
         except KeyError:
             return ErrorCode.MARSHALLING_ERROR, b""
         return (ErrorCode.OK if found else ErrorCode.NO_WATCHER), b""
@@ -173,12 +173,12 @@ def _path(record: bytes) -> bytes | None:
     return PathRequest.decode(Reader(record)).path
 
 
-def _watched(path: bytes | None) -> bytes:
+def _watch_path(path: bytes | None) -> bytes:
     """Return the path to register a watch under. As in Java, a null path becomes "null", which never fires."""
     return b"null" if path is None else path
 
 
-def _required(path: bytes | None) -> bytes:
+def _require_path(path: bytes | None) -> bytes:
     """Return `path`, or raise JuteError if it is null. An empty path means the root (protocol facts 2)."""
     if path is None:
         raise JuteError("a null path")

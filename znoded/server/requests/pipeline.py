@@ -62,7 +62,7 @@ PING = int(Op.PING)
 SYNC = int(Op.SYNC)
 #: A request up to this multiple of the frame limit is skipped and gets an error reply. A larger one closes the
 #: connection, which Kazoo's own tests expect for 2 MiB at the default limit.
-OVERSIZED_FRAMES_READ = 2
+MAX_OVERSIZE_FACTOR = 2
 
 #: Ops whose errors clients hide from the application, so an oversized one closes the connection instead.
 ERRORS_IGNORED = ops_with(Trait.ERRORS_IGNORED)
@@ -88,7 +88,7 @@ MAY_WAIT = MAY_BE_LONG | LARGE_READS
 #: A deferred connection with more input than this waits in the "bulk" lane instead of the "small" one.
 BULK_BYTES = 2048
 #: Roughly how many reads, of all connections, may be queued after writes and answered while a batch is applied.
-READS_BEHIND_WRITES = 20_000
+MAX_QUEUED_READS = 20_000
 #: The reply bytes that cost as much time as one small read: for an encoded list, and for copied data.
 LIST_BYTES_PER_READ = 512
 DATA_BYTES_PER_READ = 4096
@@ -155,7 +155,7 @@ class Pipeline:
     def limit_frames(self, frame_bytes: int) -> None:
         """Set the maximum size of a request frame."""
         self._frame_bytes = frame_bytes
-        self.kept_bytes_limit = max(HELD_BYTES_LIMIT, 4 + frame_bytes)
+        self.max_buffer_bytes = max(HELD_BYTES_LIMIT, 4 + frame_bytes)
 
     # ---- requests
 
@@ -164,8 +164,8 @@ class Pipeline:
         received: Sequence[tuple[ClientConnection, bytes]],
         confirmed: bool = False,
         held_s: float = 0.0,
-        turn: Hashable = None,
-        was_kept: bool = False,
+        from_lane: Hashable = None,
+        was_held: bool = False,
     ) -> None:
         """Parse and serve the input of each connection, then send all replies together.
 
@@ -177,28 +177,28 @@ class Pipeline:
         clock, tree, load, gate, batch = self._scheduler.clock, self._tree, self._load, self.gate, self._batch
         ends_s = clock() + self._scheduler.left_s
         started = time.monotonic()
-        heard_ms = int(started * 1000)
+        now_ms = int(started * 1000)
         self._leases.enforce()
         if started >= load.period_ends_s:
             load.end_period(started)
         sampled = load.plain_reads.gap  # the value of `answered` at which to sample the next read
-        is_new = not (confirmed or was_kept) and turn is None
-        heard, takes_writes, zxid = self._state.sessions.heard, self._backend.writable, tree.zxid
+        is_new = not (confirmed or was_held) and from_lane is None
+        unreported, takes_writes, zxid = self._state.sessions.unreported, self._backend.writable, tree.zxid
         has_rules = tree.tenants is not None or self._is_guarded
         verdict, lane_op, lane_prefix, lane_bucket = GRANTED_ONCE
         gated = NOTHING if gate is None or confirmed else GATED
-        to_settle: list[Served] = []
+        to_flush: list[Served] = []
         for connection, data in received:
             try:
-                if connection.kept is not None or connection.state is not OPEN:
-                    data = self._to_serve(connection, data)
+                if connection.buffered is not None or connection.state is not OPEN:
+                    data = self._prepare_input(connection, data)
                 if (live := connection.live) is not None and connection.state is OPEN:
-                    was_silent = heard_ms - live.heard_ms > live.timeout_ms >> 1
+                    was_silent = now_ms - live.contact_ms > live.timeout_ms >> 1
                     if is_new and (was_silent or connection.has_backlog):
-                        self.queue.hear(connection, live, heard_ms)
+                        self.queue.touch_if_active(connection, live, now_ms)
                     elif is_new:
-                        live.heard_ms = heard_ms
-                        heard.add(live.session_id)
+                        live.contact_ms = now_ms
+                        unreported.add(live.session_id)
                     if was_silent and data and self._holds_after_silence(connection, live, data, confirmed, held_s):
                         continue
                 # Without the required login everything goes to `_answer`, which refuses it.
@@ -221,7 +221,7 @@ class Pipeline:
                         if connection.pending and self._waits_for_writes(connection, op, data, position, frame_end):
                             connection.waits_for_writes = True
                             break
-                        if lane := self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, turn):
+                        if lane := self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, from_lane):
                             self.queue.hold(self.serve, lane, connection, data[position:], confirmed, held_s)
                             position, may_stall = end, True
                             break
@@ -292,19 +292,19 @@ class Pipeline:
                     connection.stats.packets_received += requests
                     self._stats.packets_received += requests
                 if position != end:
-                    self._keep_rest(connection, data[position:])
+                    self._buffer_rest(connection, data[position:])
                     may_stall = True
                 if out or may_stall:
-                    to_settle.append((connection, answered, answered == requests and not may_stall))
+                    to_flush.append((connection, answered, answered == requests and not may_stall))
             except Exception:
                 log.failure("internal error while serving a client; closing its connection")
                 connection.abort()
         load.plain_reads.gap = sampled
         batch.propose()
         if gate is not None:
-            gate.ask()
-        if to_settle:
-            self._settle(to_settle, started, held_s)
+            gate.start_round()
+        if to_flush:
+            self._flush_replies(to_flush, started, held_s)
         self._scheduler.spent(ends_s)
 
     def _holds_after_silence(
@@ -320,7 +320,7 @@ class Pipeline:
             self.gate.hold(connection, data)
             connection.confirming_ms = live.late_ms
             return True
-        live.heard_ms = max(live.heard_ms, connection.confirming_ms)
+        live.contact_ms = max(live.contact_ms, connection.confirming_ms)
         return False
 
     def _count_if_unread(self, connection: ClientConnection, size_bytes: int) -> None:
@@ -342,29 +342,36 @@ class Pipeline:
         cost = self._cost_of(connection, op, data[start + 12 : end]) if op in LARGE_READS else 1
         own_writes = connection.sequence - connection.answered_sequence or 1
         reads = len(connection.pending or ()) - own_writes + 1
-        return reads * cost * (self._backend.outstanding + len(self._batch.commands)) > READS_BEHIND_WRITES * own_writes
+        return reads * cost * (self._backend.outstanding + len(self._batch.commands)) > MAX_QUEUED_READS * own_writes
 
     def _lane_to_wait_in(
-        self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, is_late: bool, turn: Hashable
+        self,
+        connection: ClientConnection,
+        op: int,
+        data: bytes,
+        start: int,
+        end: int,
+        is_late: bool,
+        from_lane: Hashable,
     ) -> Hashable:
         """Return the scheduler queue in which the request in `data[start:end]` must wait, or None to serve it now.
 
         An expensive request waits even if there is time left, when others with its op are already queued.
         """
-        is_short_of_room = is_late or self.unread.is_full
-        if connection.is_own or not (is_short_of_room or self._scheduler.is_waiting(op)):
+        is_overloaded = is_late or self.unread.is_full
+        if connection.is_own or not (is_overloaded or self._scheduler.is_waiting(op)):
             return None  # an internal connection's write is part of an HTTP request, which was already scheduled
-        has_turn = turn is not None and not start
+        was_dequeued = from_lane is not None and not start
         cost: float = 1
         if op in LARGE_READS:
             record = data[start + 12 : end]
             cost = self._cost_of(connection, op, record)
             # A cached list skips the queue while there is time. Otherwise it must not fill the lane of small requests.
-            if not is_short_of_room:
+            if not is_overloaded:
                 cost *= self._share_to_encode(op, record)
         if cost > LONG_COST or op in WAITS_ALONE:
-            return None if has_turn and turn == op else op
-        if has_turn or not is_late:
+            return None if was_dequeued and from_lane == op else op
+        if was_dequeued or not is_late:
             return None
         return "bulk" if len(data) - start > BULK_BYTES else "small"
 
@@ -379,47 +386,47 @@ class Pipeline:
             return self._tree.child_lists.share_to_encode(record[INT.size : -1] or b"/")
         return op in LISTS
 
-    def _to_serve(self, connection: ClientConnection, data: bytes) -> bytes:
+    def _prepare_input(self, connection: ClientConnection, data: bytes) -> bytes:
         """Join `data` to the buffered input, run the handshake if needed, and return the request bytes to serve now."""
         self._batch.propose()
-        if connection.kept is not None:
-            if connection.only_hears:
-                connection.hear(data)
+        if connection.buffered is not None:
+            if connection.only_buffers:
+                connection.buffer_while_paused(data)
                 return b""
-            data = connection.joined(data)
-            if not data and not connection.may_keep_more:
+            data = connection.reassemble(data)
+            if not data and not connection.may_buffer_more:
                 connection.stop_reading()
         if connection.state is NEW and data:
             data = self._handshake.consume(connection, data)
         if connection.state is OPENING and data:
-            connection.keep(data)
+            connection.buffer(data)
             connection.stop_reading()
         return data if connection.state is OPEN else b""
 
-    def _keep_rest(self, connection: ClientConnection, rest: bytes) -> None:
+    def _buffer_rest(self, connection: ClientConnection, rest: bytes) -> None:
         """Buffer the input left over after the served requests, or reject it if its frame length is out of range."""
         self._batch.propose()
         if connection.state is not OPEN:
             return
         if len(rest) < 4:
-            connection.keep(rest, 4)
+            connection.buffer(rest, 4)
             return
         (length,) = INT.unpack_from(rest)
         if REQUEST_HEADER_BYTES <= length <= self._frame_bytes:
-            connection.keep(rest, 4 + length)
+            connection.buffer(rest, 4 + length)
         elif length < REQUEST_HEADER_BYTES:
             self._limiter.cut_off(connection, f"sent a frame of {length} bytes, which cannot hold a request header")
         else:
-            self._oversized(connection, rest, length)
+            self._skip_oversized(connection, rest, length)
 
-    def _oversized(self, connection: ClientConnection, rest: bytes, length: int) -> None:
+    def _skip_oversized(self, connection: ClientConnection, rest: bytes, length: int) -> None:
         """Skip an oversized frame and reply with an error. Disconnect if it is huge, or its op cannot report errors."""
         why = f"sent a frame of {length} bytes, and limits.frame_bytes allows {self._frame_bytes}"
-        if length > self._frame_bytes * OVERSIZED_FRAMES_READ:
+        if length > self._frame_bytes * MAX_OVERSIZE_FACTOR:
             self._limiter.cut_off(connection, why, "frame_bytes")
             return
         if len(rest) < REQUEST.size:
-            connection.keep(rest, REQUEST.size)
+            connection.buffer(rest, REQUEST.size)
             return
         _, xid, op = REQUEST.unpack_from(rest)
         if op in ERRORS_IGNORED or not (op in CHANGES or op in self._senders or op == Op.SASL):
@@ -430,9 +437,9 @@ class Pipeline:
             connection.skip(missing_bytes, xid)
             return
         self.oversized(connection, xid)
-        self.serve([(connection, rest[4 + length :])], was_kept=True)
+        self.serve([(connection, rest[4 + length :])], was_held=True)
 
-    def _settle(self, served: list[Served], started: float, held_s: float) -> None:
+    def _flush_replies(self, served: list[Served], started: float, held_s: float) -> None:
         """Send the replies of each served connection, record their latency, and pause connections that are stalled."""
         latency_ms = (time.monotonic() - started) * 1000
         zxid = self._tree.zxid
@@ -474,7 +481,7 @@ class Pipeline:
         if op in CHANGES and self._load.requests.is_due():
             self._load.request(connection, op, record)
         if not connection.is_logged_in and op not in LOGINS:
-            self._refuse_login(connection, xid, logins.what_is_required(self._state.config.auth))
+            self._refuse_login(connection, xid, logins.login_required_text(self._state.config.auth))
         elif send is not None and not (op == SYNC and (connection.is_read_only or op in connection.writes)):
             self._other_reads += op in GATED and not connection.pending
             if op in LARGE_READS and (connection.pending or connection.is_blocked):
@@ -482,7 +489,7 @@ class Pipeline:
                 connection.waiting_bytes += max(answer_bytes, connection.largest_write_bytes)
                 if op in LISTS and connection.pending:
                     send = partial(self._send_queued_list, op, 2 * answer_bytes + LONG_COST * LIST_BYTES_PER_READ)
-            self._in_turn(connection, PING_XID if op == PING else xid, send, record)
+            self._reply_in_order(connection, PING_XID if op == PING else xid, send, record)
         elif op == Op.AUTH:
             self._auth(connection, xid, record)
         elif op == Op.SASL:
@@ -500,7 +507,7 @@ class Pipeline:
             self._decline_write(connection, xid)
         else:
             # An unknown op, or one that clients may not send (createSession, deleteContainer, a check outside a multi).
-            self._in_turn(connection, xid, _send_last, reply_frame(xid, -1, ErrorCode.UNIMPLEMENTED))
+            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, -1, ErrorCode.UNIMPLEMENTED))
 
     def _send_queued_list(self, op: int, max_bytes: int, connection: ClientConnection, xid: int, record: bytes) -> None:
         """Reply to a list read that was queued after a write. Under overload, disconnect if it outgrew `max_bytes`.
@@ -515,7 +522,7 @@ class Pipeline:
         self._senders[op](connection, xid, record)
         scheduler.spent(ends_s)
 
-    def _in_turn(self, connection: ClientConnection, xid: int, send: Send, record: bytes) -> None:
+    def _reply_in_order(self, connection: ClientConnection, xid: int, send: Send, record: bytes) -> None:
         """Call `send` to reply now, or queue the reply after the session's pending requests."""
         if connection.pending:
             connection.pending.append((xid, send, record))
@@ -550,7 +557,7 @@ class Pipeline:
 
     def refuse(self, connection: ClientConnection, xid: int, error: ErrorCode) -> None:
         """Reply to a request with an error, after the replies to the connection's earlier requests."""
-        self._in_turn(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
+        self._reply_in_order(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
 
     def _decline_write(self, connection: ClientConnection, xid: int) -> None:
         """Reject a write that the log cannot accept: with an error if the disk is full, by closing at shutdown."""
@@ -559,7 +566,7 @@ class Pipeline:
             self.refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
         else:
             # After a lost connection the client retries at another member. After an error it would not.
-            self._in_turn(connection, xid, _hang_up, b"")
+            self._reply_in_order(connection, xid, _hang_up, b"")
 
     def answer_waiting(self, connection: ClientConnection, despite_block: bool = False) -> None:
         """Reply to a connection's pending requests, up to the next write that is not applied yet.
@@ -589,33 +596,33 @@ class Pipeline:
             if request.scheme == auth.ENSEMBLE and not self._is_own_ensemble(connection, request):
                 return
             gained = auth.authenticate(request, connection.host, self._state.config.auth, self._state.token_dir)
-            self._require_room(connection, gained)
+            self._check_identity_limit(connection, gained)
         except (JuteError, auth.AuthFailed) as error:
             self._stats.auth_failures += 1
             self._state.client_log.add(connection.host, connection.port, f"authentication failed: {error}")
-            self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.AUTH_FAILED))
+            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.AUTH_FAILED))
             return
         if not self._limiter.admit_login(connection, gained):
             return
         connection.add_identities(gained)
         if request.scheme == OPERATOR.name and self._state.token_dir:
             is_valid = partial(is_still_operator_token, self._state.token_dir, request.auth or b"")
-            self._state.admission.keep_while(connection, "the operator token", is_valid)
+            self._state.admission.track_login(connection, "the operator token", is_valid)
         if gained:
             debug_log.logins(connection)
         is_serializable = auth.reads_serializable(request)
         if is_serializable is not None:
             connection.is_serializable = is_serializable
-        self._in_turn(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK))
+        self._reply_in_order(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK))
 
     def _refuse_login(self, connection: ClientConnection, xid: int, why: str) -> None:
         self._stats.auth_failures += 1
         self._state.client_log.add(connection.host, connection.port, why)
-        self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_AUTH))
+        self._reply_in_order(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_AUTH))
 
-    def _require_room(self, connection: ClientConnection, gained: tuple[Identity, ...]) -> None:
+    def _check_identity_limit(self, connection: ClientConnection, gained: tuple[Identity, ...]) -> None:
         try:
-            auth.require_room(connection.identities, gained, self._state.limits.identity_bytes_per_connection)
+            auth.check_identity_limit(connection.identities, gained, self._state.limits.identity_bytes_per_connection)
         except auth.AuthFailed:
             self._limiter.hits["identity_bytes_per_connection"] += 1
             raise
@@ -638,14 +645,16 @@ class Pipeline:
             no_token = encode_buffer(None)  # the one error that has a body (protocol facts 13)
             is_required = SASL.text in self._state.config.auth.require
             code = ErrorCode.SESSION_CLOSED_REQUIRE_AUTH if is_required else ErrorCode.AUTH_FAILED
-            self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))
+            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))
             return
         if connection.sasl is None:
             config = self._state.config.auth
-            for user in auth.withdrawable_superusers(connection.identities, config):
-                self._state.admission.keep_while(connection, f"sasl:{user}", partial(contains, config.sasl_users, user))
+            for user in auth.revocable_superusers(connection.identities, config):
+                self._state.admission.track_login(
+                    connection, f"sasl:{user}", partial(contains, config.sasl_users, user)
+                )
             debug_log.logins(connection)
-        self._in_turn(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK, encode_buffer(answer)))
+        self._reply_in_order(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK, encode_buffer(answer)))
 
     def _reconfig(self, connection: ClientConnection, xid: int, record: bytes) -> None:
         """Propose a reconfig. The leader builds the final command, which depends on the members connected to it."""
@@ -654,7 +663,7 @@ class Pipeline:
 
     def _close_session(self, connection: ClientConnection, xid: int) -> None:
         if connection.is_read_only:
-            self._in_turn(connection, xid, _send_last, reply_frame(xid, self._tree.zxid, ErrorCode.OK))
+            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, self._tree.zxid, ErrorCode.OK))
             return
         live = connection.live
         if live is None or not connection.owns_session or not self._backend.writable:

@@ -24,7 +24,7 @@ from znoded.server.unread_output import UnreadOutput
 
 _PING = struct.pack(">iii", 8, PING_XID, Op.PING)
 #: The longest time between two checks for pings.
-LOOK_S = 0.25
+MAX_CHECK_S = 0.25
 #: The lanes, named by op, whose requests also wait until unread output is below its limit.
 LARGE_REPLIES = ops_with(Trait.LARGE) | {int(Op.MULTI_READ)}
 
@@ -55,31 +55,31 @@ class HeldPings:
             for _ in range(count):
                 connection.put(reply_frame(PING_XID, zxid, ErrorCode.OK))
             connection.flush()
-            connection.go_on()
+            connection.resume_reading()
         return bool(count)
 
     def _take(self) -> int:
         """Remove the pings from the buffer and return their number. Parsing stops at the last possible ping."""
-        kept = self._connection.kept
-        assert kept is not None
-        last = kept.rfind(_PING, self._searched)
+        buffered = self._connection.buffered
+        assert buffered is not None
+        last = buffered.rfind(_PING, self._searched)
         pings, position = 0, self._walked
         parts: list[bytearray] = []
         part_start = position
         while position <= last:
-            (length,) = INT.unpack_from(kept, position)
+            (length,) = INT.unpack_from(buffered, position)
             if length < 0:
                 break  # the pipeline closes the connection when it gets here
-            if kept.startswith(_PING, position):
+            if buffered.startswith(_PING, position):
                 self.mark -= max(0, min(len(_PING), self.mark - (position - pings * len(_PING))))
                 pings += 1
-                parts.append(kept[part_start:position])
+                parts.append(buffered[part_start:position])
                 part_start = position + len(_PING)
             position += INT.size + length
         if pings:
-            kept[self._walked : part_start] = b"".join(parts)
+            buffered[self._walked : part_start] = b"".join(parts)
         self._walked = position - pings * len(_PING)
-        self._searched = max(self._walked, len(kept) - len(_PING) + 1)
+        self._searched = max(self._walked, len(buffered) - len(_PING) + 1)
         return pings
 
 
@@ -102,32 +102,32 @@ class RequestQueue:
         self._reactor = reactor
         self._queued: dict[ClientConnection, _Queued] = {}
         self._paused: dict[ClientConnection, LiveSession] = {}
-        self._is_looking = False
+        self._is_check_scheduled = False
 
     def hold(
         self, serve: Serve, lane: Hashable, connection: ClientConnection, data: bytes, confirmed: bool, held_s: float
     ) -> None:
         """Queue `data` and the connection's later input in the scheduler's `lane`. Confirmed reads stay confirmed."""
         now_ms = self._state.monotonic_ms()
-        connection.keep(data, UNTIL_CONFIRMED)
+        connection.buffer(data, UNTIL_CONFIRMED)
         connection.is_queued = True
         self._queued[connection] = _Queued(HeldPings(connection, len(data) if confirmed else 0), now_ms)
         since_s = self._reactor.seconds() - held_s
         self.scheduler.defer(partial(self._release, serve, lane, connection, since_s), lane)
-        self._look_later()
+        self._schedule_check()
 
     def note_paused(self, connection: ClientConnection, is_paused: bool) -> None:
         """Record whether reading from a connection is paused. Paused sockets are polled for client activity."""
         if is_paused and connection.live is not None and connection.server.serving:
             self._paused[connection] = connection.live
-            self._look_later()
+            self._schedule_check()
         else:
             self._paused.pop(connection, None)
 
-    def hear(self, connection: ClientConnection, live: LiveSession, now_ms: int) -> None:
+    def touch_if_active(self, connection: ClientConnection, live: LiveSession, now_ms: int) -> None:
         """Refresh the session's timeout, unless the kernel reports that no data has arrived since the last refresh."""
         age_ms = silent_ms(connection.transport) if connection.has_backlog else None
-        if age_ms is None or now_ms - age_ms >= max(live.heard_ms, live.late_ms):
+        if age_ms is None or now_ms - age_ms >= max(live.contact_ms, live.late_ms):
             self._state.sessions.touch(live, now_ms)
             connection.has_backlog = connection in self._paused
 
@@ -146,18 +146,20 @@ class RequestQueue:
         connection.is_queued = False
         if connection.state is not OPEN:
             return
-        kept = connection.take_kept()
-        size_bytes = confirmed_bytes or len(kept)
-        serve([(connection, kept[:size_bytes])], confirmed_bytes > 0, self._reactor.seconds() - since_s, lane)
-        connection.serve_behind(kept[size_bytes:])
+        buffered = connection.take_buffered()
+        size_bytes = confirmed_bytes or len(buffered)
+        serve([(connection, buffered[:size_bytes])], confirmed_bytes > 0, self._reactor.seconds() - since_s, lane)
+        connection.serve_rest(buffered[size_bytes:])
 
-    def _look_later(self) -> None:
-        if not self._is_looking:
-            self._is_looking = True
-            self._reactor.callLater(min(LOOK_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._look)
+    def _schedule_check(self) -> None:
+        if not self._is_check_scheduled:
+            self._is_check_scheduled = True
+            self._reactor.callLater(
+                min(MAX_CHECK_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._check
+            )
 
-    def _look(self) -> None:
-        self._is_looking = False
+    def _check(self) -> None:
+        self._is_check_scheduled = False
         self._leases.enforce()
         state = self._state
         now_ms = state.monotonic_ms()
@@ -171,6 +173,6 @@ class RequestQueue:
         for connection, live in self._paused.items():
             connection.has_backlog = True
             if not connection.is_blocked or silent_ms(connection.transport) is not None:
-                self.hear(connection, live, now_ms)
+                self.touch_if_active(connection, live, now_ms)
         if self._queued or self._paused:
-            self._look_later()
+            self._schedule_check()

@@ -20,7 +20,7 @@ BURST_WINDOW_S = 0.004
 #: There is no sleep after a batch with at least this many connections.
 ENOUGH_CONNECTIONS = 8
 #: About the time of a dozen reads. The sleep blocks the reactor, whose timers cannot wait less than a millisecond.
-REST_S = 0.00015
+SLEEP_S = 0.00015
 #: A burst is reported as ended after this delay, which rules out that its clients are just waiting for replies.
 BURST_END_S = 0.1
 
@@ -36,12 +36,12 @@ class ReadCoalescer:
         `on_burst` is called with True when a burst starts, and by `expire_burst` with False when it has ended.
         """
         #: The total time slept.
-        self.rested_s = 0.0
+        self.slept_s = 0.0
         self._serve = serve
         self._has_answered_all = has_answered_all
         self._on_burst = on_burst
         self._is_in_burst = False
-        self._heard: set[int] = set()  # the `id()` of each connection, so that closed ones can be freed
+        self._senders: set[int] = set()  # the `id()` of each connection, so that closed ones can be freed
         self._counts_until_s = 0.0
         self._burst_until_s = 0.0
 
@@ -51,17 +51,17 @@ class ReadCoalescer:
         now_s = time.monotonic()
         if now_s >= self._counts_until_s:
             self._counts_until_s = now_s + BURST_WINDOW_S
-            self._heard.clear()
-        if len(self._heard) < BURST_CONNECTIONS:
-            self._heard.update([id(connection) for connection, _ in received])
-        if len(self._heard) >= BURST_CONNECTIONS:
+            self._senders.clear()
+        if len(self._senders) < BURST_CONNECTIONS:
+            self._senders.update([id(connection) for connection, _ in received])
+        if len(self._senders) >= BURST_CONNECTIONS:
             self._burst_until_s = now_s + BURST_WINDOW_S
             if not self._is_in_burst:
                 self._is_in_burst = True
                 self._on_burst(True)
         if len(received) < ENOUGH_CONNECTIONS and now_s < self._burst_until_s and self._has_answered_all():
-            time.sleep(REST_S)
-            self.rested_s += time.monotonic() - now_s
+            time.sleep(SLEEP_S)
+            self.slept_s += time.monotonic() - now_s
 
     def expire_burst(self) -> None:
         """Report the end of a burst. A timer calls this, since no request may follow the burst."""

@@ -48,54 +48,56 @@ class ReadGate:
         self._report = report
         self._reactor = reactor
         self._serve = serve
-        self._readers = BatchWindow(reactor, BURST_CONNECTIONS, FULL_ROUND_CONNECTIONS, WAIT_PER_READ_S, self.ask)
+        self._readers = BatchWindow(
+            reactor, BURST_CONNECTIONS, FULL_ROUND_CONNECTIONS, WAIT_PER_READ_S, self.start_round
+        )
         self._collecting: list[ClientConnection] = []
         #: The current round: each connection, and how many of its buffered bytes arrived before the round began.
-        self._asked: list[tuple[ClientConnection, int]] = []
+        self._in_flight: list[tuple[ClientConnection, int]] = []
         #: When the first connection joined `_collecting`, and the same for the round in flight.
-        self._collecting_since_s = self._asked_since_s = 0.0
+        self._collecting_since_s = self._in_flight_since_s = 0.0
 
     @property
     def is_empty(self) -> bool:
         """Whether no connection is waiting at the gate."""
-        return not self._collecting and not self._asked
+        return not self._collecting and not self._in_flight
 
     def hold(self, connection: ClientConnection, data: bytes) -> None:
         """Hold `data` and the connection's later input until the leader confirms. Call `start_round` afterwards."""
-        connection.keep(data, UNTIL_CONFIRMED)
+        connection.buffer(data, UNTIL_CONFIRMED)
         if not self._collecting:
             self._collecting_since_s = self._reactor.seconds()
         self._collecting.append(connection)
 
-    def ask(self) -> None:
+    def start_round(self) -> None:
         """Request confirmation of all held reads, unless a round is in flight or more readers are expected."""
-        if not self._collecting or self._asked:
+        if not self._collecting or self._in_flight:
             return
-        has_come = self._readers.has_come(len(self._collecting))
-        self.delay.note(not has_come)
-        if has_come:
-            self._asked = [(connection, len(connection.kept or b"")) for connection in self._collecting]
-            self._asked_since_s = self._collecting_since_s
+        is_ready = self._readers.is_ready(len(self._collecting))
+        self.delay.note(not is_ready)
+        if is_ready:
+            self._in_flight = [(connection, len(connection.buffered or b"")) for connection in self._collecting]
+            self._in_flight_since_s = self._collecting_since_s
             self._report()
             self._collecting = []
-            self.confirm(self._answered)
+            self.confirm(self._on_confirmation)
 
-    def _answered(self, is_confirmed: bool) -> None:
+    def _on_confirmation(self, is_confirmed: bool) -> None:
         if not is_confirmed:
-            self._reactor.callLater(RETRY_S, self.confirm, self._answered)
+            self._reactor.callLater(RETRY_S, self.confirm, self._on_confirmation)
             return
-        asked, self._asked = self._asked, []
-        held_s = self._reactor.seconds() - self._asked_since_s
+        in_flight, self._in_flight = self._in_flight, []
+        held_s = self._reactor.seconds() - self._in_flight_since_s
         if self._delays:
-            self._readers.expect(len(asked) + len(self._collecting))
-        confirmed, behind = [], []
-        for connection, size_bytes in asked:
-            if connection.state is OPEN and connection.kept:
-                kept = connection.take_kept()
-                confirmed.append((connection, kept[:size_bytes]))
-                behind.append((connection, kept[size_bytes:]))
+            self._readers.expect(len(in_flight) + len(self._collecting))
+        confirmed, unconfirmed = [], []
+        for connection, size_bytes in in_flight:
+            if connection.state is OPEN and connection.buffered:
+                buffered = connection.take_buffered()
+                confirmed.append((connection, buffered[:size_bytes]))
+                unconfirmed.append((connection, buffered[size_bytes:]))
         self._serve(confirmed, True, held_s)
-        for connection, rest in behind:
+        for connection, rest in unconfirmed:
             if rest or not connection.is_reading:
-                connection.serve_behind(rest)
-        self.ask()
+                connection.serve_rest(rest)
+        self.start_round()

@@ -26,13 +26,13 @@ class WriteBatch:
         self._limiter = limiter
         self._max_pending = limits.outstanding_per_connection
         self._max_pending_bytes = limits.outstanding_bytes_per_connection
-        self._now_ms = self._room = self._room_bytes = 0
+        self._now_ms = self._free = self._free_bytes = 0
 
     def add(self, connection: ClientConnection, xid: int, op: int, record: bytes, received_s: float) -> bool:
         """Add a write to the batch, and return whether the limits allow another write from this connection."""
         if not self.commands:
             self._now_ms = wall_ms()
-            self._room, self._room_bytes = self._limiter.room_for_writes()
+            self._free, self._free_bytes = self._limiter.write_capacity()
         connection.sequence = sequence = connection.sequence + 1
         identities = connection.identities_record
         head = _pack_head(self._now_ms, connection.session_id, connection.attach, sequence, op, len(identities))
@@ -44,14 +44,14 @@ class WriteBatch:
         connection.waiting_bytes = waiting_bytes = connection.waiting_bytes + size_bytes
         if size_bytes > connection.largest_write_bytes:
             connection.largest_write_bytes = size_bytes
-        self._room = room = self._room - 1
-        self._room_bytes = room_bytes = self._room_bytes - size_bytes
+        self._free = free = self._free - 1
+        self._free_bytes = free_bytes = self._free_bytes - size_bytes
         if len(pending) >= self._max_pending or waiting_bytes >= self._max_pending_bytes:
             return False
-        if room > 0 and room_bytes > 0:
+        if free > 0 and free_bytes > 0:
             return True
         share, share_bytes = self._limiter.share_of_writes(connection)
-        return (room > 0 or len(pending) < share) and (room_bytes > 0 or waiting_bytes < share_bytes)
+        return (free > 0 or len(pending) < share) and (free_bytes > 0 or waiting_bytes < share_bytes)
 
     def propose(self) -> None:
         """Propose the collected commands, if any, and start a new batch."""

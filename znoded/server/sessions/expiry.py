@@ -23,7 +23,7 @@ from znoded.server.state import ServerState
 from znoded.tree.proposals import commit_probe, expire_session
 
 #: The maximum number of sessions expired per check, so that a mass expiry does not hold up clients' writes.
-EXPIRIES_PER_LOOK = 2_000
+EXPIRIES_PER_CHECK = 2_000
 
 log = Logger()
 
@@ -48,23 +48,23 @@ class SessionClock:
         self._leases = leases
         self._has_unapplied = has_unapplied
         self._tick_ms = state.sessions.step_ms * REPORTS_PER_TICK
-        self._looked_ms = self._looked_zxid = 0
+        self._checked_ms = self._checked_zxid = 0
         #: The session clock's time, and the last time at which the log committed or had nothing to commit.
         self._time_ms = self._committed_ms = 0
         #: When the pending probe was proposed, or None if there is none.
         self._probed_ms: int | None = None
-        self._timer = Periodic(reactor, self._look, rests=True)
+        self._timer = Periodic(reactor, self._check, fixed_delay=True)
 
     def start(self) -> None:
-        self._time_ms = self._committed_ms = self._looked_ms = self._state.monotonic_ms()
+        self._time_ms = self._committed_ms = self._checked_ms = self._state.monotonic_ms()
         self._timer.start(self._sessions.step_ms / 1000, now=False)
 
     def stop(self) -> None:
         self._timer.stop()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         now_ms = self._state.monotonic_ms()
-        gap_ms, self._looked_ms = now_ms - self._looked_ms, now_ms
+        gap_ms, self._checked_ms = now_ms - self._checked_ms, now_ms
         if gap_ms > self._tick_ms:
             log.warn(
                 "process stalled for {gap_ms} ms (CPU starvation, swap or VM pause); session timeouts were reset",
@@ -74,7 +74,7 @@ class SessionClock:
         if not self._availability.ends_sessions:
             self._time_ms = self._committed_ms = now_ms
             self._probed_ms = None
-            self._sessions.pass_over()
+            self._sessions.suspend_expiry()
             return
         stopped_ms = self._advance(now_ms)
         # If an outage cancelled an expiry, probe again at once: the disks may just be slow.
@@ -89,9 +89,9 @@ class SessionClock:
     def _advance(self, now_ms: int) -> int:
         """Advance the session clock to when the cluster last made progress, and return the step in ms."""
         zxid, before_ms = self._state.tree.zxid, self._time_ms
-        if self._backend.writable and (zxid != self._looked_zxid or not self._has_unapplied()):
+        if self._backend.writable and (zxid != self._checked_zxid or not self._has_unapplied()):
             self._committed_ms = now_ms
-        self._looked_zxid = zxid
+        self._checked_zxid = zxid
         report_ms = self._leases.timed_report_ms
         self._time_ms = max(before_ms, min(self._committed_ms, now_ms if report_ms is None else report_ms))
         return self._time_ms - before_ms
@@ -99,7 +99,7 @@ class SessionClock:
     def _expire(self, due_ms: int) -> None:
         """Propose the expiry of the sessions that had timed out at `due_ms` and have been silent since."""
         time_ms, term = wall_ms(), self._backend.term
-        ended = self._sessions.due(due_ms, EXPIRIES_PER_LOOK)
+        ended = self._sessions.due(due_ms, EXPIRIES_PER_CHECK)
         commands = [expire_session(time_ms, live.session_id, live.attach, term) for live in ended]
         if commands and not self._backend.propose_ahead_of_reads(commands):
             self._sessions.reopen(ended)

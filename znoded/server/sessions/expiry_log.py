@@ -76,7 +76,7 @@ class ExpiryLog:
                 address = live.address.encode()[:255]
                 entries.append(_ENTRY.pack(live.session_id, live.address_attach, len(address)) + address)
         if entries:
-            backend.tell_leader(ADDRESSES + b"".join(entries))
+            backend.send_to_leader(ADDRESSES + b"".join(entries))
 
     def expired(self, live: LiveSession, own_number: int) -> None:
         """Log an applied session expiry, if this server decided it (`live.closing`) or served the client."""

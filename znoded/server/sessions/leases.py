@@ -40,7 +40,7 @@ SLOT_MS = 50
 
 def silent_at_ms(live: LiveSession, standalone: bool = False) -> int:
     """Return when to disconnect a silent client: 1/16 before its session timeout, for late timers and slow clocks."""
-    return (live.silent_since_ms if standalone else live.heard_ms) + live.timeout_ms - live.timeout_ms // 16
+    return (live.silent_since_ms if standalone else live.contact_ms) + live.timeout_ms - live.timeout_ms // 16
 
 
 class SilenceTimer:
@@ -60,7 +60,7 @@ class SilenceTimer:
         live.silence_slot_ms = slot_ms
         if slot_ms not in self._slots:
             delay_s = max(slot_ms - self._clock_ms(), 0) / 1000
-            self._slots[slot_ms] = [], self._reactor.callLater(delay_s, self._look, slot_ms)
+            self._slots[slot_ms] = [], self._reactor.callLater(delay_s, self._check_slot, slot_ms)
         self._slots[slot_ms][0].append(live)
 
     def stop(self) -> None:
@@ -69,7 +69,7 @@ class SilenceTimer:
         for _, timer in slots.values():
             timer.cancel()
 
-    def _look(self, slot_ms: int) -> None:
+    def _check_slot(self, slot_ms: int) -> None:
         now_ms = self._clock_ms()
         for live in self._slots.pop(slot_ms)[0]:
             if live.silence_slot_ms != slot_ms:
@@ -117,7 +117,7 @@ class Leases:
         self._backend = backend
         self._uplink = uplink
         self._id = SystemRandom().randrange(1, 1 << 63)
-        self._heard = sessions.heard
+        self._unreported = sessions.unreported
         self._live_session = sessions.get
         self._connections = connections
         self._silence = SilenceTimer(reactor, clock_ms, backend)
@@ -151,13 +151,13 @@ class Leases:
 
     def report(self) -> None:
         """Send the leader the sessions active since the last report, so it has them before confirming the next read."""
-        if self._heard and not self._backend.leads:
-            self._tell(self._take_heard())
+        if self._unreported and not self._backend.leads:
+            self._send_report(self._take_unreported())
 
     def report_last(self) -> None:
         """Send the final report at shutdown, after which nothing is answered. Clients get a full timeout to move."""
         self.report()
-        self._backend.tell_leader(report_of((), self._id, END_OF_TIME_MS))
+        self._backend.send_to_leader(report_of((), self._id, END_OF_TIME_MS))
 
     def report_again(self) -> None:
         """Resend the unconfirmed session reports, which may be lost after a leader change or a reconnect.
@@ -165,36 +165,38 @@ class Leases:
         Reports older than their session's timeout are dropped, since they protect no client. Otherwise a process that
         keeps reconnecting, and gets nothing confirmed, would keep its former clients' locks alive for ever.
         """
-        self._take_heard()
+        self._take_unreported()
         now_ms = self._clock_ms()
         for session_id, (_, reported_ms) in list(self._unconfirmed.items()):
             if (live := self._live_session(session_id)) is None or now_ms - reported_ms > live.timeout_ms:
                 del self._unconfirmed[session_id]
-        self._tell(self._unconfirmed)
+        self._send_report(self._unconfirmed)
 
     def renew(self, is_regular: bool = False) -> None:
         """Renew the leases: send a session report, even an empty one, and request a read that confirms it.
 
         A regular renewal is confirmed with the leader's next heartbeat, if all leases are long and none is overdue.
         """
-        self._tell(self._take_heard())
+        self._send_report(self._take_unreported())
         uplink = self._uplink
         is_in_time = self._waiting_since_ms is None and not self._outstanding
         can_wait = is_regular and is_in_time and self._shortest_ms >= uplink.long_lease_ms
-        self._ask(uplink.confirm_at_heartbeat if can_wait and uplink.confirm_at_heartbeat else uplink.confirm_reports)
-        self._watch()
+        self._confirm(
+            uplink.confirm_at_heartbeat if can_wait and uplink.confirm_at_heartbeat else uplink.confirm_reports
+        )
+        self._enforce_and_rearm()
 
-    def _take_heard(self) -> Collection[int]:
-        heard = dict.fromkeys(self._heard, (self._round + 1, self._clock_ms()))
-        self._heard.clear()
-        self._unconfirmed |= heard
-        return heard
+    def _take_unreported(self) -> Collection[int]:
+        taken = dict.fromkeys(self._unreported, (self._round + 1, self._clock_ms()))
+        self._unreported.clear()
+        self._unconfirmed |= taken
+        return taken
 
-    def _tell(self, session_ids: Collection[int]) -> None:
+    def _send_report(self, session_ids: Collection[int]) -> None:
         if not self._backend.leads:
-            self._backend.tell_leader(report_of(session_ids, self._id, self._clock_ms()))
+            self._backend.send_to_leader(report_of(session_ids, self._id, self._clock_ms()))
 
-    def _ask(self, confirm: Callable[[Callable[[bool], None]], None]) -> None:
+    def _confirm(self, confirm: Callable[[Callable[[bool], None]], None]) -> None:
         now_ms = self._clock_ms()
         if self._waiting_since_ms is None:
             self._waiting_since_ms = now_ms
@@ -203,9 +205,9 @@ class Leases:
         if self._outstanding < MAX_OUTSTANDING:
             self._outstanding += 1
             self._round += 1
-            confirm(partial(self._answered, self._round, now_ms))
+            confirm(partial(self._on_confirmation, self._round, now_ms))
 
-    def _answered(self, number: int, sent_ms: int, is_confirmed: bool) -> None:
+    def _on_confirmation(self, number: int, sent_ms: int, is_confirmed: bool) -> None:
         self._outstanding -= 1
         if is_confirmed:
             self.enforce()  # a lease that has lapsed is not renewed: the report may have come after an expiry
@@ -223,9 +225,9 @@ class Leases:
         live.reporter = None
         if self._backend.standalone:
             return True
-        if is_kept := self._keep(connection, live.timeout_ms, self._clock_ms()):
-            self._heard.add(live.session_id)  # the leader may have applied the command much earlier
-        return is_kept
+        if has_lease := self._track_lease(connection, live.timeout_ms, self._clock_ms()):
+            self._unreported.add(live.session_id)  # the leader may have applied the command much earlier
+        return has_lease
 
     def covers(self, timeout_ms: int) -> bool:
         """Return whether the leader's last confirmation is recent enough to serve a client with this session timeout.
@@ -235,7 +237,7 @@ class Leases:
         age_ms = self._clock_ms() - self.confirmed_ms if self.confirmed_ms else self.unconfirmed_ms
         return self._backend.standalone or age_ms < lease_ms(timeout_ms)
 
-    def _keep(self, connection: ClientConnection, timeout_ms: int, until_ms: int) -> bool:
+    def _track_lease(self, connection: ClientConnection, timeout_ms: int, until_ms: int) -> bool:
         """Return whether a connection's lease lasts beyond `until_ms`, and if so include it in the lower bounds."""
         lapse_ms = self.lapse_ms(connection, timeout_ms)
         if lapse_ms <= until_ms:
@@ -267,7 +269,7 @@ class Leases:
         for connection in self._connections:
             if connection.live is None or connection.has_ended:
                 continue
-            if not self._keep(connection, connection.live.timeout_ms, now_ms + SLACK_MS):
+            if not self._track_lease(connection, connection.live.timeout_ms, now_ms + SLACK_MS):
                 connection.abort()
                 count += 1
         if count:
@@ -278,10 +280,12 @@ class Leases:
                 count=count,
             )
 
-    def _watch(self) -> None:
+    def _enforce_and_rearm(self) -> None:
         """Close the connections whose lease has lapsed, and set the timer for the next lapse."""
         self.enforce()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         if self._due_ms < _NEVER:
-            self._timer = self._reactor.callLater(max(self._due_ms - self._clock_ms(), 1) / 1000, self._watch)
+            self._timer = self._reactor.callLater(
+                max(self._due_ms - self._clock_ms(), 1) / 1000, self._enforce_and_rearm
+            )

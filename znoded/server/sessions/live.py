@@ -34,22 +34,22 @@ class LiveSession:
     """The local, unreplicated state of a session: its connection, its last contact and its expiry bookkeeping."""
 
     __slots__ = (
-        "address", "address_attach", "address_term", "attach", "attach_asked", "bucket_ms", "closing", "connection",
-        "former", "heard_ms", "is_resuming", "late_ms", "outages", "restarted_ms", "session_id", "silence_slot_ms",
+        "address", "address_attach", "address_term", "attach", "proposed_attach", "bucket_ms", "closing", "connection",
+        "former", "contact_ms", "is_resuming", "late_ms", "outages", "restarted_ms", "session_id", "silence_slot_ms",
         "timeout_ms", "reporter", "reporter_offset_ms",
     )  # fmt: skip
 
-    def __init__(self, session_id: int, timeout_ms: int, heard_ms: int, attach: int) -> None:
+    def __init__(self, session_id: int, timeout_ms: int, contact_ms: int, attach: int) -> None:
         self.session_id = session_id
         self.timeout_ms = timeout_ms
-        self.heard_ms = heard_ms
+        self.contact_ms = contact_ms
         self.late_ms = 0  # a contact after a long silence; becomes `contact_ms` once the leader confirms
         self.restarted_ms = self.outages = 0  # see `restart_clock`
         self.reporter: Reporter | None = None  # at the leader: the process that last reported this session
         self.reporter_offset_ms = 0  # the leader's clock minus the reporter's
         self.is_resuming = False  # a resume here counted as contact, and its attach is not applied yet
         self.attach = attach
-        self.attach_asked = attach  # the highest attach (ownership token) proposed by this process
+        self.proposed_attach = attach  # the highest attach (ownership token) proposed by this process
         self.connection: ClientConnection | None = None
         self.former: ClientConnection | None = None  # the old connection, still reading after a takeover elsewhere
         self.closing = False
@@ -61,7 +61,7 @@ class LiveSession:
     @property
     def silent_since_ms(self) -> int:
         """The time from which the leader counts this session's timeout: the last contact or clock restart."""
-        return max(self.heard_ms, self.restarted_ms)
+        return max(self.contact_ms, self.restarted_ms)
 
 
 class SessionTracker:
@@ -82,7 +82,7 @@ class SessionTracker:
         #: Returns the session with an id, or None. It is the dict's own method for speed: every write calls it.
         self.get = self._sessions.get
         #: The ids of the sessions that were active here since the last report to the leader.
-        self.heard: set[int] = set()
+        self.unreported: set[int] = set()
         self._buckets: dict[int, list[LiveSession]] = {}
         self._keeps_buckets = True
         #: Returns whether this process is the leader, where client contact counts without a report.
@@ -111,20 +111,20 @@ class SessionTracker:
         A lease covers a silence of at most half the timeout. After a longer one, the contact counts only once the
         leader has confirmed a request of the connection (see the pipeline), since this report may never arrive.
         """
-        self.heard.add(live.session_id)
-        is_late = now_ms - live.heard_ms > live.timeout_ms >> 1
+        self.unreported.add(live.session_id)
+        is_late = now_ms - live.contact_ms > live.timeout_ms >> 1
         if not (is_late and (live.connection or live.former)) or self.leads():
-            live.heard_ms = now_ms
+            live.contact_ms = now_ms
         else:
             live.late_ms = now_ms
 
-    def reported(self, report: bytes, now_ms: int) -> None:
+    def receive_report(self, report: bytes, now_ms: int) -> None:
         """At the leader, restart the timeouts of the sessions that another process reports as active."""
         session_ids, sender, sent_ms = read_report(report)
         reporter, offset_ms = self._reporters.setdefault(sender, Reporter(now_ms)), now_ms - sent_ms
         reporter.arrived_ms, reporter.sent_ms = now_ms, sent_ms
         for live in filter(None, map(self.get, session_ids)):
-            live.heard_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
+            live.contact_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
 
     def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
         """Delay these sessions' expiry as if an unknown process served them on a lease that began at `confirmed_ms`."""
@@ -136,7 +136,7 @@ class SessionTracker:
         """Restart the timeout of a resumed session, with the newly negotiated `timeout_ms`."""
         live.is_resuming = False
         if live.former is None:
-            live.heard_ms = now_ms
+            live.contact_ms = now_ms
         else:
             self.touch(live, now_ms)  # the leader may have applied the attach much earlier
         is_shorter, live.timeout_ms = timeout_ms < live.timeout_ms, timeout_ms
@@ -145,7 +145,7 @@ class SessionTracker:
 
     def remove(self, session_id: int) -> LiveSession | None:
         """Stop tracking an ended session, and return it. Its bucket entry is dropped when the bucket comes due."""
-        self.heard.discard(session_id)
+        self.unreported.discard(session_id)
         return self._sessions.pop(session_id, None)
 
     def forget_all(self) -> None:
@@ -175,7 +175,7 @@ class SessionTracker:
             self._overdue.pop()
         return False
 
-    def pass_over(self) -> None:
+    def suspend_expiry(self) -> None:
         """Drop the expiry buckets to save time while another process expires sessions. `has_due` rebuilds them."""
         self._keeps_buckets = False
         self._buckets.clear()
@@ -205,12 +205,12 @@ class SessionTracker:
         """
         has_saved = False
         for live in self._sessions.values():
-            if stopped_ms is None or live.heard_ms > live.restarted_ms:
+            if stopped_ms is None or live.contact_ms > live.restarted_ms:
                 live.outages = 0
             if stopped_ms is None or (stopped_ms > live.timeout_ms // TIMEOUT_DIVISOR and live.outages < MAX_OUTAGES):
                 live.restarted_ms = now_ms
                 live.outages += stopped_ms is not None
-                has_saved |= now_ms - live.heard_ms > live.timeout_ms
+                has_saved |= now_ms - live.contact_ms > live.timeout_ms
         return has_saved
 
     def expiry_buckets(self) -> dict[int, list[int]]:
@@ -233,7 +233,7 @@ class SessionTracker:
         have answered until its lease lapsed or it was cut off. Reports are relayed at once, so hops add no time.
         """
         since_ms, reporter, half_ms = live.silent_since_ms, live.reporter, live.timeout_ms // 2
-        if reporter and reporter.sent_ms + live.reporter_offset_ms <= live.heard_ms + half_ms:
+        if reporter and reporter.sent_ms + live.reporter_offset_ms <= live.contact_ms + half_ms:
             since_ms = max(since_ms, reporter.arrived_ms + min(half_ms, self._cut_off_ms))
         return self._boundary_after(since_ms + live.timeout_ms)
 

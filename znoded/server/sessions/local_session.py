@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 #: The maximum size of a reply frame, far above the reply to any TXN that fits in a request frame.
-REPLY_BYTES = 1 << 30
+MAX_REPLY_BYTES = 1 << 30
 
 
 class LocalTransport:
@@ -52,11 +52,11 @@ class LocalTransport:
         self._frame_received = received
         self._lost = lost
         self._resumed = resumed
-        self._frames = FrameSplitter(REPLY_BYTES)
-        self._to_hear: list[bytes] = []
+        self._frames = FrameSplitter(MAX_REPLY_BYTES)
+        self._output: list[bytes] = []
         self._is_closing = False
         self.connection: ClientConnection | None = None
-        self.is_taking = True
+        self.accepts_input = True
 
     def connect(self, connection: ClientConnection) -> None:
         """Attach `connection` to this transport."""
@@ -68,8 +68,8 @@ class LocalTransport:
         if self.connection is not None and not self._is_closing:
             self.connection.dataReceived(data)
 
-    def _hear(self) -> None:
-        data, self._to_hear = b"".join(self._to_hear), []
+    def _deliver_output(self) -> None:
+        data, self._output = b"".join(self._output), []
         for payload in self._frames.feed(data):
             self._frame_received(payload)
 
@@ -87,9 +87,9 @@ class LocalTransport:
 
     def write(self, data: bytes) -> None:
         """Buffer the server's output, for delivery in the next reactor iteration."""
-        if not self._to_hear:
-            self._reactor.callLater(0, self._hear)
-        self._to_hear.append(data)
+        if not self._output:
+            self._reactor.callLater(0, self._deliver_output)
+        self._output.append(data)
 
     def loseConnection(self) -> None:
         """Close the connection after the buffered output is delivered."""
@@ -100,10 +100,10 @@ class LocalTransport:
     abortConnection = loseConnection
 
     def pauseProducing(self) -> None:
-        self.is_taking = False
+        self.accepts_input = False
 
     def resumeProducing(self) -> None:
-        self.is_taking = True
+        self.accepts_input = True
         self._reactor.callLater(0, self._resumed)
 
     def registerProducer(self, producer: Any, streaming: bool) -> None:
@@ -115,8 +115,8 @@ class LocalTransport:
 
 TICK_S = 0.5
 #: Limits on the queue of unsent writes. Further writes raise `Busy`.
-WAITING_WRITES = 10_000
-WAITING_BYTES = 64 * 1024 * 1024
+MAX_WAITING_WRITES = 10_000
+MAX_WAITING_BYTES = 64 * 1024 * 1024
 
 
 class Busy(Exception):
@@ -162,14 +162,14 @@ class LocalSession:
     """Submits writes through an internal session, and opens a new session whenever the server closes the connection."""
 
     def __init__(
-        self, state: ServerState, availability: Availability, server: Host, reactor: Reactor, patience_ms: int
+        self, state: ServerState, availability: Availability, server: Host, reactor: Reactor, timeout_ms: int
     ) -> None:
         """Create an unconnected session. A write fails if it has no reply within `timeout_ms`."""
         self._state = state
         self._availability = availability
         self._server = server
         self._reactor = reactor
-        self._patience_ms = patience_ms
+        self._timeout_ms = timeout_ms
         self._transport: LocalTransport | None = None
         self._is_open = False
         self._waiting: deque[_Write] = deque()
@@ -192,10 +192,10 @@ class LocalSession:
 
         Raises Busy if the queue is full. The Deferred can fail with NotWritten or OutcomeUnknown.
         """
-        if len(self._waiting) >= WAITING_WRITES or self._waiting_bytes + len(record) > WAITING_BYTES:
+        if len(self._waiting) >= MAX_WAITING_WRITES or self._waiting_bytes + len(record) > MAX_WAITING_BYTES:
             raise Busy(f"{len(self._waiting)} writes of {self._waiting_bytes} bytes are already pending")
         done: Deferred[Written] = Deferred()
-        deadline_ms = self._state.monotonic_ms() + self._patience_ms
+        deadline_ms = self._state.monotonic_ms() + self._timeout_ms
         self._waiting.append(_Write(record, identities, op, deadline_ms, done))
         self._waiting_bytes += len(record)
         self._send()
@@ -218,15 +218,15 @@ class LocalSession:
                 sent.done.errback(OutcomeUnknown())
 
     def _connect(self) -> None:
-        if self._availability.turns_clients_away or not self._availability.serving:
+        if self._availability.rejects_clients or not self._availability.serving:
             return
-        self._transport = LocalTransport(self._reactor, self._received, self._lost, self._send)
+        self._transport = LocalTransport(self._reactor, self._on_frame, self._lost, self._send)
         connection = LocalConnection(self._server)
         self._transport.connect(connection)
         request = ConnectRequest(0, 0, self._state.config.session_timeout_max_ms, 0, bytes(16), False)
         self._transport.send(frame(request.encode()))
 
-    def _received(self, payload: bytes) -> None:
+    def _on_frame(self, payload: bytes) -> None:
         if not self._is_open:
             self._is_open = ConnectResponse.decode(Reader(payload)).session_id != 0
             self._send()
@@ -255,7 +255,7 @@ class LocalSession:
 
     def _send(self) -> None:
         """Send queued writes until the connection pauses. Each is parsed synchronously, under its own identities."""
-        while self._waiting and self._is_open and self._transport is not None and self._transport.is_taking:
+        while self._waiting and self._is_open and self._transport is not None and self._transport.accepts_input:
             write = self._take()
             self._sent.append(write)
             assert self._transport.connection is not None

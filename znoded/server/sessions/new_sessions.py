@@ -60,7 +60,7 @@ class NewSessions:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def ask(self, connection: ClientConnection, timeout_ms: int) -> None:
+    def request(self, connection: ClientConnection, timeout_ms: int) -> None:
         """Open a new session for a connection now, or queue the request. Close the connection if the queue is full."""
         if not (self._waiting or self._availability.has_storm or len(self.proposed) >= MAX_PROPOSED):
             self._open(connection, timeout_ms)
@@ -105,7 +105,7 @@ class NewSessions:
             connection, timeout_ms = self._waiting.popitem(last=False)
             if connection.has_ended:
                 continue
-            if self._availability.is_draining or self._availability.turns_clients_away or connection.client_has_closed:
+            if self._availability.is_draining or self._availability.rejects_clients or connection.client_has_closed:
                 debug_log.client(connection, "handshake refused: this server stopped serving, or the client gave up")
                 connection.abort()
             else:

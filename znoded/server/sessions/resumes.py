@@ -25,7 +25,7 @@ STORM_ATTACHES = 500
 #: A storm ends when neither threshold has been reached for this long.
 STORM_WINDOW_S = 1.0
 
-Then = Callable[[bool], None]
+Callback = Callable[[bool], None]
 
 log = Logger()
 
@@ -40,9 +40,9 @@ class Resumes:
         self._reactor = reactor
         #: The connections that sent the right session password and have no connect response yet.
         self._waiting: dict[ClientConnection, LiveSession] = {}
-        self._unconfirmed: dict[Callable[[Then], None], list[Then]] = {}
+        self._unconfirmed: dict[Callable[[Callback], None], list[Callback]] = {}
         self._is_sending = False
-        self._heard_ms = 0  # when a resume last restarted a session's timeout
+        self._contact_ms = 0  # when a resume last restarted a session's timeout
         self._window_ends_s = self._storm_ends_s = 0.0
         self._window_sessions: set[int] = set()
         self.storm_count = 0
@@ -61,11 +61,11 @@ class Resumes:
         self._waiting[connection] = live
         if has_lease and is_writable and not live.is_resuming:
             live.is_resuming = True
-            self._heard_ms = self._state.monotonic_ms()
-            self._state.sessions.touch(live, self._heard_ms)
+            self._contact_ms = self._state.monotonic_ms()
+            self._state.sessions.touch(live, self._contact_ms)
             self._send_soon()
         if len(self._waiting) >= STORM_WAITING:
-            self._storm()
+            self._note_storm()
         return True
 
     def _storm_covers(self, live: LiveSession, now_ms: int) -> bool:
@@ -73,13 +73,13 @@ class Resumes:
 
         This lasts for one session timeout after the last resume that counted as contact.
         """
-        return self._availability.has_storm and now_ms - self._heard_ms < live.timeout_ms
+        return self._availability.has_storm and now_ms - self._contact_ms < live.timeout_ms
 
     def forget(self, connection: ClientConnection) -> None:
         """Stop tracking a connection that has got its session or is closed."""
         self._waiting.pop(connection, None)
 
-    def confirm(self, confirm: Callable[[Then], None], then: Then) -> None:
+    def confirm(self, confirm: Callable[[Callback], None], then: Callback) -> None:
         """Request a read confirmation for the callback `then`. One `confirm` call serves a whole reactor iteration."""
         self._unconfirmed.setdefault(confirm, []).append(then)
         self._send_soon()
@@ -93,15 +93,15 @@ class Resumes:
             self._window_ends_s, self._window_sessions = now_s + STORM_WINDOW_S, set()
         self._window_sessions.add(session_id)
         if len(self._window_sessions) >= STORM_ATTACHES:
-            self._storm()
+            self._note_storm()
 
-    def _storm(self) -> None:
+    def _note_storm(self) -> None:
         self._storm_ends_s = self._reactor.seconds() + STORM_WINDOW_S
         if self._availability.has_storm:
             return
         self._availability.has_storm = True
         self.storm_count += 1
-        self._look_later()
+        self._schedule_check()
         if self._state.client_log.allows("storm"):
             log.info("reconnect storm: many clients resume their sessions; new sessions and bulk writes are delayed")
 
@@ -116,25 +116,25 @@ class Resumes:
         if self._availability.serving:
             self._leases.report()
         for confirm, waiting in unconfirmed.items():
-            confirm(partial(_tell, waiting))
+            confirm(partial(_call_all, waiting))
 
-    def _look_later(self) -> None:
-        self._reactor.callLater(min(STORM_WINDOW_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._look)
+    def _schedule_check(self) -> None:
+        self._reactor.callLater(min(STORM_WINDOW_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._check)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         """During a reconnect storm, keep the waiting clients' sessions alive, and detect the end of the storm."""
         now_ms = self._state.monotonic_ms()
         for connection, live in self._waiting.items():
             if not connection.has_ended and self._storm_covers(live, now_ms):
                 self._state.sessions.touch(live, now_ms)
         if len(self._waiting) >= STORM_WAITING:
-            self._storm()
+            self._note_storm()
         elif self._reactor.seconds() >= self._storm_ends_s:
             self._availability.has_storm = False
         if self._availability.has_storm:
-            self._look_later()
+            self._schedule_check()
 
 
-def _tell(waiting: list[Then], is_confirmed: bool) -> None:
+def _call_all(waiting: list[Callback], is_confirmed: bool) -> None:
     for then in waiting:
         then(is_confirmed)

@@ -26,9 +26,9 @@ class UnconnectedSessions:
             live.reporter = None
             self._expiry_log.connected(live, address)
             debug_log.session(live.session_id, address, "opened by the HTTP API")
-            self.heard(live)
+            self.touch(live)
 
-    def heard(self, *sessions: LiveSession) -> None:
+    def touch(self, *sessions: LiveSession) -> None:
         """Restart the timeouts of these sessions, and report them to the leader."""
         now_ms = self._state.monotonic_ms()
         for live in sessions:

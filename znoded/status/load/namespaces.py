@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 
 from znoded.metrics.metric import PARENT, Metric, Summary, sizes
 
-NAMESPACES = 100
+MAX_NAMESPACES = 100
 #: The series shared by all remaining namespaces, including a top-level znode of this name.
 OTHER = b"_other"
-NAME_BYTES = 255
+MAX_NAME_BYTES = 255
 #: To evict a namespace, a candidate needs twice its recent samples plus this margin.
 MARGIN_SAMPLES = 10
-CANDIDATES = 1000
+MAX_CANDIDATES = 1000
 #: The counts of recent samples are halved at this interval.
 HALF_LIFE_S = 60
 #: Any candidate can evict a namespace that has been idle for this long.
@@ -49,27 +49,27 @@ class Namespaces:
     def of(self, path: bytes) -> Usage | None:
         """Count a sampled, successful request and return its namespace's `Usage`; None for "/", as in ZooKeeper."""
         name = path[1:].partition(b"/")[0]
-        return self._named(name, 1) if name else None
+        return self._count_samples(name, 1) if name else None
 
-    def _named(self, name: bytes, samples: int) -> Usage:
+    def _count_samples(self, name: bytes, samples: int) -> Usage:
         usage = self._by_name.get(name) or self._admit(name, samples)
         usage.recent += samples
         usage.idle_s = 0
         return usage
 
     def _admit(self, name: bytes, samples: int) -> Usage:
-        if name == OTHER or len(name) > NAME_BYTES or b"/" + name not in self._nodes():
+        if name == OTHER or len(name) > MAX_NAME_BYTES or b"/" + name not in self._nodes():
             return self._other
         recent = self._candidates.pop(name, 0) + samples
-        if len(self._by_name) >= NAMESPACES and not self._make_room(recent):
-            if len(self._candidates) >= CANDIDATES:
+        if len(self._by_name) >= MAX_NAMESPACES and not self._try_evict(recent):
+            if len(self._candidates) >= MAX_CANDIDATES:
                 del self._candidates[next(iter(self._candidates))]  # the least recently seen
             self._candidates[name] = recent
             return self._other
         usage = self._by_name[name] = Usage(recent=recent - samples)
         return usage
 
-    def _make_room(self, recent: int) -> bool:
+    def _try_evict(self, recent: int) -> bool:
         if recent < self._needed:
             return False
         nodes = self._nodes()
@@ -108,7 +108,7 @@ class Namespaces:
     def add_reads(self, taken: dict[bytes, Usage]) -> None:
         """Add a worker's read counts. Its writes are not added: this process counts them when it applies them."""
         for name, usage in taken.items():
-            self._named(name, usage.recent).reads += usage.reads
+            self._count_samples(name, usage.recent).reads += usage.reads
 
     def metrics(self, is_public: Callable[[bytes], bool]) -> Iterator[Metric]:
         """Yield read and write sizes by namespace. Private namespaces count as `OTHER`; deleted ones are dropped."""

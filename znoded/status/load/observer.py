@@ -61,16 +61,16 @@ class Load:
         for sampler in self._samplers:
             sampler.end_period(elapsed_s, bool(self.recording.slices))
 
-    def answer(self, question: Any) -> Any:
+    def answer(self, query: Any) -> Any:
         """Answer a load query from `znoded top` by passing it to the recording.
 
         If that starts the recording, raise the sampling rate: a short interval needs more samples than the metrics do.
         """
         was_recording = bool(self.recording.slices)
-        answer = self.recording.answer(question)
+        answer = self.recording.answer(query)
         if self.recording.slices and not was_recording:
             for sampler in self._samplers:
-                sampler.look_closely()
+                sampler.raise_rate()
         return answer
 
     def api_weight(self) -> int:
@@ -147,7 +147,7 @@ class Load:
 
         `header_bytes` is the length of a prefix to strip from each path.
         """
-        for index, weight in self._events.among(len(paths) * len(watchers)):
+        for index, weight in self._events.sample_batch(len(paths) * len(watchers)):
             path = paths[index % len(paths)][header_bytes:]
             self.recording.add(watchers[index // len(paths)], path, (0, 0, len(path) * weight, weight))
 

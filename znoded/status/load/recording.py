@@ -11,7 +11,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
-from znoded.status.load.rows import Counts, Key, add_to, thinned
+from znoded.status.load.rows import Counts, Key, add_to, downsample
 from znoded.status.survey_messages import ANSWER_BYTES
 from znoded.tree.acl import Identities, login_texts
 from znoded.tree.paths import parent_of
@@ -80,32 +80,32 @@ class Recording:
         if not self._marks:
             self.slices.clear()
             return
-        self._cut(now_s)
+        self._start_slice(now_s)
         oldest_s = min(set_s for set_s, _ in self._marks.values())
         while self.slices[0].start_s < oldest_s:
             self.slices.popleft()
 
-    def _cut(self, now_s: float) -> None:
+    def _start_slice(self, now_s: float) -> None:
         if self.slices:
             start_s, rows = self.slices[-1]
             if now_s - start_s < MIN_SLICE_S:
                 return
-            self.slices[-1] = _Slice(start_s, thinned(rows, int(min(now_s - start_s, 1) * ROWS_PER_S), self._random))
+            self.slices[-1] = _Slice(start_s, downsample(rows, int(min(now_s - start_s, 1) * ROWS_PER_S), self._random))
         self.slices.append(_Slice(now_s, {}))
 
-    def answer(self, question: Any) -> Any:
+    def answer(self, query: Any) -> Any:
         """Handle the query that starts or ends a load measurement.
 
         `{"mark", "interval_s"}` sets a mark, a named start time. `{"since", "path"}` returns the rows of a subtree
         since that mark, or None if the mark is unknown.
         """
         now_s = self._clock()
-        if "mark" in question:
-            return self._mark(str(question["mark"])[:64], min(MAX_INTERVAL_S, float(question["interval_s"])), now_s)
-        if question["since"] not in self._marks:
+        if "mark" in query:
+            return self._mark(str(query["mark"])[:64], min(MAX_INTERVAL_S, float(query["interval_s"])), now_s)
+        if query["since"] not in self._marks:
             return None
-        since_s, _ = self._marks[question["since"]]
-        top = str(question["path"]).encode().rstrip(b"/")
+        since_s, _ = self._marks[query["since"]]
+        top = str(query["path"]).encode().rstrip(b"/")
         below = top + b"/"
         rows: dict[Key, Counts] = {}
         for start_s, part in self.slices:
@@ -115,20 +115,20 @@ class Recording:
                         add_to(rows, key, counts)
         limit = ANSWER_ROWS
         while True:
-            answer = {"seconds": now_s - since_s, **_encoded(thinned(rows, limit, self._random))}
+            answer = {"seconds": now_s - since_s, **_encode_rows(downsample(rows, limit, self._random))}
             if (size_bytes := len(json.dumps(answer))) <= ANSWER_BYTES:
                 return answer
             limit = max(1, int(len(answer["rows"]) * 0.9 * ANSWER_BYTES / size_bytes))
 
     def _mark(self, name: str, interval_s: float, now_s: float) -> None:
         self.end_period(now_s)
-        self._cut(now_s)
+        self._start_slice(now_s)
         if len(self._marks) >= MAX_MARKS:
             del self._marks[next(iter(self._marks))]
         self._marks.setdefault(name, (self.slices[-1].start_s, now_s + interval_s + GRACE_S))
 
 
-def _encoded(rows: dict[Key, Counts]) -> dict[str, Any]:
+def _encode_rows(rows: dict[Key, Counts]) -> dict[str, Any]:
     """Encode rows for JSON as a list of clients and a list of [client index, path, *counts]."""
     indexes: dict[Any, int] = {}
     encoded = [

@@ -33,7 +33,7 @@ def largest_share(counts: Counts, totals: Counts) -> float:
     return max((count / whole for count, whole in zip(counts, totals, strict=True) if whole), default=0)
 
 
-def thinned(rows: dict[Key, Counts], limit: int, random: Random) -> dict[Key, Counts]:
+def downsample(rows: dict[Key, Counts], limit: int, random: Random) -> dict[Key, Counts]:
     """Downsample to at most `limit` rows. Large rows are kept unchanged; small ones are kept at random and scaled up.
 
     This is systematic sampling in key order. So the sum of any rows is unbiased, and the sum of adjacent rows, such as

@@ -13,11 +13,11 @@ PERIOD_S = 1.0
 #: Up to EXACT items a period are all sampled. Above that, the target is SAMPLES, or DETAILED_SAMPLES while recording.
 EXACT = 5000
 SAMPLES = 250
-CLOSE_SAMPLES = 2000
+DETAILED_SAMPLES = 2000
 #: The stride grows by this factor when a period has many more items than the one before.
 STRIDE_GROWTH = 4
 #: The most parts that are sampled of one item, such as a large multi.
-PARTS = 128
+MAX_PARTS = 128
 
 
 class Sampler:
@@ -47,7 +47,7 @@ class Sampler:
         if weight == 1 and self._spent <= EXACT:
             self.gap = 1
             return 1
-        if weight == 1 or self._spent > 1.5 * CLOSE_SAMPLES:
+        if weight == 1 or self._spent > 1.5 * DETAILED_SAMPLES:
             self._stride *= STRIDE_GROWTH
             self._spent = 0
         self._draw()
@@ -55,18 +55,18 @@ class Sampler:
 
     def parts_of(self, parts: Sequence[T], weight: int) -> tuple[Sequence[T], int]:
         """Subsample the parts of a sampled item, counting each as an item. Return (chosen parts, weight of each)."""
-        if len(parts) > PARTS:
-            step = ceil(len(parts) / PARTS)
+        if len(parts) > MAX_PARTS:
+            step = ceil(len(parts) / MAX_PARTS)
             indexes = (start + self._random.randrange(step) for start in range(0, len(parts), step))
-            looked_at = [parts[index] for index in indexes if index < len(parts)]
+            chosen = [parts[index] for index in indexes if index < len(parts)]
         else:
-            step, looked_at = 1, list(parts)
+            step, chosen = 1, list(parts)
         if len(parts) > 1:
             self._spent += len(parts) - 1
             self._estimate += (len(parts) - 1) * weight
-        return looked_at, weight * step
+        return chosen, weight * step
 
-    def among(self, count: int) -> Iterator[tuple[int, int]]:
+    def sample_batch(self, count: int) -> Iterator[tuple[int, int]]:
         """Advance over `count` items, and yield (index, weight) for each sampled item."""
         index = -1
         while index + self.gap < count:
@@ -74,15 +74,15 @@ class Sampler:
             yield index, self.take()
         self.gap -= count - 1 - index
 
-    def look_closely(self) -> None:
+    def raise_rate(self) -> None:
         """Raise the target from `SAMPLES` to `DETAILED_SAMPLES` for the rest of the current period."""
-        self._stride = ceil(self._stride * SAMPLES / CLOSE_SAMPLES)
+        self._stride = ceil(self._stride * SAMPLES / DETAILED_SAMPLES)
         self._draw()
 
-    def end_period(self, elapsed_s: float, is_close: bool = False) -> None:
+    def end_period(self, elapsed_s: float, is_detailed: bool = False) -> None:
         """Adapt the sampling rate to the period that just ended. A period of twice `PERIOD_S` counts as idle."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
-        self._stride = ceil(count / (CLOSE_SAMPLES if is_close else SAMPLES)) if count > EXACT else 1
+        self._stride = ceil(count / (DETAILED_SAMPLES if is_detailed else SAMPLES)) if count > EXACT else 1
         self._spent = self._estimate = 0
         self._draw()
 

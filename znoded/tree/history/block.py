@@ -46,7 +46,7 @@ Record: TypeAlias = tuple[int, int, int, bytes, bytes, bytes, Acls | None, bytes
 PARENT_END = slice(-32, None)
 #: The placeholder for an ACL that is too long to store. It grants nothing, since the real readers are unknown.
 NOBODY: Acls = ()
-ACL_BYTES_MOST = 64 * 1024
+MAX_ACL_BYTES = 64 * 1024
 #: Separates paths, which cannot contain a NUL.
 SEPARATOR = b"\0"
 
@@ -64,7 +64,7 @@ _CHANGES_PER_REPEAT = 4
 
 def kept_acl(acl: Acls | None) -> Acls | None:
     """Return the ACL to record in the history: `acl` itself, or NOBODY if it is too long."""
-    if acl is None or size_bytes(acl) <= ACL_BYTES_MOST:
+    if acl is None or size_bytes(acl) <= MAX_ACL_BYTES:
         return acl
     return NOBODY
 
@@ -74,9 +74,9 @@ def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, list[bytes]]:
     ids = list(map(id, acls))  # each object is hashed once, however many changes share it
     by_id = dict(zip(ids, acls, strict=True))
     distinct = [acl for acl in dict.fromkeys(by_id.values()) if acl is not None]
-    places = {acl: place for place, acl in enumerate((None, *distinct))}
-    places_by_id = {key: places[acl] for key, acl in by_id.items()}
-    numbers = struct.pack(f">{len(acls)}H", *map(places_by_id.__getitem__, ids))
+    indexes = {acl: index for index, acl in enumerate((None, *distinct))}
+    indexes_by_id = {key: indexes[acl] for key, acl in by_id.items()}
+    numbers = struct.pack(f">{len(acls)}H", *map(indexes_by_id.__getitem__, ids))
     encoded = [_acl_pieces(kept_acl(acl) or NOBODY) for acl in distinct]
     return numbers, [piece for pieces in encoded for piece in (encode_int(sum(map(len, pieces))), *pieces)]
 
@@ -93,11 +93,11 @@ def _acl_pieces(acl: Acls) -> list[bytes]:
 
 
 def _pack_authors(authors: Sequence[bytes], lifetimes: Sequence[int | None]) -> bytes:
-    count, places = len(authors), {author: place for place, author in enumerate(dict.fromkeys(authors))}
-    numbers = struct.pack(f">{count}H", *map(places.__getitem__, authors)) if len(places) > 1 else b""
+    count, indexes = len(authors), {author: index for index, author in enumerate(dict.fromkeys(authors))}
+    numbers = struct.pack(f">{count}H", *map(indexes.__getitem__, authors)) if len(indexes) > 1 else b""
     limited = [] if lifetimes.count(None) == count else [each for each in enumerate(lifetimes) if each[1] is not None]
-    counts = _COUNTS.pack(len(places), len(limited))
-    return b"".join([counts, *map(encode_buffer, places), numbers, *starmap(_LIFETIME.pack, limited)])
+    counts = _COUNTS.pack(len(indexes), len(limited))
+    return b"".join([counts, *map(encode_buffer, indexes), numbers, *starmap(_LIFETIME.pack, limited)])
 
 
 class Touched(NamedTuple):
@@ -143,8 +143,8 @@ class Block:
         if changes_quotas or len(self._distinct_paths) > count - count // _CHANGES_PER_REPEAT:
             return self._afters
         afters = [b""] * count
-        for place in dict(zip(self.paths, range(count), strict=True)).values():
-            afters[place] = self._afters[place]
+        for index in dict(zip(self.paths, range(count), strict=True)).values():
+            afters[index] = self._afters[index]
         return tuple(afters)
 
     @cached_property
@@ -163,65 +163,65 @@ class Block:
         """Return the index of the first change after `revision`, or the block's length if there is none."""
         return bisect_right(self.revisions, revision)
 
-    def own(self, path: bytes, start: int) -> int | None:
+    def find_change(self, path: bytes, start: int) -> int | None:
         """Return the index of the first change to `path` itself at or after `start`, or None."""
-        return _first(self._places, path, start)
+        return _first(self._indexes, path, start)
 
-    def of_children(self, path: bytes, start: int) -> int | None:
+    def find_child_change(self, path: bytes, start: int) -> int | None:
         """Return the index of the first creation or deletion of a child of `path` at or after `start`, or None."""
-        return _first(self._child_places, path, start)
+        return _first(self._child_indexes, path, start)
 
     # Indexed by path, because an unpacked block holds all changes of a revision and can be very long.
 
     @cached_property
-    def _places(self) -> dict[bytes, list[int]]:
-        return _places_of(self.paths)
+    def _indexes(self) -> dict[bytes, list[int]]:
+        return _indexes_by_path(self.paths)
 
     @cached_property
-    def _child_places(self) -> dict[bytes, list[int]]:
-        return _places_of(self.parents)
+    def _child_indexes(self) -> dict[bytes, list[int]]:
+        return _indexes_by_path(self.parents)
 
-    def time_ms(self, place: int) -> int:
+    def time_ms(self, index: int) -> int:
         """Return the time of a change, by the wall clock of the leader at that time."""
-        value: int = self._times[place]
+        value: int = self._times[index]
         return value
 
-    def before(self, place: int) -> bytes:
+    def before(self, index: int) -> bytes:
         """Return the znode as it was before a change; empty for a creation."""
-        value: bytes = self._befores[place]
+        value: bytes = self._befores[index]
         return value
 
-    def after(self, place: int) -> bytes:
+    def after(self, index: int) -> bytes:
         """Return the znode as it was after a change; empty for a deletion."""
-        value: bytes = self._afters[place]
+        value: bytes = self._afters[index]
         return value
 
-    def acl(self, place: int) -> Acls | None:
+    def acl(self, index: int) -> Acls | None:
         """Return the znode's ACL before a change, or its first ACL for a creation. None is the open ACL."""
-        value: Acls | None = self._block_acls[place]
+        value: Acls | None = self._block_acls[index]
         return value
 
-    def parent_end(self, place: int) -> bytes:
+    def parent_end(self, index: int) -> bytes:
         """Return the end of the parent's Stat (cversion to pzxid) as it was before a creation or deletion."""
-        value: bytes = self._parent_ends[place]
+        value: bytes = self._parent_ends[index]
         return value
 
-    def author(self, place: int) -> bytes:
+    def author(self, index: int) -> bytes:
         """Return the encoded author of a change."""
-        value: bytes = self._authors[place]
+        value: bytes = self._authors[index]
         return value
 
-    def lifetime(self, place: int) -> int | None:
+    def lifetime(self, index: int) -> int | None:
         """Return the znode's TTL in ms before a change, 0 if it was a container, or None if it was neither."""
-        value: int | None = self._lifetimes[place]
+        value: int | None = self._lifetimes[index]
         return value
 
     def with_acl(self, kind: int) -> Iterator[tuple[int, Acls]]:
         """Yield (index, ACL) for each change of this kind whose ACL is not open, newest first."""
-        place = len(self.kinds)
-        while (place := self.kinds.rfind(kind, 0, place)) >= 0:
-            if (acl := self.acl(place)) is not None:
-                yield place, acl
+        index = len(self.kinds)
+        while (index := self.kinds.rfind(kind, 0, index)) >= 0:
+            if (acl := self.acl(index)) is not None:
+                yield index, acl
 
     def touched(self) -> Touched:
         """Return the paths that the block changes, and the parents that gain or lose a child."""
@@ -242,8 +242,8 @@ class Block:
         `acls` maps paths to their ACLs at the end of the block, and is rewound in place as events are yielded. Child
         events are yielded only for parents in `acls`, because the ACLs of other parents are unknown.
         """
-        for place in range(len(self.paths) - 1, self.first_after(after) - 1, -1):
-            revision, kind, path, acl = self.revisions[place], self.kinds[place], self.paths[place], self.acl(place)
+        for index in range(len(self.paths) - 1, self.first_after(after) - 1, -1):
+            revision, kind, path, acl = self.revisions[index], self.kinds[index], self.paths[index], self.acl(index)
             if kind in (CREATED, DELETED):
                 parent = parent_of(path)
                 if parent in acls:
@@ -271,46 +271,46 @@ class PackedBlock(Block):
         self.kinds = data[kinds_at : self._numbers_at]
         self.paths = data[paths_at : self._acls_at].split(SEPARATOR)
 
-    def time_ms(self, place: int) -> int:
-        value: int = struct.unpack_from(">q", self._data, self._times_at + 8 * place)[0]
+    def time_ms(self, index: int) -> int:
+        value: int = struct.unpack_from(">q", self._data, self._times_at + 8 * index)[0]
         return value
 
-    def before(self, place: int) -> bytes:
+    def before(self, index: int) -> bytes:
         offsets = self._offsets
-        return self._data[offsets[place] : offsets[place + 1]]
+        return self._data[offsets[index] : offsets[index + 1]]
 
-    def after(self, place: int) -> bytes:
-        path = self.paths[place]
-        stored = self.before(place + len(self.kinds))
-        following = None if stored else self.own(path, place + 1)
+    def after(self, index: int) -> bytes:
+        path = self.paths[index]
+        stored = self.before(index + len(self.kinds))
+        following = None if stored else self.find_change(path, index + 1)
         if following is None:
             return stored
-        child = self.of_children(path, place + 1)
+        child = self.find_child_change(path, index + 1)
         if child is None or child > following:
             return self.before(following)
         return with_end(self.before(following), self.parent_end(child))
 
-    def own(self, path: bytes, start: int) -> int | None:
+    def find_change(self, path: bytes, start: int) -> int | None:
         return _index(self.paths, path, start)
 
-    def of_children(self, path: bytes, start: int) -> int | None:
+    def find_child_change(self, path: bytes, start: int) -> int | None:
         return _index(self.parents, path, start)
 
-    def acl(self, place: int) -> Acls | None:
+    def acl(self, index: int) -> Acls | None:
         if self._acls_at == self._ends_at:
             return None
-        number: int = struct.unpack_from(">H", self._data, self._numbers_at + 2 * place)[0]
+        number: int = struct.unpack_from(">H", self._data, self._numbers_at + 2 * index)[0]
         return self._acls[number - 1] if number else None
 
-    def parent_end(self, place: int) -> bytes:
-        at = self._ends_at + _END_BYTES * self._ends_before(place)
+    def parent_end(self, index: int) -> bytes:
+        at = self._ends_at + _END_BYTES * self._ends_before(index)
         return self._data[at : at + _END_BYTES]
 
-    def author(self, place: int) -> bytes:
-        return self._authors_and_lifetimes[0][place]
+    def author(self, index: int) -> bytes:
+        return self._authors_and_lifetimes[0][index]
 
-    def lifetime(self, place: int) -> int | None:
-        return self._authors_and_lifetimes[1].get(place)
+    def lifetime(self, index: int) -> int | None:
+        return self._authors_and_lifetimes[1].get(index)
 
     @cached_property
     def _authors_and_lifetimes(self) -> tuple[list[bytes], dict[int, int]]:
@@ -322,8 +322,8 @@ class PackedBlock(Block):
         numbers = reader.unpack(struct.Struct(f">{count}H")) if author_count > 1 else bytes(count)
         return [distinct[number] for number in numbers], dict(reader.unpack(_LIFETIME) for _ in range(lifetime_count))
 
-    def _ends_before(self, place: int) -> int:
-        return self.kinds.count(CREATED, 0, place) + self.kinds.count(DELETED, 0, place)
+    def _ends_before(self, index: int) -> int:
+        return self.kinds.count(CREATED, 0, index) + self.kinds.count(DELETED, 0, index)
 
     @cached_property
     def _offsets(self) -> list[int]:
@@ -345,15 +345,15 @@ def with_end(node: bytes, end: bytes) -> bytes:
     return b"".join((memoryview(node)[: PARENT_END.start], end)) if node and end else node
 
 
-def _places_of(column: Sequence[bytes]) -> dict[bytes, list[int]]:
-    places: dict[bytes, list[int]] = {}
-    for place, path in enumerate(column):
-        places.setdefault(path, []).append(place)
-    return places
+def _indexes_by_path(column: Sequence[bytes]) -> dict[bytes, list[int]]:
+    indexes: dict[bytes, list[int]] = {}
+    for index, path in enumerate(column):
+        indexes.setdefault(path, []).append(index)
+    return indexes
 
 
-def _first(places: dict[bytes, list[int]], path: bytes, start: int) -> int | None:
-    found = places.get(path, [])
+def _first(indexes: dict[bytes, list[int]], path: bytes, start: int) -> int | None:
+    found = indexes.get(path, [])
     at = bisect_left(found, start)
     return found[at] if at < len(found) else None
 

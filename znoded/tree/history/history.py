@@ -43,12 +43,12 @@ STEP_CHANGES = 500
 #: The maximum history to scan when persistent watches catch up, which blocks the reactor.
 CATCH_UP_BYTES = 64 * 1024 * 1024
 #: The maximum history to scan for deletions. Clients can trigger that scan repeatedly.
-LOOK_BACK_BYTES = 8 * 1024 * 1024
+DELETION_SCAN_BYTES = 8 * 1024 * 1024
 #: The maximum number of blocks to search for new znodes with an ACL.
 RECENT_BLOCKS = 4
-_BEHIND_SLASH = b"0"
+_AFTER_SLASH = b"0"
 #: For a znode with more children, the caller of a range read must sort them: that takes too long for one slice.
-WIDE = 2_000
+MAX_SORTED_CHILDREN = 2_000
 #: Sorting this many children costs one unit of work.
 SORTED_PER_WORK = 10
 #: Used in place of a block key, for a path that exists in the current tree.
@@ -189,15 +189,15 @@ class History:
     def next_change_ms(self, revision: int) -> int | None:
         """Return the time of the first change after `revision`, which must still be readable; None without one."""
         for block in self.log.blocks_after(revision):
-            if (place := block.first_after(revision)) < len(block.kinds):
-                return block.time_ms(place)
+            if (index := block.first_after(revision)) < len(block.kinds):
+                return block.time_ms(index)
         return None
 
     def revision_at(self, time_ms: int) -> int:
         """Return the revision that was current at `time_ms`, which must be within the history."""
         for block in self.log.blocks_after(self.log.revision_before(time_ms)):
-            for place, revision in enumerate(block.revisions):
-                if block.time_ms(place) > time_ms:
+            for index, revision in enumerate(block.revisions):
+                if block.time_ms(index) > time_ms:
                     return max(self.oldest, revision - 1)
         return self._tree.zxid
 
@@ -209,7 +209,7 @@ class History:
         live = self._tree.nodes.get(path)
         if live is not None and self._is_unchanged(live, revision):
             return self.present(path, live)
-        return self._taken_back(path, revision, self.log.touches_of(path, revision))
+        return self._reconstruct(path, revision, self.log.touches_of(path, revision))
 
     def present(self, path: bytes, node: bytes) -> PastNode:
         """Wrap `node` in a `PastNode` with the current ACL and TTL or container kind of `path`."""
@@ -228,7 +228,7 @@ class History:
     def _is_itself_unchanged(self, live: bytes, revision: int) -> bool:
         return mzxid_of(live) <= revision and self.last_acl_revision <= revision
 
-    def _taken_back(self, path: bytes, revision: int, touches: Iterable[Touch]) -> PastNode | None:
+    def _reconstruct(self, path: bytes, revision: int, touches: Iterable[Touch]) -> PastNode | None:
         """Reconstruct a znode at `revision` from the blocks in `touches`. Returns None if it did not exist then."""
         live = self._tree.nodes.get(path)
         end = b""
@@ -237,9 +237,9 @@ class History:
                 continue
             block = self.log.block(touch.key)
             start = block.first_after(revision)
-            own = block.own(path, start)
+            own = block.find_change(path, start)
             if not end:
-                child = block.of_children(path, start)
+                child = block.find_child_change(path, start)
                 if child is not None and (own is None or child < own):
                     end = block.parent_end(child)
             if own is not None:
@@ -281,7 +281,7 @@ class History:
                 work += TOUCHED_PATH_WORK + len(touches) if touches else 1
                 copied_bytes = len(past.node) + size_bytes(past.acl or ()) if past and touches else 0
                 work += (len(path) + copied_bytes) // BYTES_PER_WORK
-                work += min(len(self._tree.children.get(path, ())), WIDE) // SORTED_PER_WORK
+                work += min(len(self._tree.children.get(path, ())), MAX_SORTED_CHILDREN) // SORTED_PER_WORK
                 if len(nodes) >= limit or work >= SLICE_WORK:
                     return RangeSlice(nodes, reached)
         except _Unsorted as unsorted:
@@ -295,7 +295,7 @@ class History:
         low = start_after + b"\0" if start_after else b""
         exact = self.log.touches(max(low, prefix), prefix + b"\0", revision)
         below = prefix.rstrip(b"/")
-        descendants = self.log.touches(max(low, below + b"/\0"), below + _BEHIND_SLASH, revision)
+        descendants = self.log.touches(max(low, below + b"/\0"), below + _AFTER_SLASH, revision)
         touches = [chain(*pair) for pair in zip(exact, descendants, strict=True)]
         return merge(self._live(prefix, low, sorted_children), *touches, key=attrgetter("path"))
 
@@ -322,14 +322,14 @@ class History:
         children = self._tree.children.get(path)
         if not children:
             return iter(())
-        if len(children) <= WIDE:
+        if len(children) <= MAX_SORTED_CHILDREN:
             all_sorted: Sequence[bytes] = sorted(children)
         elif path in sorted_children:
             all_sorted = sorted_children[path]
         else:
             raise _Unsorted(path)
         start = bisect_left(all_sorted, low)
-        before = [child for child in _beginnings(all_sorted, low) if child + _BEHIND_SLASH > low]
+        before = [child for child in _prefixes_of(all_sorted, low) if child + _AFTER_SLASH > low]
         return chain(reversed(before), map(all_sorted.__getitem__, range(start, len(all_sorted))))
 
     def _resolve(self, path: bytes, revision: int, touches: list[Touch]) -> PastNode | None:
@@ -339,7 +339,7 @@ class History:
         first = touches[0]
         if first.how == ABSENT and first_revision(first.key) > revision:
             return None
-        return self._taken_back(path, revision, touches)
+        return self._reconstruct(path, revision, touches)
 
     # ---- changes
 
@@ -352,18 +352,18 @@ class History:
         self.check(after)
         self.check(up_to)
         changes: list[Change] = []
-        portion_bytes = 0
+        batch_bytes = 0
         for block in self.log.blocks_after(after):
-            for place in range(block.first_after(after), block.first_after(up_to)):
-                revision = block.revisions[place]
-                if (len(changes) >= limit or portion_bytes >= CHANGES_BYTES) and revision != changes[-1].revision:
+            for index in range(block.first_after(after), block.first_after(up_to)):
+                revision = block.revisions[index]
+                if (len(changes) >= limit or batch_bytes >= CHANGES_BYTES) and revision != changes[-1].revision:
                     return changes
-                if len(changes) >= limit + EXTRA_CHANGES or portion_bytes >= 2 * CHANGES_BYTES:
+                if len(changes) >= limit + EXTRA_CHANGES or batch_bytes >= 2 * CHANGES_BYTES:
                     if changes[0].revision == revision:
                         raise LargeRevision(revision)
                     return [change for change in changes if change.revision < revision]
-                changes.append(_change(block, place))
-                portion_bytes += changes[-1].size_bytes
+                changes.append(_change(block, index))
+                batch_bytes += changes[-1].size_bytes
             if block.revisions[-1] > up_to:
                 break
         return changes
@@ -379,11 +379,11 @@ class History:
             yield []
             if block is None:
                 continue
-            places = range(block.first_after(revision - 1), block.first_after(revision))[::-1]
-            for start in range(0, len(places), STEP_CHANGES):
+            indexes = range(block.first_after(revision - 1), block.first_after(revision))[::-1]
+            for start in range(0, len(indexes), STEP_CHANGES):
                 self.check(revision - 1)  # so that a dropped block is freed
-                wanted = (place for place in places[start : start + STEP_CHANGES] if is_wanted(block.paths[place]))
-                yield [_change(block, place, stat_of) for place in wanted]
+                wanted = (index for index in indexes[start : start + STEP_CHANGES] if is_wanted(block.paths[index]))
+                yield [_change(block, index, stat_of) for index in wanted]
             if block.revisions[0] < revision:
                 break
         if self._tree.nodes is not nodes:
@@ -395,8 +395,8 @@ class History:
         if after < max(self.last_acl_revision, self.oldest):
             return True
         for count, block in enumerate(self.log.blocks_after(after)):
-            created = (place for place, _ in block.with_acl(CREATED) if block.revisions[place] > after)
-            if count == RECENT_BLOCKS or any(is_wanted(block.paths[place]) for place in created):
+            created = (index for index, _ in block.with_acl(CREATED) if block.revisions[index] > after)
+            if count == RECENT_BLOCKS or any(is_wanted(block.paths[index]) for index in created):
                 return True
         return False
 
@@ -405,14 +405,14 @@ class History:
 
         Returns None if the scan would exceed DELETION_SCAN_BYTES. Raises Unreadable, also during iteration.
         """
-        keys = self.log.blocks_about([parent], revision, LOOK_BACK_BYTES)
+        keys = self.log.blocks_about([parent], revision, DELETION_SCAN_BYTES)
         if keys is None:
             return None
         return (
-            Deletion(block.paths[place], block.before(place), block.time_ms(place))
+            Deletion(block.paths[index], block.before(index), block.time_ms(index))
             for block in map(self.log.block, reversed(keys))
-            for place in reversed(range(block.first_after(revision), len(block.kinds)))
-            if block.kinds[place] == DELETED and parent_of(block.paths[place]) == parent
+            for index in reversed(range(block.first_after(revision), len(block.kinds)))
+            if block.kinds[index] == DELETED and parent_of(block.paths[index]) == parent
         )
 
     def since(
@@ -434,9 +434,9 @@ class History:
             # Newest first, because each change records its znode's previous ACL.
             for key in reversed(keys):
                 self.log.pulse()
-                might_read = _Verdicts(identities)
+                checks = _ReadChecks(identities)
                 for revision_of, event_type, path, acl in self.log.block(key).events(revision, acls):
-                    verdict = self._tree.roles_let_read(path, identities) and (acl is None or might_read.by(acl))
+                    verdict = self._tree.roles_let_read(path, identities) and (acl is None or checks.allows(acl))
                     events.append((revision_of, event_type, path, verdict))
         except Unreadable:
             return None
@@ -444,7 +444,7 @@ class History:
         return events
 
 
-class _Verdicts:
+class _ReadChecks:
     """Caches READ checks for one client. The key is `id(acl)`: ACLs are slow to compare, and mostly shared."""
 
     def __init__(self, identities: Identities) -> None:
@@ -452,7 +452,7 @@ class _Verdicts:
         #: id(acl) -> (the ACL, held so that its id is not reused; the result).
         self._known: dict[int, tuple[Acls, bool | None]] = {}
 
-    def by(self, acl: Acls) -> bool | None:
+    def allows(self, acl: Acls) -> bool | None:
         """Return whether `acl` grants the client READ; None if the real ACL was too long to store."""
         if id(acl) not in self._known:
             might_read = allowed(acl, Perm.READ, self._identities)
@@ -460,7 +460,7 @@ class _Verdicts:
         return self._known[id(acl)][1]
 
 
-def _beginnings(paths: Sequence[bytes], path: bytes) -> Iterator[bytes]:
+def _prefixes_of(paths: Sequence[bytes], path: bytes) -> Iterator[bytes]:
     """Yield the entries of the sorted list `paths` that are proper prefixes of `path`, longest first."""
     at = bisect_left(paths, path) - 1
     while at >= 0:
@@ -469,17 +469,17 @@ def _beginnings(paths: Sequence[bytes], path: bytes) -> Iterator[bytes]:
             yield before
             at -= 1
         else:
-            at = bisect_right(paths, shared_start((before, path)), 0, at) - 1
+            at = bisect_right(paths, common_prefix((before, path)), 0, at) - 1
 
 
-def shared_start(paths: Collection[bytes]) -> bytes:
+def common_prefix(paths: Collection[bytes]) -> bytes:
     """Return the longest common prefix of `paths`. Uses binary search, because paths can be very long."""
     one, other = min(paths), max(paths)
     return one[: bisect_left(range(len(one)), True, key=lambda last: not other.startswith(one[: last + 1]))]
 
 
-def _change(block: Block, place: int, part: Callable[[bytes], bytes] = bytes) -> Change:
+def _change(block: Block, index: int, part: Callable[[bytes], bytes] = bytes) -> Change:
     """Build the `Change` at an index of a block. `part` selects how much of the previous znode to include."""
-    kind, path = ChangeKind(block.kinds[place]), block.paths[place]
-    previous, current = part(block.before(place)) or None, block.after(place) or None
-    return Change(block.revisions[place], kind, path, previous, current, block.time_ms(place), block.acl(place))
+    kind, path = ChangeKind(block.kinds[index]), block.paths[index]
+    previous, current = part(block.before(index)) or None, block.after(index) or None
+    return Change(block.revisions[index], kind, path, previous, current, block.time_ms(index), block.acl(index))

@@ -19,10 +19,10 @@ from znoded.tree.history.block import SEPARATOR, Block, PackedBlock, Record
 from znoded.tree.history.segment import (
     ABSENT,
     BLOCKS,
-    BLOCKS_MOST,
     CHANGED,
     CHECKSUM_BYTES,
     DIRECTORIES,
+    MAX_BLOCKS,
     OF_CHILDREN,
     SEGMENTS,
     ReadStored,
@@ -56,7 +56,7 @@ AHEAD_SHARE = 2 / 3
 JOINED_SHARE = 1 / 4
 #: The target size of a segment. It is reduced if the history's size limit would hold fewer than MIN_SEGMENTS.
 SEGMENT_BYTES = 1024 * 1024
-SEGMENTS_LEAST = 8
+MIN_SEGMENTS = 8
 LAST_REVISION = (1 << 63) - 1
 #: The size of the cache of unpacked blocks. Neighbouring changes tend to be read together.
 UNPACKED_BLOCKS = 16
@@ -98,7 +98,7 @@ class HistoryLog:
         self._spare_bytes = spare_bytes
         #: The thresholds at which a block and a segment are full.
         self.block_changes = BLOCK_CHANGES
-        self.segment_bytes = min(SEGMENT_BYTES, limit_bytes // SEGMENTS_LEAST)
+        self.segment_bytes = min(SEGMENT_BYTES, limit_bytes // MIN_SEGMENTS)
         #: The total size of all blocks ever packed, including dropped blocks.
         self.packed_bytes = 0
         self.reset(0)
@@ -156,7 +156,7 @@ class HistoryLog:
         self._newest_bytes += len(record[3]) + len(record[4]) + len(record[5])
         if (acl := record[6]) and id(acl) not in self._newest_acls:
             self._newest_acls[id(acl)] = acl_bytes(acl)
-            self._newest_bytes += _room_for(acl)
+            self._newest_bytes += _counted_bytes(acl)
 
     def forget(self, revision: int) -> None:
         """Remove the changes of the newest revision, `revision`, when its multi is rolled back."""
@@ -164,7 +164,7 @@ class HistoryLog:
         while newest and newest[-1][0] == revision:
             path, before, node, acl = newest.pop()[3:7]
             if acl and self._newest_acls.pop(id(acl), 0):
-                self._newest_bytes -= _room_for(acl)
+                self._newest_bytes -= _counted_bytes(acl)
             self._newest_bytes -= len(path) + len(before) + len(node)
         if not newest:
             self._clear_newest()
@@ -234,7 +234,7 @@ class HistoryLog:
         self._unsealed_bytes += added.size_bytes
         self.size_bytes += added.size_bytes
         self.packed_bytes += added.size_bytes
-        if self._unsealed_bytes >= self.segment_bytes or len(self._unsealed) >= BLOCKS_MOST:
+        if self._unsealed_bytes >= self.segment_bytes or len(self._unsealed) >= MAX_BLOCKS:
             self._seal()
 
     def _seal(self) -> None:
@@ -281,9 +281,9 @@ class HistoryLog:
         while (last := self._oldest_end()) is not None and is_expired(last.last_revision, last.last_time_ms):
             self._drop_oldest()
         changes = (
-            (block.revisions[place], block.time_ms(place))
+            (block.revisions[index], block.time_ms(index))
             for block in (self.blocks_after(self.oldest) if self.oldest < aged_revision else ())
-            for place in range(block.first_after(self.oldest), len(block.kinds))
+            for index in range(block.first_after(self.oldest), len(block.kinds))
         )
         for revision, time_ms in takewhile(lambda change: is_expired(*change), changes):
             self.oldest, self.dropped_time_ms = revision, time_ms
@@ -422,7 +422,7 @@ class HistoryLog:
         for block in self._tail_after(revision):
             yield self._unpacked.get(block.key) or self._unpack(block.key, block.data)
         if self._newest:
-            yield self._of_newest()
+            yield self._newest_as_block()
 
     def revision_before(self, time_ms: int) -> int:
         """Return a revision shortly before the first change after `time_ms`, as the starting point for a scan."""
@@ -491,8 +491,8 @@ class HistoryLog:
     def author_at(self, revision: int) -> bytes | None:
         """Return the encoded author of a revision, or None if the history has no change at that revision."""
         for block in self.blocks_after(revision - 1):
-            if (place := block.first_after(revision - 1)) < len(block.kinds):
-                return block.author(place) if block.revisions[place] == revision else None
+            if (index := block.first_after(revision - 1)) < len(block.kinds):
+                return block.author(index) if block.revisions[index] == revision else None
         return None
 
     def touches(self, low: bytes, high: bytes, revision: int) -> list[Iterator[Touch]]:
@@ -504,13 +504,13 @@ class HistoryLog:
         tail = self._tail_after(revision)
         found += [_touches(block.touched[1:-1].split(SEPARATOR), block.key, low, high) for block in tail]
         if self._newest:
-            found.append(_touches(chain(*self._of_newest().touched()), NEWEST, low, high))
+            found.append(_touches(chain(*self._newest_as_block().touched()), NEWEST, low, high))
         return found
 
     def block(self, key: bytes) -> Block:
         """Return the block with this key, from memory or from the checkpoint."""
         if key == NEWEST:
-            return self._of_newest()
+            return self._newest_as_block()
         if key in self._unpacked:
             return self._unpacked[key]
         for block in self._tail:
@@ -518,7 +518,7 @@ class HistoryLog:
                 return self._unpack(key, block.data)
         return self._stored_block(key)
 
-    def _of_newest(self) -> Block:
+    def _newest_as_block(self) -> Block:
         """Return the unpacked changes as a `Block`, which is cached until they change."""
         block = self._newest_block
         if block is None or (len(block.paths), block.revisions[-1]) != (len(self._newest), self._newest[-1][0]):
@@ -554,7 +554,7 @@ def _touches(paths: Iterable[bytes], key: bytes, low: bytes, high: bytes) -> Ite
     return (Touch(path, key, CHANGED) for path in sorted([path for path in paths if low <= path < high]))
 
 
-def _room_for(acl: Acls) -> int:
+def _counted_bytes(acl: Acls) -> int:
     """Return the bytes that an ACL counts towards a block's size limit."""
     return LONG_ACL_BYTES if acl_bytes(acl) > LONG_ACL_BYTES else 0
 
@@ -567,7 +567,7 @@ def _runs(records: list[Record]) -> Iterator[list[Record]]:
     for record in records:
         record_bytes = len(record[3]) + len(record[4]) + len(record[5])
         if (acl := record[6]) and id(acl) not in acls:
-            record_bytes += _room_for(acl)
+            record_bytes += _counted_bytes(acl)
         if run and (run_bytes + record_bytes > BLOCK_BYTES or len(run) >= BLOCK_CHANGES):
             yield run
             run, acls, run_bytes = [], set(), 0

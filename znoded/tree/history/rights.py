@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from znoded.tree.acl import READ, SUPER, Acls, Identities, allowed, size_bytes
 from znoded.tree.history.block import DELETED, NOBODY, Block
-from znoded.tree.history.history import shared_start
+from znoded.tree.history.history import common_prefix
 from znoded.tree.history.log import LAST_REVISION, NEWEST, DeletionSummary
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
@@ -37,11 +37,11 @@ class PastRights:
         self._tree = tree
         self._identities = identities
         #: Path -> the revision before which reading is denied.
-        self._closed_before: dict[bytes, int] = {}
+        self._denied_before: dict[bytes, int] = {}
 
     def allow(self, path: bytes, revision: int, acl: Acls | None) -> bool:
         """Return whether the client may read `path` at `revision`, where `acl` is the ACL that it had then."""
-        return revision >= self._closed_before.get(path, revision) and self._tree.may_read(path, acl, self._identities)
+        return revision >= self._denied_before.get(path, revision) and self._tree.may_read(path, acl, self._identities)
 
     def look_up(self, versions: Iterable[Version]) -> Generator[None, None, None]:
         """Find the later ACLs that deny reading these versions, for `allow`. Yields between short steps.
@@ -52,9 +52,9 @@ class PastRights:
         tree, deleted, after = self._tree, set(), LAST_REVISION
         for path, revision in () if SUPER in self._identities else versions:
             if not self._lets_read(tree.acls.get(path)):
-                self._close(path, LAST_REVISION)
+                self._deny_before(path, LAST_REVISION)
             elif tree.moves.by_name and revision < tree.moves.oldest_revision(path):
-                self._close(path, tree.moves.oldest_revision(path))  # a tenant move's deletions are not recorded
+                self._deny_before(path, tree.moves.oldest_revision(path))  # a tenant move's deletions are not recorded
             elif path not in tree.nodes or czxid_of(tree.nodes[path]) > revision:
                 deleted.add(path)
                 after = min(after, revision)
@@ -64,7 +64,7 @@ class PastRights:
     def _search(self, paths: set[bytes], after: int) -> Generator[None, None, None]:
         """Find each path's last deletion under an ACL that denies READ, and deny all versions before it."""
         log, nodes = self._tree.history.log, self._tree.nodes
-        prefix = shared_start(paths)
+        prefix = common_prefix(paths)
 
         def may_matter(key: bytes) -> bool:
             summary = log.deletion_summaries.get(key)
@@ -84,7 +84,7 @@ class PastRights:
                 if self._tree.nodes is not nodes:
                     raise Unreadable("a snapshot has replaced the history")
         for path in paths:
-            self._close(path, log.oldest)
+            self._deny_before(path, log.oldest)
 
     def _read_block(self, key: bytes, paths: set[bytes]) -> None:
         """Deny the versions that one block deletes under an unreadable ACL, and remove their paths from `paths`."""
@@ -92,13 +92,13 @@ class PastRights:
         block = log.block(key)
         if key != NEWEST and key not in log.deletion_summaries:
             log.deletion_summaries[key] = _summary(block)
-        for place, acl in () if paths.isdisjoint(block.paths) else block.with_acl(DELETED):
-            if (path := block.paths[place]) in paths and not self._lets_read(acl):
+        for index, acl in () if paths.isdisjoint(block.paths) else block.with_acl(DELETED):
+            if (path := block.paths[index]) in paths and not self._lets_read(acl):
                 paths.remove(path)
-                self._close(path, block.revisions[place])
+                self._deny_before(path, block.revisions[index])
 
-    def _close(self, path: bytes, revision: int) -> None:
-        self._closed_before[path] = max(revision, self._closed_before.get(path, revision))
+    def _deny_before(self, path: bytes, revision: int) -> None:
+        self._denied_before[path] = max(revision, self._denied_before.get(path, revision))
 
     def _lets_read(self, acl: Acls | None) -> bool:
         return allowed(acl, READ, self._identities)
@@ -108,16 +108,16 @@ def _summary(block: Block) -> DeletionSummary:
     """Summarize the ACLs of a block's deletions. If too many or too long, use NOBODY, so searches read the block."""
     acls: dict[int, Acls] = {}  # by id, since a long ACL is slow to hash
     paths: dict[int, list[bytes]] = {}
-    for place, acl in block.with_acl(DELETED):
+    for index, acl in block.with_acl(DELETED):
         acls[id(acl)] = acl
-        paths.setdefault(id(acl), []).append(block.paths[place])
-    starts = [shared_start(each)[:SUMMARY_PATH_BYTES] for each in paths.values()]
+        paths.setdefault(id(acl), []).append(block.paths[index])
+    starts = [common_prefix(each)[:SUMMARY_PATH_BYTES] for each in paths.values()]
     if sum(map(len, acls.values())) > SUMMARY_ENTRIES or sum(map(size_bytes, acls.values())) > SUMMARY_ACL_BYTES:
-        return ((NOBODY, shared_start(starts)),)
-    return tuple(zip(map(_shared, acls.values()), starts, strict=True))
+        return ((NOBODY, common_prefix(starts)),)
+    return tuple(zip(map(_intern_acl, acls.values()), starts, strict=True))
 
 
 @lru_cache(maxsize=256)
-def _shared(acl: Acls) -> Acls:
+def _intern_acl(acl: Acls) -> Acls:
     """Intern an ACL, so that the summaries of many blocks share one object."""
     return acl

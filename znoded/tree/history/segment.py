@@ -27,7 +27,7 @@ BLOCKS, DIRECTORIES, SEGMENTS = b"history", b"history_paths", b"history_segments
 LOOSE_TABLES = (BLOCKS, DIRECTORIES)
 
 #: The limit on blocks per segment. A mark holds the block number in one byte, offset to avoid the NUL separator.
-BLOCKS_MOST = 200
+MAX_BLOCKS = 200
 _FIRST_NUMBER = 32
 #: The approximate size of a directory page.
 PAGE_BYTES = 3_900
@@ -39,7 +39,7 @@ ABSENT, CHANGED, OF_CHILDREN = b"-+."
 _KEY = struct.Struct(">qI")
 _CHECKSUM = struct.Struct(">I")
 CHECKSUM_BYTES = _CHECKSUM.size
-_FIGURES = struct.Struct(">qqq")
+_HEADER = struct.Struct(">qqq")
 
 
 class Unreadable(Exception):
@@ -103,9 +103,9 @@ class Segment(NamedTuple):
 
     def encode(self) -> bytes:
         """Encode the metadata for the SEGMENTS table."""
-        figures = _FIGURES.pack(self.last_revision, self.last_time_ms, self.size_bytes)
+        header = _HEADER.pack(self.last_revision, self.last_time_ms, self.size_bytes)
         ends = _ends(len(self.keys) + len(self.tops)).pack(*self.block_ends, *self.page_ends)
-        return b"".join((figures, encode_strings(self.keys), encode_strings(self.tops), ends))
+        return b"".join((header, encode_strings(self.keys), encode_strings(self.tops), ends))
 
     def block(self, key: bytes, read: ReadStored) -> bytes:
         """Read the packed block with this key from the checkpoint. Raises Unreadable."""
@@ -181,7 +181,7 @@ class Segment(NamedTuple):
 def decode_segment(value: bytes) -> Segment:
     """Decode a segment's metadata from its value in the SEGMENTS table."""
     reader = Reader(value)
-    last_revision, last_time_ms, size_bytes = reader.unpack(_FIGURES)
+    last_revision, last_time_ms, size_bytes = reader.unpack(_HEADER)
     keys, tops = reader.strings() or [], reader.strings() or []
     ends = reader.unpack(_ends(len(keys) + len(tops)))
     return Segment(keys, ends[: len(keys)], last_revision, last_time_ms, size_bytes, tops, ends[len(keys) :])

@@ -22,9 +22,9 @@ from znoded.tree import quota
 from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, Command
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands as ops
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 from znoded.tree.migration.phases import (
-    UNBORN_ZXID,
+    INITIAL_ZXID,
     Listener,
     NoListener,
     diverge,
@@ -45,10 +45,10 @@ from znoded.tree.tree import CLIENT_OPS, Applied, Tree
 Run: TypeAlias = tuple[Iterable[bytes], Iterator[Applied]]
 
 _OP = slice(32, 36)
-_OWN_OPS = frozenset(op.to_bytes(4, signed=True) for op in (*ops.OPS, Command.NEW_TERM))
+_MIGRATION_OPS = frozenset(op.to_bytes(4, signed=True) for op in (*ops.OPS, Command.NEW_TERM))
 _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
 #: A dummy command for an entry that has no reply, so that the entry's watch events are still delivered.
-_NOBODY = HEAD.pack(0, 0, 0, 0, Command.NOTE, 0)
+_NO_REPLY = HEAD.pack(0, 0, 0, 0, Command.NOTE, 0)
 
 
 def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: Listener) -> Iterator[Run]:
@@ -66,8 +66,10 @@ def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: List
             position = len(commands) - len(list(remaining))
             if tree.migration is not None:
                 listener.phase_changed()
-        elif migration.phase is Phase.OWN and commands[position][_OP] not in _OWN_OPS:
-            end = next((at for at in range(position, len(commands)) if commands[at][_OP] in _OWN_OPS), len(commands))
+        elif migration.phase is Phase.OWN and commands[position][_OP] not in _MIGRATION_OPS:
+            end = next(
+                (at for at in range(position, len(commands)) if commands[at][_OP] in _MIGRATION_OPS), len(commands)
+            )
             yield commands[position:end], tree.apply_batch(index, commands[position:end])
             position = end
         else:
@@ -75,7 +77,7 @@ def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: List
             position += 1
 
 
-def apply_unheard(tree: Tree, first_index: int, commands: Sequence[bytes]) -> None:
+def apply_offline(tree: Tree, first_index: int, commands: Sequence[bytes]) -> None:
     """Apply log entries to a tree that has no clients, discarding replies and watch events."""
     for run, results in runs(tree, first_index, commands, NoListener()):
         migration = tree.migration
@@ -99,11 +101,11 @@ def is_foreign(txn: Txn) -> bool:
     return txn.cxid > 0 or (txn.cxid == 0 and txn.op == Op.CREATE_SESSION)
 
 
-def _one(command: bytes, act: Callable[..., Applied], *arguments: Any) -> Run:
+def _single_run(command: bytes, act: Callable[..., Applied], *arguments: Any) -> Run:
     return (command,), starmap(act, (arguments,))
 
 
-def _refused(command: bytes, error: int) -> Run:
+def _error_run(command: bytes, error: int) -> Run:
     _, session_id, attach, sequence, _, _ = HEAD.unpack_from(command)
     return (command,), iter(((session_id, attach, sequence, error, b""),))
 
@@ -130,22 +132,22 @@ class _Entry:
         reader = Reader(command, HEAD_BYTES + identities_bytes)
         if op in CLIENT_OPS and sequence != EXPIRY_SEQUENCE:
             if op == Command.DECIDED_RECONFIG and command.startswith(bytes(4), reader.position):
-                yield _one(command, self._apply_natively, command)  # Raft has already changed the membership
+                yield _single_run(command, self._apply_natively, command)  # Raft has already changed the membership
             else:
                 yield from self._admit(self._index, command)
         elif op in (Op.CREATE_SESSION, ATTACH, Command.BARRIER):
             yield from self._admit(self._index, command)
         elif op in (Op.CLOSE_SESSION, Op.DELETE_CONTAINER):
-            yield _refused(command, ErrorCode.SESSION_MOVED)  # this cluster must not expire or sweep now
+            yield _error_run(command, ErrorCode.SESSION_MOVED)  # this cluster must not expire or sweep now
         elif op not in ops.OPS:
-            yield _one(command, self._apply_natively, command)
+            yield _single_run(command, self._apply_natively, command)
         elif op == Command.NOTE:
-            self._listener.noted(command[reader.position :])
+            self._listener.note_received(command[reader.position :])
         else:
             with suppress(JuteError):
                 if op in (Command.LINK_LOAD, Command.LINK_UP, Command.LINK_DOWN, Command.LEGACY_TXN):
                     if migration.link and reader.long() == migration.link:
-                        yield from self._from_link(op, session_id, attach, sequence, reader)
+                        yield from self._handle_link_op(op, session_id, attach, sequence, reader)
                 elif op == Command.SET_BOARD:
                     if (board := Board.decode(reader)).version == migration.board.version + 1:
                         # Invalidate any cutover that was checked before the undo began.
@@ -178,19 +180,19 @@ class _Entry:
                 self._listener.barrier_passed(attach)
             else:  # each held command needs its own zxid
                 self._tree.move_zxid(self._tree.zxid + 1)
-                yield _one(command, self._tree.apply, self._index, command)
+                yield _single_run(command, self._tree.apply, self._index, command)
         elif migration.phase is Phase.FROZEN and op == ATTACH:
-            yield _one(command, self._attach_frozen, session_id, command)
+            yield _single_run(command, self._attach_frozen, session_id, command)
         elif migration.is_holding and migration.held_bytes + len(command) <= HELD_BYTES_LIMIT:
             migration.hold(index, command)
         elif migration.is_holding or not migration.is_up:
-            yield _refused(command, ErrorCode.SESSION_MOVED)
+            yield _error_run(command, ErrorCode.SESSION_MOVED)
         else:
             try:
                 if op == Command.BARRIER or self._is_next(session_id, attach, sequence, op):
                     self._listener.forward(migration.link, index, command)
             except Refused as refused:
-                yield _refused(command, refused.err)
+                yield _error_run(command, refused.err)
 
     def _is_next(self, session_id: int, attach: int, sequence: int, op: int) -> bool:
         """Return whether a command is next in its session's order, and if so record its sequence number.
@@ -230,9 +232,9 @@ class _Entry:
                 self._migration.hold(index, held)
         return applied
 
-    def _release(self) -> Iterator[Run]:
+    def _release_held(self) -> Iterator[Run]:
         self._migration.is_holding = False
-        yield _refused(_NOBODY, 0)
+        yield _error_run(_NO_REPLY, 0)
         for index, command in self._migration.take_held():
             yield from self._admit(index, command)
 
@@ -243,7 +245,7 @@ class _Entry:
         phase = migration.phase
         is_zookeepers = phase in (Phase.FOLLOWING, Phase.DIVERGED)
         if op == Command.LINK:
-            self._link(reader.long())
+            self._begin_link(reader.long())
         elif op == Command.CUTOVER and is_zookeepers:
             self._cutover(time_ms, command, reader.boolean())
         elif op == Command.DIVERGE and phase in (Phase.FOLLOWING, Phase.FROZEN):
@@ -265,13 +267,13 @@ class _Entry:
         elif op == Command.MIGRATION_THAW and phase is Phase.FROZEN:
             take_over(tree, migration, listener, time_ms, may_lack_writes=False)
             tree.migration = None if migration.was_finished else migration
-            yield from self._release()
+            yield from self._release_held()
         elif op == Command.MIGRATION_FINISH and phase is Phase.OWN:
             tree.migration = None
             listener.phase_changed()
-        yield _refused(_NOBODY, 0)
+        yield _error_run(_NO_REPLY, 0)
 
-    def _link(self, link: int) -> None:
+    def _begin_link(self, link: int) -> None:
         migration = self._migration
         if link >> ops.LINK_COUNT_BITS != self._tree.term or migration.link or migration.phase is Phase.DIVERGED:
             return
@@ -293,11 +295,13 @@ class _Entry:
 
     # ---- commands from the link to ZooKeeper
 
-    def _from_link(self, op: int, session_id: int, attach: int, sequence: int, reader: Reader) -> Iterator[Run]:
+    def _handle_link_op(self, op: int, session_id: int, attach: int, sequence: int, reader: Reader) -> Iterator[Run]:
         tree, migration, listener = self._tree, self._migration, self._listener
         if op == Command.LEGACY_TXN:
-            asked = Asked.decode(reader)
-            yield from self._txn(decode_txn(reader.data[reader.position :]), asked, session_id, attach, sequence)
+            request = TxnRequest.decode(reader)
+            yield from self._handle_txn(
+                decode_txn(reader.data[reader.position :]), request, session_id, attach, sequence
+            )
         elif op == Command.LINK_DOWN:
             end_link(tree, migration, listener)
         elif op == Command.LINK_UP and not migration.is_up:
@@ -305,7 +309,7 @@ class _Entry:
             migration.servers = reader.buffer() or b""
             migration.stray_writes += stray_writes
             self._link_up(epoch, snapshot_zxid)
-            yield from self._release()
+            yield from self._release_held()
         elif op == Command.LINK_LOAD and migration.phase is Phase.FOLLOWING and not migration.is_up:
             drop_clients(tree, migration, listener)
             migration.is_loading = True
@@ -318,8 +322,8 @@ class _Entry:
         tree, migration = self._tree, self._migration
         if migration.phase is Phase.FOLLOWING:
             # Until its first write, a ZooKeeper leader reports the first zxid of its epoch to clients.
-            least_zxid = tree.zxid if migration.legacy_zxid else UNBORN_ZXID
-            tree.move_zxid(max(least_zxid, snapshot_zxid, epoch << EPOCH_SHIFT))
+            min_zxid = tree.zxid if migration.legacy_zxid else INITIAL_ZXID
+            tree.move_zxid(max(min_zxid, snapshot_zxid, epoch << EPOCH_SHIFT))
         if snapshot_zxid:
             migration.legacy_zxid, migration.digest = snapshot_zxid, None
         if migration.is_loading:
@@ -333,7 +337,7 @@ class _Entry:
         migration.is_up, migration.epoch = True, epoch
         migration.generation += 1
 
-    def _txn(self, txn: Txn, asked: Asked, session_id: int, attach: int, sequence: int) -> Iterator[Run]:
+    def _handle_txn(self, txn: Txn, request: TxnRequest, session_id: int, attach: int, sequence: int) -> Iterator[Run]:
         tree, migration, listener = self._tree, self._migration, self._listener
         if txn.zxid <= migration.legacy_zxid:
             return
@@ -350,29 +354,29 @@ class _Entry:
         if txn.zxid <= tree.zxid:
             diverge(tree, migration, listener, b"ZooKeeper committed %#x, below the cell's zxid" % txn.zxid)
             return
-        op = asked.op
+        op = request.op
         if not op and txn.op in (Op.CREATE_SESSION, Op.CLOSE_SESSION):
             op, session_id, attach, sequence = txn.op, txn.session, 0, EXPIRY_SEQUENCE
-        answered = HEAD.pack(0, session_id, attach, sequence, op or Command.NOTE, 0)
-        yield _one(answered, self._commit, txn, asked, session_id, attach, sequence)
+        head = HEAD.pack(0, session_id, attach, sequence, op or Command.NOTE, 0)
+        yield _single_run(head, self._commit, txn, request, session_id, attach, sequence)
         if migration.phase is Phase.DIVERGED:
             return
         if op == Command.BARRIER:
             listener.barrier_passed(attach)
         elif op == Command.CUTOVER and migration.is_holding:
-            is_forced = asked.detail == b"\1"
+            is_forced = request.detail == b"\1"
             if is_forced or all(session.sequence != ELSEWHERE for session in tree.sessions.values()):
                 take_over(tree, migration, listener, txn.time_ms, may_lack_writes=False)
-            yield from self._release()
+            yield from self._release_held()
 
-    def _commit(self, txn: Txn, asked: Asked, session_id: int, attach: int, sequence: int) -> Applied:
+    def _commit(self, txn: Txn, request: TxnRequest, session_id: int, attach: int, sequence: int) -> Applied:
         """Apply a txn at ZooKeeper's zxid and return the client's reply. Enter DIVERGED if the txn does not fit."""
         tree, migration = self._tree, self._migration
         zxid_before, is_new = tree.zxid, txn.session not in tree.sessions
         tree.move_zxid(txn.zxid)
         tree.time_ms = txn.time_ms
         try:
-            error, body = apply_txn(tree, txn, asked, self._listener.rehearse)
+            error, body = apply_txn(tree, txn, request, self._listener.rehearse)
         except Mismatch as mismatch:
             tree.move_zxid(zxid_before)
             reason = f"ZooKeeper's txn {txn.zxid:#x} does not fit the cell's tree: {mismatch}"
@@ -384,17 +388,17 @@ class _Entry:
         session = tree.sessions.get(txn.session)
         if txn.op == Op.CREATE_SESSION and not is_new:
             error = ErrorCode.BAD_ARGUMENTS
-        elif session is not None and asked.op == Op.CREATE_SESSION and not error:
+        elif session is not None and request.op == Op.CREATE_SESSION and not error:
             session.attach, session.sequence = attach, 0
         if is_foreign(txn):
             migration.foreign_write_ms = txn.time_ms
             if session is not None and error != ErrorCode.SESSION_MOVED:
                 session.sequence = ELSEWHERE
                 tree.dirty.sessions.add(session.id)
-        if asked.is_placeholder and asked.op == ATTACH:
-            error, body = asked.error or self._attach(session_id, attach, asked.detail), b""
-        elif asked.is_placeholder:
-            error, body = asked.error, asked.detail
+        if request.is_placeholder and request.op == ATTACH:
+            error, body = request.error or self._attach(session_id, attach, request.detail), b""
+        elif request.is_placeholder:
+            error, body = request.error, request.detail
         return session_id, attach, sequence, error, body
 
     def _attach(self, session_id: int, attach: int, record: bytes) -> int:

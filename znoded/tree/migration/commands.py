@@ -14,10 +14,10 @@ LINK_COUNT_BITS = 32
 
 BEGINNING = struct.Struct(">Bq")
 SYNCED = struct.Struct(">qqq")
-_ASKED = struct.Struct(">ii?")
+_TXN_REQUEST = struct.Struct(">ii?")
 
 
-class Asked(NamedTuple):
+class TxnRequest(NamedTuple):
     """Describes the forwarded request that caused a ZooKeeper txn. `op` is its op, or 0 if there was none.
 
     If `is_placeholder`, the txn is a no-op that only orders the request, and `error` and `detail` are the reply.
@@ -30,11 +30,11 @@ class Asked(NamedTuple):
     detail: bytes = b""
 
     def encode(self) -> bytes:
-        return _ASKED.pack(self.op, self.error, self.is_placeholder) + encode_buffer(self.detail)
+        return _TXN_REQUEST.pack(self.op, self.error, self.is_placeholder) + encode_buffer(self.detail)
 
     @classmethod
-    def decode(cls, reader: Reader) -> Asked:
-        op, error, is_placeholder = reader.unpack(_ASKED)
+    def decode(cls, reader: Reader) -> TxnRequest:
+        op, error, is_placeholder = reader.unpack(_TXN_REQUEST)
         return cls(op, error, is_placeholder, reader.buffer() or b"")
 
 
@@ -53,15 +53,15 @@ def cutover(time_ms: int, generation: int, is_forced: bool) -> bytes:
     return decision(time_ms, Command.CUTOVER, generation, encode_boolean(is_forced))
 
 
-def of_link(op: int, link: int, record: bytes = b"", generation: int = 0) -> bytes:
+def link_command(op: int, link: int, record: bytes = b"", generation: int = 0) -> bytes:
     """Encode a LINK, LINK_LOAD, LINK_UP or LINK_DOWN command for the ZooKeeper connection with id `link`."""
     return decision(0, op, generation, encode_long(link) + record)
 
 
-def legacy_txn(link: int, session: int, attach: int, sequence: int, asked: Asked, txn: bytes) -> bytes:
+def legacy_txn(link: int, session: int, attach: int, sequence: int, request: TxnRequest, txn: bytes) -> bytes:
     """Wrap a txn committed by ZooKeeper in a log command. The command's time is 0, as the txn has its own."""
     return encode_command(
-        0, session, attach, sequence, Command.LEGACY_TXN, b"", encode_long(link) + asked.encode() + txn
+        0, session, attach, sequence, Command.LEGACY_TXN, b"", encode_long(link) + request.encode() + txn
     )
 
 

@@ -11,7 +11,7 @@ from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import Reader, encode_buffer, encode_ustring, readable
 from znoded.tree.commands import Command
-from znoded.tree.jumps import BLIND_JUMP, EPOCH_SHIFT, SPARE_EPOCHS, Gap
+from znoded.tree.jumps import EPOCH_SHIFT, FALLBACK_JUMP, SPARE_EPOCHS, Gap
 from znoded.tree.migration.commands import BEGINNING, OPS
 from znoded.tree.migration.state import ELSEWHERE, Migration, Phase
 from znoded.tree.reconfig import CONFIG
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 #: The zxid of a following cluster with no data yet: below any of ZooKeeper's, but not 0, an invalid config version.
-UNBORN_ZXID = 1
+INITIAL_ZXID = 1
 _US_PER_MS = 1000
 
 
@@ -48,7 +48,7 @@ class Listener(Protocol):
     def retreated(self) -> None:
         """Called when /zookeeper/config starts to list ZooKeeper's servers, to send clients back to them."""
 
-    def noted(self, payload: bytes) -> None:
+    def note_received(self, payload: bytes) -> None:
         """Handle a NOTE, a message that a member broadcast through the log."""
 
     def stray_write(self, link: int, txn: Txn) -> None:
@@ -67,7 +67,7 @@ class NoListener:
     def phase_changed(self) -> None: ...
     def barrier_passed(self, token: int) -> None: ...
     def retreated(self) -> None: ...
-    def noted(self, payload: bytes) -> None: ...
+    def note_received(self, payload: bytes) -> None: ...
     def stray_write(self, link: int, txn: Txn) -> None: ...
     def rehearse(self, txn: Txn, change: Change) -> None: ...
 
@@ -108,7 +108,7 @@ def take_over(tree: Tree, migration: Migration, listener: Listener, time_ms: int
     """Start ordering writes in this cluster. The zxid jumps so far that ZooKeeper will refuse its clients."""
     zxid = max(tree.zxid >> EPOCH_SHIFT, migration.epoch) + SPARE_EPOCHS << EPOCH_SHIFT
     if migration.restored_zxid:
-        zxid, may_lack_writes = max(zxid + BLIND_JUMP, migration.restored_zxid), True
+        zxid, may_lack_writes = max(zxid + FALLBACK_JUMP, migration.restored_zxid), True
         migration.restored_zxid = 0
     gaps = (*tree.jumps.gaps, Gap(tree.zxid, zxid)) if may_lack_writes else tree.jumps.gaps
     tree.jumps = tree.jumps._replace(gaps=gaps, lead=max(tree.jumps.lead, zxid - time_ms * _US_PER_MS))
@@ -132,7 +132,7 @@ def show_config(tree: Tree, migration: Migration, time_ms: int, text: bytes | No
     tree.history.log.drop_all(tree.zxid)  # the change has no revision of its own
 
 
-def is_unborn(tree: Tree) -> bool:
+def is_pristine(tree: Tree) -> bool:
     """Return whether the tree is brand new: it never had a leader, and was neither restored nor imported."""
     return not tree.cell_secret and not tree.base and tree.migration is None
 
@@ -148,9 +148,9 @@ def freeze(tree: Tree, migration: Migration) -> None:
 
 def _begin(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     phase, term = Reader(record).unpack(BEGINNING)
-    if phase == Phase.FOLLOWING and is_unborn(tree):
+    if phase == Phase.FOLLOWING and is_pristine(tree):
         tree.migration = Migration(Phase.FOLLOWING)
-        tree.move_zxid(UNBORN_ZXID)
+        tree.move_zxid(INITIAL_ZXID)
     elif phase == Phase.FROZEN and term == tree.term and not tree.kept and not tree.moves.unfinished():
         # Start above the generations of earlier migrations, whose commands may still be in flight.
         tree.migration = Migration(Phase.OWN, generation=tree.zxid, was_finished=True)
@@ -165,8 +165,8 @@ def sync(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     return encode_ustring(None if path is None else readable(path))
 
 
-def _too_late(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+def _reject_stale(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     raise Refused(ErrorCode.BAD_ARGUMENTS)
 
 
-INTERNAL_OPS = {int(op): _begin if op == Command.MIGRATION_BEGIN else _too_late for op in OPS}
+INTERNAL_OPS = {int(op): _begin if op == Command.MIGRATION_BEGIN else _reject_stale for op in OPS}

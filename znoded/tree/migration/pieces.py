@@ -103,7 +103,7 @@ def _remove_node(tree: Tree, path: bytes) -> None:
     node = tree.nodes.pop(path)
     tree.dirty.nodes[path] = None
     if tree.indexes.credit:
-        tree.indexes.changed(path, -1, -data_bytes_of(node))
+        tree.indexes.update(path, -1, -data_bytes_of(node))
     tree.keyspace_bytes -= len(path) + len(node)
     tree.unlink(path, parent_of(path), owner_of(node))
     put_acl(tree, path, None)

@@ -18,7 +18,7 @@ from znoded.tree.create import CONTAINER
 from znoded.tree.delete import RESERVED, remove_node
 from znoded.tree.history.authors import Cause, encode_author
 from znoded.tree.history.block import ChangeKind, kept_acl
-from znoded.tree.migration.commands import Asked
+from znoded.tree.migration.commands import TxnRequest
 from znoded.tree.migration.state import ELSEWHERE
 from znoded.tree.paths import parent_of
 from znoded.tree.reconfig import CONFIG
@@ -56,17 +56,17 @@ class Mismatch(Exception):
         super().__init__(f"{path[:200].decode(errors='replace')!r} {problem}")
 
 
-def _unrehearsed(txn: Txn, change: Change) -> None: ...
+def _skip_rehearsal(txn: Txn, change: Change) -> None: ...
 
 
-def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehearsed) -> tuple[int, bytes]:
+def apply_txn(tree: Tree, txn: Txn, request: TxnRequest, rehearse: Rehearse = _skip_rehearsal) -> tuple[int, bytes]:
     """Apply a ZooKeeper txn at the tree's zxid, and return the reply's error code and body. Raises Mismatch."""
     tree.author = encode_author(Cause.ZOOKEEPER, txn.session)
     if txn.op == Op.MULTI:
-        return 0, _failed_multi(txn) if txn.has_failed else _multi(tree, txn, asked.detail, rehearse)
+        return 0, _failed_multi(txn) if txn.has_failed else _multi(tree, txn, request.detail, rehearse)
     (change,) = txn.changes
     if type(change) is Failed:
-        return _known(change.error), b""
+        return _known_error(change.error), b""
     rehearse(txn, change)
     if type(change) is CreateSession:
         add_session(tree, txn.session, change.timeout_ms)
@@ -74,7 +74,7 @@ def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehear
         if txn.session in tree.sessions:
             end_session(tree, tree.sessions[txn.session])
     else:
-        return 0, _change(tree, txn, change, asked.op in _WITH_STAT)
+        return 0, _change(tree, txn, change, request.op in _WITH_STAT)
     return 0, b""
 
 
@@ -86,7 +86,7 @@ def add_session(tree: Tree, session_id: int, timeout_ms: int) -> None:
     tree.dirty.sessions.add(session_id)
     for path in [path for path, owner in tree.kept.items() if owner == session_id]:
         del tree.kept[path]
-        session.own(path)
+        session.add_ephemeral(path)
 
 
 def put_acl(tree: Tree, path: bytes, acl: Acls | None) -> Acls | None:
@@ -97,25 +97,25 @@ def put_acl(tree: Tree, path: bytes, acl: Acls | None) -> Acls | None:
     return stored
 
 
-def _known(error: int) -> int:
+def _known_error(error: int) -> int:
     """Replace an unknown error code with SYSTEM_ERROR, since it would kill a client's connection thread."""
     return error if error in _KNOWN_ERRORS else ErrorCode.SYSTEM_ERROR
 
 
 def _failed_multi(txn: Txn) -> bytes:
-    errors = [_known(change.error) if type(change) is Failed else 0 for change in txn.changes]
+    errors = [_known_error(change.error) if type(change) is Failed else 0 for change in txn.changes]
     return b"".join(MULTI_HEADER.pack(Op.ERROR, False, error) + encode_int(error) for error in errors) + MULTI_END
 
 
 def _multi(tree: Tree, txn: Txn, wants_stat: bytes, rehearse: Rehearse) -> bytes:
     results = []
     with Undo(tree):
-        for place, change in enumerate(txn.changes):
+        for index, change in enumerate(txn.changes):
             if type(change) is not Check:
                 rehearse(txn, change)
             op = Op.SET_DATA if type(change) is SetData else Op.DELETE if type(change) is Delete else Op.CHECK
             if type(change) is Create:
-                op = Op.CREATE2 if change.op in _WITH_STAT or wants_stat[place : place + 1] == b"\1" else Op.CREATE
+                op = Op.CREATE2 if change.op in _WITH_STAT or wants_stat[index : index + 1] == b"\1" else Op.CREATE
             results.append(MULTI_HEADER.pack(op, False, 0) + _change(tree, txn, change, op is Op.CREATE2))
     return b"".join(results) + MULTI_END
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 #: The maximum number of sessions in one END_SESSIONS command.
-SESSIONS_MOST = 2_000
+MAX_SESSIONS = 2_000
 #: The maximum of a step's numeric fields, low enough that zxids and generations can keep growing.
 MAX_NUMBER = 1 << 62
 
@@ -74,7 +74,7 @@ def step_command(time_ms: int, token: int, op: int, step: Step) -> bytes:
 
 def end_sessions(time_ms: int, session_ids: list[int]) -> list[bytes]:
     """Return END_SESSIONS commands, which stop these sessions from reconnecting so that they time out."""
-    batches = (session_ids[start : start + SESSIONS_MOST] for start in range(0, len(session_ids), SESSIONS_MOST))
+    batches = (session_ids[start : start + MAX_SESSIONS] for start in range(0, len(session_ids), MAX_SESSIONS))
     return [encode_command(time_ms, 0, 0, 0, Command.END_SESSIONS, b"", encode_sessions(batch)) for batch in batches]
 
 
@@ -132,7 +132,7 @@ def _begin(tree: Tree, step: Step, phase: Phase, **fields: Any) -> None:
     _enter(tree, step, phase, is_aborted=False, checksum="", loaded=0, start_zxid=tree.zxid, **move, **fields)
 
 
-def _overtake(tree: Tree, step: Step) -> None:
+def _raise_zxid(tree: Tree, step: Step) -> None:
     """Raise the zxid above the source cluster's, and adopt its clock offset so that a restore stays above too.
 
     No write is lost, so the jump is not recorded as a gap.
@@ -175,7 +175,7 @@ def _receive(tree: Tree, step: Step) -> None:
     _require(not placement.is_unfinished and step.generation > placement.generation)
     if occupied_path(tree, step.name) is not None:
         raise Refused(ErrorCode.NODE_EXISTS)
-    _overtake(tree, step)
+    _raise_zxid(tree, step)
     was_away = placement.phase is Phase.AWAY
     _begin(tree, step, Phase.INCOMING, generation=step.generation, total=step.number, was_away=was_away)
 
@@ -213,7 +213,7 @@ def _load(tree: Tree, step: Step) -> None:
 def _activate(tree: Tree, step: Step) -> None:
     placement = _current(tree, step, Phase.INCOMING)
     _require(placement.loaded == placement.total)
-    _overtake(tree, step)
+    _raise_zxid(tree, step)
     _enter(tree, step, Phase.SETTLED, history_zxid=tree.zxid)
 
 

@@ -19,7 +19,7 @@ from znoded.tree.acl import Acls
 from znoded.tree.create import MAX_TTL_MS
 from znoded.tree.moves.state import roots_of, tenant_of
 from znoded.tree.paths import check_path
-from znoded.tree.znode import STAT_BYTES, data_bytes_of, owner_of, parsed_stat, with_data_unnoticed
+from znoded.tree.znode import STAT_BYTES, data_bytes_of, owner_of, parsed_stat, with_data_only
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
 PIECE_ZNODES = 1_000
 PIECE_BYTES = 512 * 1024
 #: The maximum size of a znode with its path and ACL. It fits a peer frame and, in base64, an admin response.
-ITEM_BYTES_MOST = 8 * 1024 * 1024
+MAX_ITEM_BYTES = 8 * 1024 * 1024
 #: The number of children to sort between two yields.
-SORTED_AT_ONCE = 10_000
+SORT_BATCH_SIZE = 10_000
 
 _COUNTERS = struct.Struct(">?iq")  # whether children were ever created, how many, the kind
 _PLAIN = -1
@@ -87,14 +87,14 @@ class Manifest:
     def survey(self) -> Iterator[None]:
         """Walk the tenant and fill in the manifest. Yields often, so that commands can be applied in between."""
         digest = hashlib.sha256()
-        waiting = [iter([root for root in self._roots if self._is_persistent(root)])]
-        while waiting:
-            path = next(waiting[-1], None)
+        stack = [iter([root for root in self._roots if self._is_persistent(root)])]
+        while stack:
+            path = next(stack[-1], None)
             if path is None:
-                waiting.pop()
+                stack.pop()
                 continue
             if path in self._tree.children:
-                waiting.append((yield from self._sorted_children(path)))
+                stack.append((yield from self._sorted_children(path)))
             if path in self._tree.nodes:
                 item = self._item(path)
                 encoded = item.encode()
@@ -124,8 +124,8 @@ class Manifest:
     def _sorted_children(self, path: bytes) -> Generator[None, None, Iterator[bytes]]:
         children = list(self._tree.children[path])
         runs = []
-        for start in range(0, len(children), SORTED_AT_ONCE):
-            runs.append(sorted(filter(self._is_persistent, children[start : start + SORTED_AT_ONCE])))
+        for start in range(0, len(children), SORT_BATCH_SIZE):
+            runs.append(sorted(filter(self._is_persistent, children[start : start + SORT_BATCH_SIZE])))
             yield None
         self._child_counts[path] = sum(map(len, runs))
         return heapq.merge(*runs) if len(runs) > 1 else iter(runs[0])
@@ -134,7 +134,7 @@ class Manifest:
         tree = self._tree
         node = tree.nodes[path]
         if quota.is_stats(path):
-            node = with_data_unnoticed(node, _NO_USAGE)  # the target recomputes quota usage
+            node = with_data_only(node, _NO_USAGE)  # the target recomputes quota usage
         stat, count = parsed_stat(node), self._child_counts.get(path, 0)
         if stat.num_children != count or stat.pzxid > self._start_zxid:  # had ephemeral children at the freeze
             cversion = (stat.cversion + stat.num_children - count + (1 << 31)) % (1 << 32) - (1 << 31)
@@ -149,12 +149,12 @@ def purge_batch(tree: Tree, name: bytes) -> list[bytes]:
     """Return the next paths to delete from a tenant, children first, as many as fit one command."""
     paths: list[bytes] = []
     size_bytes = 0
-    waiting: list[tuple[bytes, Iterator[bytes]]] = [(b"", filter(tree.nodes.__contains__, reversed(roots_of(name))))]
+    stack: list[tuple[bytes, Iterator[bytes]]] = [(b"", filter(tree.nodes.__contains__, reversed(roots_of(name))))]
     while len(paths) < PIECE_ZNODES and size_bytes < PIECE_BYTES:
-        path = next(waiting[-1][1], None)
+        path = next(stack[-1][1], None)
         if path is not None:
-            waiting.append((path, reversed(tree.children.get(path, {}))))
-        elif done := waiting.pop()[0]:
+            stack.append((path, reversed(tree.children.get(path, {}))))
+        elif done := stack.pop()[0]:
             paths.append(done)
             size_bytes += len(done)
         else:

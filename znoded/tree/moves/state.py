@@ -95,7 +95,7 @@ class TenantState(Enum):
     MOVED = auto()
 
 
-class Whereabouts(NamedTuple):
+class TenantStatus(NamedTuple):
     """A tenant's state and move generation in one cell. A proxy compares these to route the tenant.
 
     The tenant's home is the ACTIVE or FROZEN cell with the highest generation. If some cell reports MOVED with a still
@@ -137,11 +137,11 @@ class Moves:
         """Return the move record of the tenant that `path` belongs to, or `NEVER_MOVED`."""
         return self.of(tenant_of(path)) if self.by_name else NEVER_MOVED
 
-    def whereabouts(self, name: bytes) -> Whereabouts:
+    def tenant_status(self, name: bytes) -> TenantStatus:
         """Return a tenant's routing state here. The result can be cached until `Tenants.changed_zxid` changes."""
         placement, tenants = self.of(name), self._tree.tenants
         settled = TenantState.ACTIVE if tenants is not None and name in tenants.by_name else TenantState.ABSENT
-        return Whereabouts(_STATES.get(placement.phase, settled), placement.generation)
+        return TenantStatus(_STATES.get(placement.phase, settled), placement.generation)
 
     def put(self, name: bytes, placement: Placement) -> None:
         """Store a tenant's move record, and freeze, hide or unblock the tenant according to its phase."""

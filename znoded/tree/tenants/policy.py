@@ -18,19 +18,19 @@ from znoded.tree.paths import check_name, check_path
 
 POLICY_BYTES = 64 * 1024
 #: Limited because each request costs one lookup per distinct prefix length.
-PREFIXES_MOST = 100
-IDENTITIES_MOST = 1000
+MAX_PREFIXES = 100
+MAX_IDENTITIES = 1000
 
 _WRITER = READ | WRITE | CREATE | DELETE
 ROLES = {"reader": READ, "writer": _WRITER, "admin": _WRITER | ADMIN}
 #: An extension of whoAmI, whose request has no body in ZooKeeper. With `ROLES_REQUEST` and a number of tenants to skip,
 #: it returns roles and their paths. A final `MORE_ROLES` entry has the number to skip for the next page.
-ASK_ROLES, MORE_ROLES = b"roles", b"more"
+ROLES_REQUEST, MORE_ROLES = b"roles", b"more"
 SIZES = ("max_znodes", "max_bytes", "max_value_bytes", "max_watches")
 RATES = ("reads_per_second", "writes_per_second")
 SECRETS = ("off", "warn", "refuse")
 
-_NUMBER_MOST = 1 << 53
+_MAX_NUMBER = 1 << 53
 
 
 class InvalidPolicy(Exception):
@@ -134,23 +134,23 @@ def _object(value: Any, where: str, keys: Collection[str] | None = None) -> dict
 
 
 def _size(key: str, value: Any) -> int:
-    if type(value) not in (int, float) or not 0 <= value <= _NUMBER_MOST or value != int(value):
+    if type(value) not in (int, float) or not 0 <= value <= _MAX_NUMBER or value != int(value):
         raise InvalidPolicy(f"{key} must be a whole number from 0 to 2^53, without quotes; leave it out for no limit")
     return int(value)
 
 
 def _rate(key: str, value: Any) -> float:
-    if type(value) not in (int, float) or not 0 < value <= _NUMBER_MOST:
+    if type(value) not in (int, float) or not 0 < value <= _MAX_NUMBER:
         raise InvalidPolicy(f"{key} must be a number above 0 and up to 2^53, without quotes; leave it out for no limit")
     return float(value)
 
 
 def _prefixes(top: bytes, value: Any) -> tuple[Roles, ...]:
-    given = _object(value, "prefixes")
-    if len(given) > PREFIXES_MOST:
-        raise InvalidPolicy(f"prefixes has {len(given)} entries; at most {PREFIXES_MOST} are allowed")
+    by_prefix = _object(value, "prefixes")
+    if len(by_prefix) > MAX_PREFIXES:
+        raise InvalidPolicy(f"prefixes has {len(by_prefix)} entries; at most {MAX_PREFIXES} are allowed")
     found = []
-    for prefix, fields in given.items():
+    for prefix, fields in by_prefix.items():
         where, path = f"the prefix {prefix[:200]!r}", _encoded(prefix)
         if not check_path(path) or not _is_within(path, top):
             raise InvalidPolicy(f"{where} must be a full path in {top.decode()}, without a slash at its end")
@@ -159,13 +159,13 @@ def _prefixes(top: bytes, value: Any) -> tuple[Roles, ...]:
 
 
 def _roles(path: bytes, value: Any, where: str) -> Roles | None:
-    given = _object(value, where, ROLES)
+    by_role = _object(value, where, ROLES)
     acl: list[Acl] = []
-    for role, identities in given.items():
-        if not isinstance(identities, list) or len(identities) > IDENTITIES_MOST:
-            raise InvalidPolicy(f'{where}: {role} must be a list like ["sasl:alice"], of at most {IDENTITIES_MOST}')
+    for role, identities in by_role.items():
+        if not isinstance(identities, list) or len(identities) > MAX_IDENTITIES:
+            raise InvalidPolicy(f'{where}: {role} must be a list like ["sasl:alice"], of at most {MAX_IDENTITIES}')
         acl += (_entry(role, identity, f"{where}: {role} {n}") for n, identity in enumerate(identities, 1))
-    return Roles(path, indexed(tuple(acl))) if given else None
+    return Roles(path, indexed(tuple(acl))) if by_role else None
 
 
 def _entry(role: str, identity: Any, where: str) -> Acl:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 ROOT = b"/zookeeper/tenants"
 #: The first path that sorts after all policy paths.
-BEHIND_ROOT = ROOT + b"0"
+AFTER_ROOT = ROOT + b"0"
 _ROOT_SLASH = ROOT + b"/"
 _QUOTAS, _LOCK_DELAYS = b"/zookeeper/quota", b"/zookeeper/lock_delay"
 _SETTINGS = (_QUOTAS + b"/", _LOCK_DELAYS + b"/")
@@ -226,7 +226,7 @@ class Tenants:
         elif name in self.by_name:
             self.by_name[name].policy = policy
         else:
-            self.by_name[name] = self._counted(Tenant(name, policy))
+            self.by_name[name] = self._count_usage(Tenant(name, policy))
 
     def reload(self) -> None:
         """Read all policies, and count all usage from scratch."""
@@ -243,7 +243,7 @@ class Tenants:
         except InvalidPolicy:  # written through ZooKeeper, in a live migration
             return None
 
-    def _counted(self, tenant: Tenant) -> Tenant:
+    def _count_usage(self, tenant: Tenant) -> Tenant:
         totals = self._tree.indexes.totals
         tenant.znodes, tenant.data_bytes, other_bytes = totals(b"/" + tenant.name)
         tenant.overhead_bytes = tenant.znodes * STAT_BYTES + other_bytes

@@ -54,13 +54,13 @@ def check_overhead(
 
     `added_memory_bytes` is the growth of `Tree.overhead_bytes`.
     """
-    if found := overdrawn(tree, path, added_nodes, added_acl_bytes, value_bytes, added_memory_bytes):
+    if found := exceeded_overhead(tree, path, added_nodes, added_acl_bytes, value_bytes, added_memory_bytes):
         tenant, limit, limit_bytes = found
         tenant.quota_refusals += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED, limit, limit_bytes)
 
 
-def overdrawn(
+def exceeded_overhead(
     tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
 ) -> tuple[Tenant, str, int] | None:
     """Return (tenant, limit name, limit in bytes) if a write would exceed a tenant's overhead limit, else None."""

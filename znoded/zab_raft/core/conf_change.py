@@ -20,7 +20,7 @@ from znoded.zab_raft.core.configuration import NONE, Configuration
 from znoded.zab_raft.core.errors import Reason, Refused
 
 STEP_BYTES = 12
-_LEAST_BINDING_BYTES = 12
+_MIN_BINDING_BYTES = 12
 
 
 class StepKind(IntEnum):
@@ -82,7 +82,7 @@ class ConfChange:
         auto_leave = reader.boolean()
         steps = reader.vector(lambda reader: Step(StepKind(reader.int()), reader.long()), STEP_BYTES)
         context = reader.buffer()
-        bindings = read_bindings(reader) if reader.remaining > _LEAST_BINDING_BYTES else ()
+        bindings = read_bindings(reader) if reader.remaining > _MIN_BINDING_BYTES else ()
         if steps is None or context is None or reader.remaining:
             raise JuteError("not a change of the configuration")
         return cls(kind, tuple(steps), auto_leave, context, bindings)
@@ -95,13 +95,13 @@ def encode_bindings(bindings: Iterable[tuple[int, bytes]]) -> bytes:
 
 def read_bindings(reader: Reader) -> tuple[tuple[int, bytes], ...]:
     """Read the (raft id, data directory id) pairs that `encode_bindings` wrote. Raises JuteError."""
-    return tuple(reader.vector(lambda reader: (reader.long(), reader.buffer() or b""), _LEAST_BINDING_BYTES) or ())
+    return tuple(reader.vector(lambda reader: (reader.long(), reader.buffer() or b""), _MIN_BINDING_BYTES) or ())
 
 
 LEAVE_JOINT = ConfChange(ChangeKind.LEAVE_JOINT)
 
 
-def changed(before: Configuration, change: ConfChange) -> Configuration:
+def after_change(before: Configuration, change: ConfChange) -> Configuration:
     """Return the configuration that results from `change`. Raises Refused (BAD_CHANGE) if the change is invalid."""
     before.check()
     after = _CHANGES[change.kind](before, change)

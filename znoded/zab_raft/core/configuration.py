@@ -40,7 +40,7 @@ class Configuration:
         return bool(self.outgoing)
 
     @property
-    def deciders(self) -> frozenset[int]:
+    def all_voters(self) -> frozenset[int]:
         """All members that vote, including the outgoing voters of a joint configuration."""
         return self.voters | self.outgoing
 
@@ -59,7 +59,7 @@ class Configuration:
     def check(self) -> None:
         """Raise InvariantBroken if the configuration is inconsistent."""
         wrong = (
-            (self.deciders & self.learners, "both voter and learner"),
+            (self.all_voters & self.learners, "both voter and learner"),
             (self.learners_next - self.outgoing, "to become learners and no outgoing voters"),
             (self.learners_next & self.voters, "to become learners and incoming voters"),
             ({member for member in self.members if not 0 < member <= self.highest_id}, "not ids of this cluster"),

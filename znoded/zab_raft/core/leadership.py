@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from znoded.zab_raft.core import quorum
-from znoded.zab_raft.core.conf_change import LEAVE_JOINT, ConfChange, changed
+from znoded.zab_raft.core.conf_change import LEAVE_JOINT, ConfChange, after_change
 from znoded.zab_raft.core.errors import InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.inflights import Inflights
 from znoded.zab_raft.core.messages import (
@@ -25,14 +25,14 @@ from znoded.zab_raft.core.messages import (
     entries_of,
     size_bytes,
 )
-from znoded.zab_raft.core.pace import LATENCIES
+from znoded.zab_raft.core.pace import LATENCY_FACTOR
 from znoded.zab_raft.core.progress import Mode, Progress
 from znoded.zab_raft.core.read_queue import Read, ReadQueue
 
 if TYPE_CHECKING:
     from znoded.zab_raft.core.raft import Raft
 
-UNCOUNTED = 1 << 62
+UNLIMITED = 1 << 62
 
 
 class Leadership:
@@ -50,11 +50,11 @@ class Leadership:
         self._reads = ReadQueue(raft.options.reads)
         self._read_floor = 0
         #: The members that form a quorum with the leader alone, as any follower does among three voters.
-        self._seconders: set[int] = set()
-        self._tail = Inflights(UNCOUNTED, raft.options.tail_bytes)
+        self._quorum_partners: set[int] = set()
+        self._tail = Inflights(UNLIMITED, raft.options.tail_bytes)
         self._pending_change = raft.log.last_index
         self._term_start = raft.log.last_index + 1
-        self._commit_is_news = False
+        self._commit_notice_due = False
         self._notices_delayed: Collection[int] = ()
         self._heartbeat_elapsed = 0
         self._check_elapsed = -raft.pace.slack_ticks  # a follower may need a disk write before its first response
@@ -86,7 +86,7 @@ class Leadership:
             raise Refused(Reason.NO_COMMIT_IN_TERM)
         if self._pending_change > self._log.applied:
             raise Refused(Reason.CHANGE_PENDING, f"at {self._pending_change}, applied is {self._log.applied}")
-        changed(self._raft.configuration, change)
+        after_change(self._raft.configuration, change)
         index = self._append(EntryKind.CONFIGURATION, [change.encode()])
         self._pending_change = index
         self._replicate()
@@ -102,7 +102,7 @@ class Leadership:
     def delay_commit_notices(self, members: Collection[int]) -> None:
         """Set the members that are sent no extra message for a new commit index; it reaches them with other traffic."""
         self._notices_delayed = members
-        self._commit_is_news = True
+        self._commit_notice_due = True
 
     def transfer(self, target: int, probe: bytes) -> None:
         """Start transferring leadership to a voter, which has an election timeout to catch up. Raises Refused.
@@ -125,10 +125,10 @@ class Leadership:
         """Record that a follower received a snapshot chunk: mark it active, and restart the snapshot's timeout."""
         progress = self.progress.get(member)
         if progress is not None:
-            progress.heard()
+            progress.mark_active()
             progress.snapshot_ticks = 0
 
-    def snapshot_under_way(self, member: int) -> None:
+    def snapshot_in_progress(self, member: int) -> None:
         """Restart the timeout of a follower's snapshot, because the driver is still preparing or sending it."""
         progress = self.progress.get(member)
         if progress is not None:
@@ -140,7 +140,7 @@ class Leadership:
         if progress is None or progress.mode is not Mode.SNAPSHOT:
             return
         if delivered:
-            progress.heard()
+            progress.mark_active()
             progress.become_probe()
         else:
             progress.snapshot_failed()
@@ -194,7 +194,7 @@ class Leadership:
                 return
             heartbeats = self._options.election_ticks // self._options.heartbeat_ticks
             for progress in self.progress.values():
-                progress.check_storing(self._log.last_index, heartbeats)
+                progress.update_health(self._log.last_index, heartbeats)
         self._check_followers()
         self._check_transfer()
         self.leave_joint()
@@ -213,7 +213,7 @@ class Leadership:
         progress = self.progress.get(response.sender)
         if progress is None:
             return
-        progress.heard()
+        progress.mark_active()
         if response.rejected:
             self._on_rejection(progress, response)
         else:
@@ -223,7 +223,7 @@ class Leadership:
         progress = self.progress.get(response.sender)
         if progress is None:
             return
-        progress.heard()
+        progress.mark_active()
         may_retry = progress.heartbeat_answered()
         if (
             progress.mode is Mode.PROBE
@@ -241,8 +241,8 @@ class Leadership:
         holds only for the sender's own reads, since other reads may have arrived later.
         """
         index = self._log.committed
-        if request.sender in self._seconders and self._committed_in_term and self._read_floor <= index:
-            self._answer_read(request.sender, request.request, index)
+        if request.sender in self._quorum_partners and self._committed_in_term and self._read_floor <= index:
+            self._send_read_response(request.sender, request.request, index)
             if self.progress[request.sender].mode is Mode.PROBE:
                 self._send_heartbeats()  # the follower may lack entries for the read; its response triggers an append
             return
@@ -262,7 +262,7 @@ class Leadership:
     def reconfigured(self) -> None:
         """Adapt replication and quorums to a new configuration. Step down if this member is no longer a voter."""
         configuration = self._raft.configuration
-        if self._raft.id not in configuration.deciders:
+        if self._raft.id not in configuration.all_voters:
             self._raft.become_follower(self._raft.term, NOBODY)
             return
         self._sync_members(recently_active=True)
@@ -272,14 +272,14 @@ class Leadership:
             self._probe()
         self._confirm_reads()
 
-    def tell_commit(self) -> None:
+    def send_commit_notices(self) -> None:
         """Send an append, empty if necessary, to each follower whose commit index it would advance.
 
         This runs once per Ready, so the commit index usually travels with the next entries. The notice for a
         configuration change is never delayed: after applying the change, the leader may stop sending to that follower.
         """
-        if self._commit_is_news:
-            self._commit_is_news = False
+        if self._commit_notice_due:
+            self._commit_notice_due = False
             delayed = self._notices_delayed if self._pending_change <= self._log.applied else ()
             for member, progress in self.progress.items():
                 if member != self._raft.id and member not in delayed and progress.lacks_commit(self._log.committed):
@@ -307,7 +307,7 @@ class Leadership:
             return False
         self._log.commit_to(index)
         self._tail.free_to(index)
-        self._commit_is_news = True
+        self._commit_notice_due = True
         if not self._reads.is_idle:
             self._confirm_reads()
             self._begin_reads()
@@ -408,8 +408,8 @@ class Leadership:
     def _on_acknowledgement(self, progress: Progress, response: AppendResponse) -> None:
         if response.index > self._log.last_index:
             raise InvariantBroken(f"member {response.sender} stores up to {response.index}, beyond this leader's log")
-        news = progress.acknowledged(response.index)
-        if not news and not (progress.mode is Mode.PROBE and response.index == progress.match_index):
+        advanced = progress.acknowledged(response.index)
+        if not advanced and not (progress.mode is Mode.PROBE and response.index == progress.match_index):
             return
         if progress.mode is Mode.PROBE:
             progress.become_replicate()
@@ -422,7 +422,7 @@ class Leadership:
         progress.check()
         if response.index > self._log.committed:
             self._advance_commit()
-        self._commit_is_news = True
+        self._commit_notice_due = True
         self._fill_window(response.sender)
         if self._finish_transfer(response.sender) and self._raft.pace.slack_ticks:
             self._transfer_elapsed = 0  # the transferee still has to store its vote
@@ -433,7 +433,9 @@ class Leadership:
         A member added during the term starts as `recently_active`, so that it does not fail the next quorum check.
         """
         members = self._raft.configuration.members
-        self._seconders = {member for member in members if self._raft.configuration.is_quorum((self._raft.id, member))}
+        self._quorum_partners = {
+            member for member in members if self._raft.configuration.is_quorum((self._raft.id, member))
+        }
         for gone in self.progress.keys() - members:
             del self.progress[gone]
         for new in sorted(members - self.progress.keys()):
@@ -459,7 +461,7 @@ class Leadership:
         self._transfer_commit_ticks += self._log.committed < self._log.last_index
         # Writes overlap, so one commit may follow another sooner than any write takes.
         self._transfer_slack_ticks = max(self._transfer_slack_ticks, self._raft.pace.slack_ticks)
-        slack_ticks = min(self._transfer_slack_ticks, LATENCIES * self._transfer_commit_ticks)
+        slack_ticks = min(self._transfer_slack_ticks, LATENCY_FACTOR * self._transfer_commit_ticks)
         if self._transfer_elapsed >= self._options.election_ticks + slack_ticks:
             self.transferee = NOBODY
 
@@ -506,11 +508,11 @@ class Leadership:
             if read.origin == self._raft.id:
                 self._raft.confirmed_reads.append((read.context, index))
             else:
-                self._answer_read(read.origin, read.context, index)
+                self._send_read_response(read.origin, read.context, index)
         if reads:
             self._begin_reads()
 
-    def _answer_read(self, member: int, request: int, index: int) -> None:
+    def _send_read_response(self, member: int, request: int, index: int) -> None:
         """Send a follower its read index, preceded by any delayed commit notice that it needs to apply that far."""
         if member in self._notices_delayed and member in self.progress and self.progress[member].lacks_commit(index):
             self._send_append(member, even_if_empty=True)

@@ -11,7 +11,7 @@ from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.core.unstable import Unstable
 
 #: How many entries `slice` fetches at once. Applied entries must be rebuilt, which is wasted on those over the limit.
-PORTION_ENTRIES = 512
+CHUNK_ENTRIES = 512
 
 
 class RaftLog:
@@ -71,9 +71,9 @@ class RaftLog:
     def term(self, index: int) -> int | None:
         """Return the term of the entry at `index`, or None if it is compacted or beyond the end of the log."""
         unstable = self.unstable
-        place = index - unstable.offset
-        if place >= 0:
-            return unstable.entries[place].term if place < len(unstable.entries) else None
+        position = index - unstable.offset
+        if position >= 0:
+            return unstable.entries[position].term if position < len(unstable.entries) else None
         if unstable.snapshot:
             return unstable.snapshot.term if index == unstable.snapshot.index else None
         return self.stored.term(index)
@@ -85,20 +85,20 @@ class RaftLog:
         """Return whether a log with this last entry is at least as up to date as this log (Raft paper 5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
-    def slice(self, first_index: int, end_index: int, most_bytes: int) -> list[Entry]:
+    def slice(self, first_index: int, end_index: int, max_bytes: int) -> list[Entry]:
         """Return the entries in [first_index, end_index) that fit in `max_bytes`, but always the first."""
         entries: list[Entry] = []
-        for start_index in range(first_index, end_index, PORTION_ENTRIES):
-            portion = self._between(start_index, min(start_index + PORTION_ENTRIES, end_index))
-            portion_bytes = size_bytes(portion)
-            if portion_bytes > most_bytes:
-                entries += portion[: _count_within(portion, most_bytes)]
-                return entries or portion[:1]
-            entries += portion
-            most_bytes -= portion_bytes
+        for start_index in range(first_index, end_index, CHUNK_ENTRIES):
+            chunk = self._entries_between(start_index, min(start_index + CHUNK_ENTRIES, end_index))
+            chunk_bytes = size_bytes(chunk)
+            if chunk_bytes > max_bytes:
+                entries += chunk[: _count_within(chunk, max_bytes)]
+                return entries or chunk[:1]
+            entries += chunk
+            max_bytes -= chunk_bytes
         return entries
 
-    def _between(self, first_index: int, end_index: int) -> list[Entry]:
+    def _entries_between(self, first_index: int, end_index: int) -> list[Entry]:
         offset = self.unstable.offset
         entries: list[Entry] = []
         if first_index < min(end_index, offset):
@@ -122,9 +122,9 @@ class RaftLog:
         if not self.matches(previous_index, previous_term):
             return None
         last_index = previous_index + len(entries)
-        for place, entry in enumerate(entries):
+        for position, entry in enumerate(entries):
             if not self.matches(entry.index, entry.term):
-                self.append(entries[place:])
+                self.append(entries[position:])
                 break
         self.commit_to(min(commit, last_index))
         return last_index
@@ -170,7 +170,7 @@ class RaftLog:
             self.durably_applied = self.applied = self.handed_out = snapshot.index
 
     def take_committed(
-        self, most_bytes: int, admit: Callable[[Sequence[Entry]], int] = len, ahead_of_disk: bool = False
+        self, max_bytes: int, admit: Callable[[Sequence[Entry]], int] = len, ahead_of_disk: bool = False
     ) -> list[Entry]:
         """Return the next committed entries to apply, each only once. `admit` returns how many of them to take.
 
@@ -183,9 +183,9 @@ class RaftLog:
             return []
         if self.handed_out + 1 < (unread := self.stored.unread).end_index:
             entries = unread.entries[self.handed_out + 1 - unread.first_index :]
-            del entries[max(1, _count_within(entries, most_bytes)) :]
+            del entries[max(1, _count_within(entries, max_bytes)) :]
         else:
-            entries = self.slice(self.handed_out + 1, last + 1, most_bytes)
+            entries = self.slice(self.handed_out + 1, last + 1, max_bytes)
         if last > stable_index and (changes := changes_among(entries[max(0, stable_index - self.handed_out) :])):
             del entries[changes[0].index - self.handed_out - 1 :]
         entries = entries[: admit(entries)]
@@ -216,7 +216,7 @@ class RaftLog:
             raise InvariantBroken(f"changes at {[entry.index for entry in changes]}, and none is committed")
 
 
-def _count_within(entries: Sequence[Entry], most_bytes: int) -> int:
+def _count_within(entries: Sequence[Entry], max_bytes: int) -> int:
     """Return how many leading entries fit in `max_bytes`."""
     totals_bytes = accumulate(len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in entries)
-    return sum(total_bytes <= most_bytes for total_bytes in totals_bytes)
+    return sum(total_bytes <= max_bytes for total_bytes in totals_bytes)

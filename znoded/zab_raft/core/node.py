@@ -26,7 +26,7 @@ from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import CoreFailure, InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.inflights import Inflights
-from znoded.zab_raft.core.leadership import UNCOUNTED, Leadership
+from znoded.zab_raft.core.leadership import UNLIMITED, Leadership
 from znoded.zab_raft.core.messages import (
     NO_FLOOR,
     NOBODY,
@@ -120,10 +120,10 @@ class Node:
             partner=partner,
         )
         self._stored_vote = hard_state.term, hard_state.vote
-        self._numbers_taken = 0
-        self._numbers_stored = 0
-        self._applying = Inflights(UNCOUNTED, self.raft.options.applying_bytes)
-        self._ahead = Inflights(UNCOUNTED, self.raft.options.ahead_bytes)
+        self._readies_taken = 0
+        self._readies_stored = 0
+        self._applying = Inflights(UNLIMITED, self.raft.options.applying_bytes)
+        self._ahead = Inflights(UNLIMITED, self.raft.options.ahead_bytes)
         #: Whether entries are applied before they are durable here.
         self.applies_ahead = True
         self._changes: deque[Entry] = deque()
@@ -327,7 +327,7 @@ class Node:
         raft = self.raft
         log, unstable = raft.log, raft.log.unstable
         if raft.leadership:
-            raft.leadership.tell_commit()
+            raft.leadership.send_commit_notices()
         snapshot = unstable.snapshot and unstable.take_snapshot()
         # A snapshot is stored without entries: it replaces the state machine's state, and nothing else changes with it.
         entries = unstable.take_entries() if unstable.entries and not snapshot else []
@@ -336,7 +336,7 @@ class Node:
         after_sync: list[Message] = []
         if not (snapshot and unstable.entries):  # otherwise the messages may acknowledge entries of the next Ready
             after_sync, raft.messages_after_sync = raft.messages_after_sync, []
-        if after_sync and not writes and self._numbers_taken == self._numbers_stored:
+        if after_sync and not writes and self._readies_taken == self._readies_stored:
             messages, after_sync = messages + after_sync, []  # everything they depend on is already durable
         must_store = writes or bool(after_sync)
         committed = self._take_committed(admit) if log.committed > log.handed_out else []
@@ -346,10 +346,10 @@ class Node:
             return None
         log_end = (snapshot.index, snapshot.term) if snapshot else (log.last_index, log.last_term)
         if must_store:
-            self._numbers_taken += 1
+            self._readies_taken += 1
             self._stored_vote = raft.term, raft.vote
         return Ready(
-            self._numbers_taken if must_store else 0,
+            self._readies_taken if must_store else 0,
             HardState(raft.term, raft.vote, min(log.committed, log_end[0])),
             log_end,
             must_store,
@@ -378,9 +378,9 @@ class Node:
     @_unless_failed
     def stored(self, ready: Ready) -> None:
         """Report that `ready` is durable. Readies must be reported in order."""
-        if ready.number != self._numbers_stored + 1:
-            raise InvariantBroken(f"Ready {ready.number} is stored behind Ready {self._numbers_stored}")
-        self._numbers_stored += 1
+        if ready.number != self._readies_stored + 1:
+            raise InvariantBroken(f"Ready {ready.number} is stored behind Ready {self._readies_stored}")
+        self._readies_stored += 1
         if ready.snapshot:
             self._changes.clear()
             self.raft.log.snapshot_stable(ready.snapshot)
@@ -410,10 +410,10 @@ class Node:
     def _take_committed(self, admit: Callable[[Sequence[Entry]], int]) -> list[Entry]:
         if self._applying.full:
             return []
-        room_bytes = self.raft.options.applying_bytes - self._applying.bytes
+        free_bytes = self.raft.options.applying_bytes - self._applying.bytes
         log = self.raft.log
         ahead_of_disk = log.committed >= log.unstable.offset and self.applies_ahead and not self._ahead.full
-        committed = log.take_committed(room_bytes, admit, ahead_of_disk)
+        committed = log.take_committed(free_bytes, admit, ahead_of_disk)
         if committed:
             last_index, committed_bytes = committed[-1].index, size_bytes(committed)
             self._applying.add(last_index, committed_bytes)

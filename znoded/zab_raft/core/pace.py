@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 #: A timeout that includes a disk write is extended by this multiple of the recent latency.
-LATENCIES = 3
+LATENCY_FACTOR = 3
 #: The cap on the latency estimate, in election timeouts.
 MAX_LATENCY_ELECTIONS = 30
 #: The cap on the latency used for an election's back-off if the disks were fast before the vote, in election timeouts.
@@ -28,7 +28,7 @@ class Pace:
     @property
     def slack_ticks(self) -> int:
         """The number of ticks to add to a timeout that includes a disk write."""
-        return LATENCIES * self._latency_ticks
+        return LATENCY_FACTOR * self._latency_ticks
 
     @property
     def commit_ticks(self) -> int:
@@ -60,7 +60,7 @@ class Pace:
         """
         limit_ticks = max(self._latency_ticks, self._first_ticks)
         self._add(ticks)
-        return LATENCIES * min(ticks, limit_ticks)
+        return LATENCY_FACTOR * min(ticks, limit_ticks)
 
     def _add(self, ticks: int) -> None:
         self._idle_ticks = 0

@@ -52,7 +52,7 @@ class Progress:
         #: The member answered fewer than half of the heartbeats during the last election timeout.
         self.is_patchy = False
         self._answered_heartbeats = 0
-        self._owes_entries = False
+        self._was_lagging = False
         self.window = window
 
     @property
@@ -69,18 +69,18 @@ class Progress:
         """Whether the next append may carry entries. A repeated probe may not: the first may still be in transit."""
         return not self.window.full and not (self.mode is Mode.PROBE and self._probed_index == self.next_index)
 
-    def heard(self) -> None:
+    def mark_active(self) -> None:
         """Record that the member has just responded."""
         self.recently_active = True
         self.is_silent = False
         if self._is_installing:
             self.idle_ticks = 0
 
-    def check_storing(self, last_index: int, heartbeats: int) -> None:
+    def update_health(self, last_index: int, heartbeats: int) -> None:
         """Update `is_patchy` and `is_stalled` after an election timeout, in which the leader sent `heartbeats`."""
         self.is_patchy, self._answered_heartbeats = 2 * self._answered_heartbeats < heartbeats, 0
-        self.is_stalled = self._owes_entries
-        self._owes_entries = self.match_index < last_index
+        self.is_stalled = self._was_lagging
+        self._was_lagging = self.match_index < last_index
 
     def heartbeat_answered(self) -> bool:
         """Record a heartbeat response, and return whether the leader may resend appends that might be lost.
@@ -135,7 +135,7 @@ class Progress:
         if index <= self.match_index:
             return False
         self.match_index = index
-        self.is_stalled = self._owes_entries = self._is_installing = self.has_lost_snapshot = False
+        self.is_stalled = self._was_lagging = self._is_installing = self.has_lost_snapshot = False
         self.idle_ticks = 0
         self.next_index = max(self.next_index, index + 1)
         self.paused = False

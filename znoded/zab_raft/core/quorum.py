@@ -29,7 +29,7 @@ class Tally:
 
 
 #: The index that an empty voter set counts as having acknowledged, so that it never limits a joint quorum.
-EVERYTHING = 1 << 62
+MAX_INDEX = 1 << 62
 
 
 class VoteResult(Enum):
@@ -41,7 +41,7 @@ class VoteResult(Enum):
 def committed(voters: Collection[int], acknowledged: Mapping[int, int]) -> int:
     """Return the highest index that a majority of the voters has acknowledged. A missing voter counts as 0."""
     if not voters:
-        return EVERYTHING
+        return MAX_INDEX
     ranked = sorted([acknowledged.get(voter, 0) for voter in voters])
     return ranked[(len(ranked) - 1) // 2]
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any
 
-from znoded.zab_raft.core.conf_change import ConfChange, changed
+from znoded.zab_raft.core.conf_change import ConfChange, after_change
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.leadership import Leadership
@@ -100,7 +100,7 @@ class Raft:
         self._election_elapsed = 0
         self._request_elapsed = 0
         self._storing_vote_ticks = 0
-        self._draw_timeout()
+        self._randomize_timeout()
         self.configuration.check()
         self.log.check_changes()
         if self.log.last_term > self.term:
@@ -147,7 +147,7 @@ class Raft:
             if not self._enter_term_of(message):
                 return
         elif message.term < self.term:
-            self._answer_stale(message)
+            self._reply_to_stale(message)
             return
         self._handlers[type(message)](message)
 
@@ -214,7 +214,7 @@ class Raft:
     def apply_change(self, entry: Entry) -> None:
         """Put the configuration change in a committed entry into effect."""
         try:
-            self._reconfigure(changed(self.configuration, ConfChange.decode(entry.data)))
+            self._reconfigure(after_change(self.configuration, ConfChange.decode(entry.data)))
         except (Refused, ValueError) as error:
             raise InvariantBroken(f"the change at {entry.index} cannot be made here: {error}") from error
 
@@ -245,14 +245,14 @@ class Raft:
         self.leader = leader
         self._acknowledged_index = 0
         self._election_elapsed = 0
-        self._draw_timeout()
+        self._randomize_timeout()
 
     # Messages from other terms
 
     def _enter_term_of(self, message: Message) -> bool:
         """Adopt a message's higher term, except for a pre-vote. Return False if the message must be ignored."""
         if type(message) is VoteRequest:
-            if not message.transfer and self._hears_leader:
+            if not message.transfer and self._has_live_leader:
                 return False
             if message.pre_vote:
                 return True
@@ -262,7 +262,7 @@ class Raft:
         self.become_follower(message.term, message.sender if from_leader else NOBODY)
         return True
 
-    def _answer_stale(self, message: Message) -> None:
+    def _reply_to_stale(self, message: Message) -> None:
         """Respond with the current term to a leader or pre-candidate of an older term.
 
         The sender might never learn the term otherwise: pre-votes change no term, and members with a live leader ignore
@@ -271,10 +271,10 @@ class Raft:
         if isinstance(message, AppendRequest | Heartbeat | InstallSnapshot):
             self.messages_after_sync.append(AppendResponse(self.id, message.sender, self.term, 0))
         elif type(message) is VoteRequest and message.pre_vote:
-            self._answer_vote(message, granted=False)
+            self._reply_to_vote(message, granted=False)
 
     @property
-    def _hears_leader(self) -> bool:
+    def _has_live_leader(self) -> bool:
         return self.leader != NOBODY and (
             self.leadership is not None or self._election_elapsed < self.options.election_ticks
         )
@@ -287,7 +287,7 @@ class Raft:
         With an unapplied committed configuration change, it would count the wrong voters. While its term is not
         durable, it would keep raising the term without sending vote requests, and ignore the leaders elected meanwhile.
         """
-        if self.leadership or self.id not in self.configuration.deciders or self.log.unstable.snapshot:
+        if self.leadership or self.id not in self.configuration.all_voters or self.log.unstable.snapshot:
             return False
         if self.is_below_floor or self.abstains or self.lacks_known_commit:
             return False
@@ -315,7 +315,7 @@ class Raft:
         election = self.tally.election if self.tally and self.tally.pre_vote else self.tally
         self.become_follower(self.term, NOBODY)
         self.tally = Tally(pre_vote=True, election=election)
-        self._ask_for_votes(self.messages, self.term + 1, transfer=False)
+        self._request_votes(self.messages, self.term + 1, transfer=False)
         self._count_vote(self.id, granted=True)
 
     def _begin_election(self, transfer: bool) -> None:
@@ -327,15 +327,15 @@ class Raft:
         self.become_follower(self.term + 1, NOBODY)
         self.vote = self.id
         self.tally = Tally(pre_vote=False)
-        self._ask_for_votes(self.messages_after_sync, self.term, transfer)
+        self._request_votes(self.messages_after_sync, self.term, transfer)
 
-    def _ask_for_votes(self, outbox: list[Message], term: int, transfer: bool) -> None:
+    def _request_votes(self, outbox: list[Message], term: int, transfer: bool) -> None:
         log = self.log
         pre_vote = term > self.term
         last, committed = (log.last_index, log.last_term), (log.committed, self._committed_term)
         outbox += [
             VoteRequest(self.id, voter, term, pre_vote, transfer, *last, *committed)
-            for voter in sorted(self.configuration.deciders - {self.id})
+            for voter in sorted(self.configuration.all_voters - {self.id})
         ]
 
     def _on_vote_request(self, request: VoteRequest) -> None:
@@ -352,7 +352,7 @@ class Raft:
         if granted and not request.pre_vote:
             self.vote = request.sender
             self._election_elapsed = 0
-        self._answer_vote(request, granted)
+        self._reply_to_vote(request, granted)
 
     def _floor_for(self, candidate: int) -> LogEnd:
         """Return how far a candidate's log must reach to get the vote of this member while it is under repair.
@@ -363,7 +363,7 @@ class Raft:
             return min(self.floor, self._partner.committed)
         return self.floor
 
-    def _answer_vote(self, request: VoteRequest, granted: bool) -> None:
+    def _reply_to_vote(self, request: VoteRequest, granted: bool) -> None:
         """Queue a vote response. Only a granted pre-vote, which promises nothing, is sent without waiting for the disk.
 
         After a slow write, the pre-vote would arrive only when this member is campaigning itself.
@@ -445,7 +445,7 @@ class Raft:
     def _on_append(self, request: AppendRequest) -> None:
         self._follow(request.sender)
         if not self.configuration.voters or self._was_discarded(request.previous_index):
-            self._answer_append(request, request.previous_index, rejected=True, blank=True)
+            self._reply_to_append(request, request.previous_index, rejected=True, blank=True)
             return
         committed = self.log.committed
         if request.previous_index <= committed:
@@ -456,7 +456,7 @@ class Raft:
             if self._contradicts_commit(index, term, request.commit):
                 return  # usually from a leader that does not know yet that it is deposed
             if request.previous_index < committed:
-                self._answer_append(request, committed if self._committed_term == request.term else index)
+                self._reply_to_append(request, committed if self._committed_term == request.term else index)
                 return
         last_index = self.log.try_append(request.previous_index, request.previous_term, request.entries, request.commit)
         if last_index is None:
@@ -467,7 +467,7 @@ class Raft:
         if changes_among(request.entries):
             self.log.check_changes()
         self._acknowledged_index = max(self._acknowledged_index, last_index)
-        self._answer_append(request, last_index)
+        self._reply_to_append(request, last_index)
 
     def _contradicts_commit(self, index: int, term: int, leader_commit: int) -> bool:
         """Return whether the leader's entry (`index`, `term`) is incompatible with this member's committed entries.
@@ -491,9 +491,11 @@ class Raft:
         hint_index, hint_term = self.log.last_possible_match(
             min(request.previous_index, self.log.last_index), request.previous_term
         )
-        self._answer_append(request, request.previous_index, rejected=True, hint_index=hint_index, hint_term=hint_term)
+        self._reply_to_append(
+            request, request.previous_index, rejected=True, hint_index=hint_index, hint_term=hint_term
+        )
 
-    def _answer_append(self, request: AppendRequest | InstallSnapshot, index: int, **rejection: Any) -> None:
+    def _reply_to_append(self, request: AppendRequest | InstallSnapshot, index: int, **rejection: Any) -> None:
         self.messages_after_sync.append(AppendResponse(self.id, request.sender, self.term, index, **rejection))
 
     def _on_heartbeat(self, heartbeat: Heartbeat) -> None:
@@ -509,7 +511,7 @@ class Raft:
             return
         if snapshot.index > self.log.committed and self.id in snapshot.configuration.members:
             self._restore(snapshot)
-        self._answer_append(message, self.log.committed)
+        self._reply_to_append(message, self.log.committed)
 
     def _restore(self, snapshot: Snapshot) -> None:
         if self.configuration.members and self.log.matches(snapshot.index, snapshot.term):
@@ -574,5 +576,5 @@ class Raft:
             waiting = self.leadership.reads_waiting()
             self.failed_reads += [read.context for read in waiting if read.origin == self.id]
 
-    def _draw_timeout(self) -> None:
+    def _randomize_timeout(self) -> None:
         self._election_timeout = self.options.election_ticks + self._random_below(self.options.election_ticks)

@@ -27,11 +27,11 @@ class Read(NamedTuple):
 class ReadQueue:
     """The leader's pending reads: one batch whose heartbeat round is in flight, and one that collects new reads."""
 
-    def __init__(self, most_waiting: int) -> None:
+    def __init__(self, max_waiting: int) -> None:
         self.position = 0
         #: The read index of the round in flight.
         self.index = 0
-        self._most_waiting = most_waiting
+        self._max_waiting = max_waiting
         self._in_flight: list[Read] = []
         self._collecting: list[Read] = []
         self._is_due = False
@@ -43,7 +43,7 @@ class ReadQueue:
 
     @property
     def full(self) -> bool:
-        return len(self._collecting) >= self._most_waiting
+        return len(self._collecting) >= self._max_waiting
 
     @property
     def is_idle(self) -> bool:
@@ -92,9 +92,9 @@ class ForwardedReads:
     Request ids count up from `first_request`, which no earlier process of this member should have used.
     """
 
-    def __init__(self, first_request: int, most_waiting: int) -> None:
+    def __init__(self, first_request: int, max_waiting: int) -> None:
         self.request = first_request
-        self._most_waiting = most_waiting
+        self._max_waiting = max_waiting
         self._in_flight: list[int] = []
         self._collecting: list[int] = []
         self._is_due = False
@@ -105,7 +105,7 @@ class ForwardedReads:
 
     @property
     def full(self) -> bool:
-        return len(self._collecting) >= self._most_waiting
+        return len(self._collecting) >= self._max_waiting
 
     def add(self, context: int, can_wait: bool = False) -> None:
         self._collecting.append(context)

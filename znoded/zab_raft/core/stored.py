@@ -123,12 +123,12 @@ class StoredLog:
 
     def term(self, index: int) -> int | None:
         """Return the term of the entry at `index`, or None if it is compacted or beyond the end of the log."""
-        place = index - self._applied_index
-        if place > 0:
-            return self._unapplied[place - 1].term if place <= len(self._unapplied) else None
-        place = index - self._base_index
-        if place > 0 and index >= self._term_runs[0][0]:
-            return self._terms[place - 1]
+        position = index - self._applied_index
+        if position > 0:
+            return self._unapplied[position - 1].term if position <= len(self._unapplied) else None
+        position = index - self._base_index
+        if position > 0 and index >= self._term_runs[0][0]:
+            return self._terms[position - 1]
         runs = bisect_right(self._term_runs, index, key=itemgetter(0))
         return self._term_runs[runs - 1][1] if runs else None
 
@@ -192,11 +192,11 @@ class StoredLog:
             self._drop(min(forgotten, EVICTION_ENTRIES))
         while self._applied_bytes > limit_bytes:
             excess_bytes = self._applied_bytes - limit_bytes * 9 // 10  # free extra: each drop shifts the lists
-            gone = 0
-            while excess_bytes > 0 and gone < EVICTION_ENTRIES:
-                excess_bytes -= len(self._data[gone]) + ENTRY_OVERHEAD_BYTES
-                gone += 1
-            self._drop(gone)
+            drop_count = 0
+            while excess_bytes > 0 and drop_count < EVICTION_ENTRIES:
+                excess_bytes -= len(self._data[drop_count]) + ENTRY_OVERHEAD_BYTES
+                drop_count += 1
+            self._drop(drop_count)
 
     def restore(self, snapshot: Snapshot) -> None:
         """Replace the whole log with a durable snapshot."""
@@ -226,12 +226,12 @@ class StoredLog:
         if term is not None:
             self._term_runs = [(index, term), *(run for run in self._term_runs if run[0] > index)]
 
-    def _drop(self, gone: int) -> None:
-        while (place := bisect_right(self._terms, self._term_runs[-1][1])) < gone:
-            self._term_runs.append((self._base_index + 1 + place, self._terms[place]))
-        self._base_index += gone
-        self._applied_bytes -= _size_bytes(self._data[:gone])
-        del self._terms[:gone], self._kinds[:gone], self._data[:gone]
+    def _drop(self, drop_count: int) -> None:
+        while (position := bisect_right(self._terms, self._term_runs[-1][1])) < drop_count:
+            self._term_runs.append((self._base_index + 1 + position, self._terms[position]))
+        self._base_index += drop_count
+        self._applied_bytes -= _size_bytes(self._data[:drop_count])
+        del self._terms[:drop_count], self._kinds[:drop_count], self._data[:drop_count]
 
 
 def _size_bytes(data: Sequence[bytes]) -> int:

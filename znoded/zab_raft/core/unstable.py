@@ -24,16 +24,16 @@ class Unstable:
     def append(self, entries: Sequence[Entry]) -> None:
         """Append entries, replacing any existing entries from their first index on."""
         first = entries[0].index
-        place = first - self.offset
-        if place > len(self.entries):
+        position = first - self.offset
+        if position > len(self.entries):
             raise InvariantBroken(f"entries from {first} leave a gap behind {self.offset + len(self.entries) - 1}")
-        if place == len(self.entries):
+        if position == len(self.entries):
             self.entries += entries
-        elif place <= 0:
+        elif position <= 0:
             self.offset = self._writing_offset = first
             self.entries = list(entries)
         else:
-            self.entries[place:] = entries
+            self.entries[position:] = entries
             self._writing_offset = min(self._writing_offset, first)
 
     def restore(self, snapshot: Snapshot) -> None:
@@ -58,9 +58,9 @@ class Unstable:
 
     def stable_to(self, index: int, term: int) -> None:
         """Drop the entries up to `index`, which are now durable, unless the entry at `index` no longer has `term`."""
-        place = index - self.offset
-        if 0 <= place < len(self.entries) and self.entries[place].term == term:
-            del self.entries[: place + 1]
+        position = index - self.offset
+        if 0 <= position < len(self.entries) and self.entries[position].term == term:
+            del self.entries[: position + 1]
             self.offset = index + 1
             self._writing_offset = max(self._writing_offset, self.offset)
 

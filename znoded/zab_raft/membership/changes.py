@@ -58,7 +58,7 @@ def promotion(membership: Membership, configuration: Configuration, synced: Coll
 def synced(progress: Mapping[int, Progress], committed_index: int, connected: Callable[[int], bool]) -> frozenset[int]:
     """Return the raft ids of the connected, caught-up members. `connected` is also called with the leader's own id."""
     return frozenset(
-        member for member, each in progress.items() if connected(member) and not _lacks(each, committed_index)
+        member for member, each in progress.items() if connected(member) and not _why_not_synced(each, committed_index)
     )
 
 
@@ -70,7 +70,7 @@ def keeps_quorum(after: Configuration, synced: Collection[int], before: Membersh
     moving = {
         raft_id
         for raft_id in before.members.keys() & wanted.members.keys()
-        if before.members[raft_id].peer != wanted.members[raft_id].peer and after.deciders != {raft_id}
+        if before.members[raft_id].peer != wanted.members[raft_id].peer and after.all_voters != {raft_id}
     }
     return after.is_quorum(set(synced) - moving)
 
@@ -157,10 +157,10 @@ def _blocks(phase: str, connected: bool, link_fault: str, progress: Progress | N
     if not connected:
         detail = "it becomes a voter once it is connected and has caught up" if phase == "joining" else link_fault
         return f"not connected: {detail}" if detail else "not connected"
-    return link_fault if progress is None else _lacks(progress, committed_index, link_fault)
+    return link_fault if progress is None else _why_not_synced(progress, committed_index, link_fault)
 
 
-def _lacks(progress: Progress, committed_index: int, link_fault: str = "") -> str:
+def _why_not_synced(progress: Progress, committed_index: int, link_fault: str = "") -> str:
     """Return why a connected member is not caught up, or "" if it is. Blames its disk only if the network is fine."""
     cause = link_fault and f": {link_fault}"
     if progress.mode is Mode.SNAPSHOT:

@@ -57,23 +57,23 @@ def decide(
         for number, report in sorted(reports.items())
         if number in voters and report.version == version and report.edited
     }
-    wishes = {number: _wish(members, number, edits) for number in edits}
-    wishes = {number: wish for number, wish in wishes.items() if edited_numbers(members, wish)}
-    for wish in wishes.values():
-        editors = {number for number, other in wishes.items() if not edited_numbers(wish, other)}
+    targets = {number: _apply_edits(members, number, edits) for number in edits}
+    targets = {number: target for number, target in targets.items() if edited_numbers(members, target)}
+    for target in targets.values():
+        editors = {number for number, other in targets.items() if not edited_numbers(target, other)}
         # Unedited files that match count too: a member that was down during a change has the right file to undo it.
         agreeing = editors | {
             number
-            for number in reports.keys() - wishes.keys()
-            if number in voters and not differences(reports[number].members, wish)
+            for number in reports.keys() - targets.keys()
+            if number in voters and not differences(reports[number].members, target)
         }
-        staying = wish.keys() & set(voters)
+        staying = target.keys() & set(voters)
         # Shrinking from two members to one never has a majority: a member does not start with a file that omits it.
-        only_removes = wish.keys() <= members.keys()
-        is_halving = only_removes and editors == wishes.keys() == staying and 2 * len(editors) == len(voters)
+        only_removes = target.keys() <= members.keys()
+        is_halving = only_removes and editors == targets.keys() == staying and 2 * len(editors) == len(voters)
         has_support = is_halving or (2 * len(agreeing) > len(voters) and 2 * len(editors) > len(staying))
-        if has_support and (not moves_only or _have_moved(members, wish, reports)):
-            return wish
+        if has_support and (not moves_only or _have_moved(members, target, reports)):
+            return target
     return _with_hosts(members, reports)
 
 
@@ -92,15 +92,15 @@ def _with_hosts(members: Members, reports: Mapping[int, FileReport]) -> Members 
     return {**members, **named} if named else None
 
 
-def _wish(members: Members, number: int, edits: Mapping[int, FileReport]) -> Members:
+def _apply_edits(members: Members, number: int, edits: Mapping[int, FileReport]) -> Members:
     """Return the membership that results from applying the edits in the configuration file of member `number`."""
-    wish = dict(members)
+    target = dict(members)
     for edited, line in _edited_lines(members, number, edits):
         if line is None:
-            wish.pop(edited, None)
+            target.pop(edited, None)
         elif not describes(line, members.get(edited)):
-            wish[edited] = line
-    return wish
+            target[edited] = line
+    return target
 
 
 def _edited_lines(
@@ -123,14 +123,14 @@ def _edited_lines(
         yield number, _completed(own, members[number])
 
 
-def _have_moved(members: Members, wish: Members, reports: Mapping[int, FileReport]) -> bool:
+def _have_moved(members: Members, target: Members, reports: Mapping[int, FileReport]) -> bool:
     return all(
         number in members
-        and number in wish
-        and members[number].role is wish[number].role
+        and number in target
+        and members[number].role is target[number].role
         and number in reports
-        and describes(reports[number].members.get(number), wish[number])
-        for number in edited_numbers(members, wish)
+        and describes(reports[number].members.get(number), target[number])
+        for number in edited_numbers(members, target)
     )
 
 

@@ -26,8 +26,8 @@ from znoded.zab_raft.membership.server_lines import BadServers, Member, Role
 
 MAX_NUMBER = 254
 #: The initial raft id of member 0, because raft id 0 means "no member".
-_FOUNDING_ID_OF_ZERO = MAX_NUMBER + 1
-_LEAST_ENTRY_BYTES = 28
+_INITIAL_ID_OF_ZERO = MAX_NUMBER + 1
+_MIN_ENTRY_BYTES = 28
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class Membership:
     former: Mapping[int, Member] = field(default_factory=dict)
 
     @classmethod
-    def founding(cls, members: Iterable[Member]) -> Membership:
+    def initial(cls, members: Iterable[Member]) -> Membership:
         """Return the membership of a new cluster, with member numbers as raft ids. Raises BadServers."""
-        return cls({member.number or _FOUNDING_ID_OF_ZERO: member for member in _apart(members)})
+        return cls({member.number or _INITIAL_ID_OF_ZERO: member for member in _sorted_unique(members)})
 
     def after(self, members: Iterable[Member], highest_id: int, anew: Collection[int] = ()) -> Membership:
         """Return the next membership, which consists of `members`. Raises BadServers.
@@ -53,7 +53,7 @@ class Membership:
         """
         known = {member.number: raft_id for raft_id, member in self.members.items() if member.number not in anew}
         later_ids = count(highest_id + 1)
-        after = {known.get(member.number) or next(later_ids): member for member in _apart(members)}
+        after = {known.get(member.number) or next(later_ids): member for member in _sorted_unique(members)}
         former = {raft_id: member for raft_id, member in self.members.items() if raft_id not in after}
         return Membership(after, former)
 
@@ -109,7 +109,7 @@ class Membership:
         return membership
 
 
-def _apart(members: Iterable[Member]) -> list[Member]:
+def _sorted_unique(members: Iterable[Member]) -> list[Member]:
     """Return the members sorted by number. Raises BadServers for a duplicate number or listen address."""
     ordered = sorted(members, key=lambda member: member.number)
     for before, member in pairwise(ordered):
@@ -129,7 +129,7 @@ def _encode_members(members: Mapping[int, Member]) -> bytes:
 
 
 def _read_members(reader: Reader) -> dict[int, Member]:
-    return dict(reader.vector(_read_entry, _LEAST_ENTRY_BYTES) or ())
+    return dict(reader.vector(_read_entry, _MIN_ENTRY_BYTES) or ())
 
 
 def _encode_entry(entry: tuple[int, Member]) -> bytes:

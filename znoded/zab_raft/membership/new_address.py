@@ -8,9 +8,9 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import BadServers, Member, parse_members
 
 
-def has_left(number: int, address: str, membership: Membership, founding: Membership) -> bool:
+def has_left(number: int, address: str, membership: Membership, initial: Membership) -> bool:
     """Return whether `address` is an old peer address of the member, from the bootstrap or before the last change."""
-    earlier = (*founding.members.values(), *membership.former.values())
+    earlier = (*initial.members.values(), *membership.former.values())
     addresses = {each.peer.lower() for each in earlier if each.number == number}
     return address.lower() in addresses - {membership.by_number[number].peer.lower()}
 

@@ -12,7 +12,7 @@ import re
 from dataclasses import dataclass
 from enum import IntEnum
 
-from znoded.common.addresses import EVERY_INTERFACE, HOST, PORT_MOST, Address, listener_key, with_port
+from znoded.common.addresses import HOST, MAX_PORT, WILDCARD_HOSTS, Address, listener_key, with_port
 
 #: The offset from the peer port to the default election port, as between ZooKeeper's 2888 and 3888.
 ELECTION_PORT_DISTANCE = 1_000
@@ -80,7 +80,7 @@ class Member:
             return self.election_port
         port = Address.parse(self.peer).port
         above = port + ELECTION_PORT_DISTANCE
-        return above if above <= PORT_MOST else port - ELECTION_PORT_DISTANCE
+        return above if above <= MAX_PORT else port - ELECTION_PORT_DISTANCE
 
 
 def parse_server(number: int, spec: str) -> Member:
@@ -159,7 +159,7 @@ def _client_address(text: str, spec: str) -> str:
     """Normalize `[HOST:]PORT` to HOST:PORT, with a wildcard as the default host. Empty text stays empty."""
     if not text:
         return ""
-    address = f"{EVERY_INTERFACE[0]}:{text}" if _PORT.fullmatch(text) else text
+    address = f"{WILDCARD_HOSTS[0]}:{text}" if _PORT.fullmatch(text) else text
     match = _ADDRESS.fullmatch(address)
     if match is None:
         raise BadServers(f"{spec} is invalid: it must be {SERVER_FORM}")
@@ -168,8 +168,8 @@ def _client_address(text: str, spec: str) -> str:
 
 def _port(text: str) -> int:
     port = int(text)
-    if port > PORT_MOST:
-        raise BadServers(f"port {port} is invalid: it must be a number up to {PORT_MOST}")
+    if port > MAX_PORT:
+        raise BadServers(f"port {port} is invalid: it must be a number up to {MAX_PORT}")
     return port
 
 

@@ -96,7 +96,7 @@ class StandingRecorder:
                 self._store(stored._replace(pair_term=0))
             return
         pair_term = ALL_TERMS if meta.level >= Level.HEALING else node.term
-        others = tuple(sorted(configuration.deciders - {node.id}))
+        others = tuple(sorted(configuration.all_voters - {node.id}))
         standing = Standing(meta.cell, node.durably_applied_index, others)
         if len(others) == 1 and node.id in configuration.voters and not configuration.joint:
             if leads or node.leader == others[0]:

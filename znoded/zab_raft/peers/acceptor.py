@@ -16,11 +16,11 @@ from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistr
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
 #: The maximum number of connections with an unfinished handshake, from all hosts together.
-STRANGERS_LIMIT = 64
-STRANGERS_PER_HOST = 16
+MAX_HANDSHAKES = 64
+MAX_HANDSHAKES_PER_HOST = 16
 
 
-class Guests(Protocol):
+class AcceptHandler(Protocol):
     """Takes over incoming connections once their handshake has succeeded."""
 
     def accepted(self, connection: Incoming, hello: Hello) -> None:
@@ -40,23 +40,23 @@ class Incoming(PeerConnection):
         super().__init__(acceptor.reactor)
         self._acceptor = acceptor
         self._accepting: Accepting | None = None
-        self._accepted = self._replied_blank = False
+        self._accepted = self._replied_unjoined = False
 
     def connectionMade(self) -> None:
         super().connectionMade()
-        self._acceptor.arrived(self)
+        self._acceptor.add_pending(self)
 
-    def shake(self, payload: bytes) -> None:
+    def handshake_received(self, payload: bytes) -> None:
         gate = self._acceptor.gate
         if self._accepting is None:
-            nonce, door = gate.levels.in_nonce(self._acceptor.random_bytes(NONCE_BYTES)), gate.proxy_door
-            self._accepting = Accepting(gate.identity, gate.secret, nonce, door and bytes(door.secret))
-            self.hello = self._accepting.greeted(payload)
-            self._replied_blank = gate.identity.blank
-            self.say(self._accepting.reply)
+            nonce, access = gate.levels.in_nonce(self._acceptor.random_bytes(NONCE_BYTES)), gate.proxy_access
+            self._accepting = Accepting(gate.identity, gate.secret, nonce, access and bytes(access.secret))
+            self.hello = self._accepting.receive_hello(payload)
+            self._replied_unjoined = gate.identity.unjoined
+            self.send_handshake(self._accepting.reply)
             return
         try:
-            self._accepting.proven(payload)
+            self._accepting.receive_proof(payload)
         except Refused as refusal:
             if refusal.cause in (Cause.HELD, Cause.HELD_ELSEWHERE):
                 gate.on_refused(None)
@@ -66,16 +66,16 @@ class Incoming(PeerConnection):
         else:
             why = gate.why_not_certificate(self.hello.identity, self.hello.purpose, self.transport, incoming=True)
             why = why or gate.why_not_dialler(self.hello)
-            if self._replied_blank and self.hello.purpose is not Purpose.ENTER:
+            if self._replied_unjoined and self.hello.purpose is not Purpose.ENTER:
                 # Reject even if this member has joined since: the dialler knows only the identity in the reply.
                 why = why or f"member {gate.identity.number} {Cause.NOT_JOINED_YET}"
         if why:
             raise Mistrusted(why)
         self._accepted = True
         self.sends_bulk = self.hello.purpose is Purpose.PROXY
-        self._acceptor.known(self)
-        self.say(verdict())
-        self._acceptor.guests.accepted(self, self.hello)
+        self._acceptor.remove_pending(self)
+        self.send_handshake(verdict())
+        self._acceptor.handler.accepted(self, self.hello)
 
     def refused(self, reason: str) -> None:
         where = self.where
@@ -86,9 +86,9 @@ class Incoming(PeerConnection):
 
     def ended(self, by_other: bool, why: str) -> None:
         if self._accepted:
-            self._acceptor.guests.gone(self, by_other)
+            self._acceptor.handler.gone(self, by_other)
             return
-        self._acceptor.known(self)
+        self._acceptor.remove_pending(self)
         # Do not log a health check, which sends nothing, or a member that disconnects after its hello: that member has
         # stopped or no longer needs a response.
         if by_other and (self.has_tls_error or (self.received_bytes and self._accepting is None)):
@@ -101,30 +101,35 @@ class Acceptor(ServerFactory):
     noisy = False
 
     def __init__(
-        self, reactor: Reactor, gate: Gate, refusals: RefusalLog, guests: Guests, random_bytes: Callable[[int], bytes]
+        self,
+        reactor: Reactor,
+        gate: Gate,
+        refusals: RefusalLog,
+        handler: AcceptHandler,
+        random_bytes: Callable[[int], bytes],
     ) -> None:
         self.reactor = reactor
         self.gate = gate
         self.refusals = refusals
-        self.guests = guests
+        self.handler = handler
         self.random_bytes = random_bytes
-        self._strangers: dict[Incoming, None] = {}  # oldest first
+        self._pending: dict[Incoming, None] = {}  # oldest first
 
     def buildProtocol(self, addr: IAddress | None) -> Incoming:
         return Incoming(self)
 
-    def arrived(self, connection: Incoming) -> None:
+    def add_pending(self, connection: Incoming) -> None:
         """Track a new connection until its handshake ends. Over a limit, close the oldest pending connection.
 
         Real members finish the handshake quickly, so idle connections cannot lock them out.
         """
-        self._strangers[connection] = None
-        of_host = [each for each in self._strangers if each.host == connection.host]
-        if len(of_host) > STRANGERS_PER_HOST or len(self._strangers) > STRANGERS_LIMIT:
-            oldest = of_host[0] if len(of_host) > STRANGERS_PER_HOST else next(iter(self._strangers))
-            self.known(oldest)
+        self._pending[connection] = None
+        of_host = [each for each in self._pending if each.host == connection.host]
+        if len(of_host) > MAX_HANDSHAKES_PER_HOST or len(self._pending) > MAX_HANDSHAKES:
+            oldest = of_host[0] if len(of_host) > MAX_HANDSHAKES_PER_HOST else next(iter(self._pending))
+            self.remove_pending(oldest)
             oldest.refuse("too many connections with an unfinished handshake")
 
-    def known(self, connection: Incoming) -> None:
+    def remove_pending(self, connection: Incoming) -> None:
         """Stop tracking a connection that has finished its handshake or has closed."""
-        self._strangers.pop(connection, None)
+        self._pending.pop(connection, None)

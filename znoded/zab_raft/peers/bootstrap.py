@@ -95,7 +95,7 @@ class Table(NamedTuple):
         return self.seed is not None and self.seed.history != UNUSED
 
     @property
-    def answer(self) -> Blank | Seeded:
+    def response(self) -> Empty | Seeded:
         """This member's response to other members' join requests while it has no cluster."""
         if self.was_member:
             return _WAS_MEMBER
@@ -105,7 +105,7 @@ class Table(NamedTuple):
             return _OBJECTS
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
-            return Blank(digest, self._voters_digest)
+            return Empty(digest, self._voters_digest)
         if not self.has_data:  # lower the zxid, so that older versions also rank this seed below any with data
             return Seeded(digest, self.seed.zxid - _UNUSED_OFFSET, voters=self._voters_digest)
         return Seeded(digest, self.seed.zxid, self.seed.history, self.was_standalone, self._voters_digest)
@@ -118,15 +118,15 @@ class Table(NamedTuple):
         voters = b"".join(_VOTER.pack(number) + self.reached[number] for number in sorted(self.voters))
         return sha256(bytes([self.migrates]) + voters).digest()
 
-    def agrees_with(self, answer: Answer) -> bool:
+    def agrees_with(self, response: Response) -> bool:
         """Return whether the responder's configuration matches this member's, so that both can bootstrap together."""
-        own = self.answer
-        return isinstance(answer, Blank | Seeded) and (
-            answer.digest == own.digest or answer.voters == own.voters != b""
+        own = self.response
+        return isinstance(response, Empty | Seeded) and (
+            response.digest == own.digest or response.voters == own.voters != b""
         )
 
     @property
-    def question(self) -> bytes:
+    def request(self) -> bytes:
         """The payload of this member's join request: its digest, then any seed version or empty-tree request."""
         if self.seed and self.has_data and not self.is_seed_empty:
             return self.digest + _MARK.pack(*self.seed)
@@ -134,21 +134,21 @@ class Table(NamedTuple):
             return self.digest + _EMPTY_REQUEST
         return self.digest
 
-    def after_question(self, number: int, question: bytes) -> Table:
+    def after_request(self, number: int, request: bytes) -> Table:
         """Return the table updated for a join request from member `number`.
 
         If a voter requests an empty tree, this member stops blocking the bootstrap over possibly lost data.
         """
-        is_request = number in self.voters and question[_DIGEST_BYTES:] == _EMPTY_REQUEST
+        is_request = number in self.voters and request[_DIGEST_BYTES:] == _EMPTY_REQUEST
         return self._replace(may_have_lost_data=False) if is_request else self
 
-    def after_round(self, reached: Mapping[int, bytes], answers: Iterable[Answer]) -> Table:
+    def after_round(self, reached: Mapping[int, bytes], responses: Iterable[Response]) -> Table:
         """Return the table updated with the results of one round of polling the other members."""
-        sees_data = any(isinstance(answer, Seeded) and answer.zxid >= 0 for answer in answers)
+        sees_data = any(isinstance(response, Seeded) and response.zxid >= 0 for response in responses)
         return self._replace(reached=reached, sees_data=sees_data)
 
 
-class Blank(NamedTuple):
+class Empty(NamedTuple):
     """A join response: the responder has neither a cluster nor a seed (initial data).
 
     `digest` is the hash of its member list. `voters`, the hash of its voters, needs feature level 5.
@@ -182,7 +182,7 @@ class Welcome(NamedTuple):
 
     cell: bytes
     raft_id: int
-    founding: bool
+    is_initial: bool
     membership: bytes
     members: Mapping[int, tuple[int, str]]
     bindings: Mapping[int, bytes] = NO_INCARNATIONS
@@ -198,15 +198,15 @@ class Denied(NamedTuple):
     reason: str
 
 
-Answer = Blank | Seeded | Welcome | Denied
+Response = Empty | Seeded | Welcome | Denied
 #: Responses that block a bootstrap. Their digests match no real member list, so they block older versions too.
-_WAS_MEMBER = Blank(b"was in a cluster")
-_HAS_NEIGHBOUR = Blank(b"is beside a data directory")
-_OBJECTS = Blank(b"may have lost its data")
+_WAS_MEMBER = Empty(b"was in a cluster")
+_HAS_NEIGHBOUR = Empty(b"is beside a data directory")
+_OBJECTS = Empty(b"may have lost its data")
 #: Follows the digest in a join request to ask for an empty tree. Older versions ignore it: a `SeedMark` is longer.
 _EMPTY_REQUEST = b"bootstrap"
 
-ANSWER_BYTES_LIMIT = 1 << 20
+RESPONSE_BYTES_LIMIT = 1 << 20
 DIGEST_BYTES_LIMIT = 64
 
 _WELCOME = Struct(">16sQ?I")
@@ -230,50 +230,50 @@ class _Kind(IntEnum):
     WITH_VOTERS = 8
 
 
-def seed_in(question: bytes) -> SeedMark | None:
+def seed_in(request: bytes) -> SeedMark | None:
     """Return the seed version in a join request; None if the requester has no seed or is too old to report it."""
-    mark = question[_DIGEST_BYTES:]
+    mark = request[_DIGEST_BYTES:]
     return SeedMark(*_MARK.unpack(mark)) if len(mark) == _MARK.size else None
 
 
-def encode_answer(answer: Answer) -> bytes:
-    if isinstance(answer, Blank | Seeded) and answer.voters:
-        return bytes([_Kind.WITH_VOTERS]) + answer.voters + encode_answer(answer._replace(voters=b""))
-    if isinstance(answer, Blank):
-        return bytes([_Kind.BLANK]) + answer.digest
-    if isinstance(answer, Seeded) and answer.history:
-        seeded = _Kind.SEEDED_BY_STANDALONE if answer.was_standalone else _Kind.SEEDED_WITH_HISTORY
-        return bytes([seeded]) + _MARK.pack(answer.history, answer.zxid) + answer.digest
-    if isinstance(answer, Seeded):
-        return bytes([_Kind.SEEDED]) + _SEEDED.pack(answer.zxid) + answer.digest
-    if isinstance(answer, Denied):
-        return bytes([_Kind.DENIED]) + _DENIED.pack(answer.raft_id) + answer.reason.encode()
-    head = _WELCOME.pack(answer.cell, answer.raft_id, answer.founding, len(answer.members))
+def encode_response(response: Response) -> bytes:
+    if isinstance(response, Empty | Seeded) and response.voters:
+        return bytes([_Kind.WITH_VOTERS]) + response.voters + encode_response(response._replace(voters=b""))
+    if isinstance(response, Empty):
+        return bytes([_Kind.BLANK]) + response.digest
+    if isinstance(response, Seeded) and response.history:
+        seeded = _Kind.SEEDED_BY_STANDALONE if response.was_standalone else _Kind.SEEDED_WITH_HISTORY
+        return bytes([seeded]) + _MARK.pack(response.history, response.zxid) + response.digest
+    if isinstance(response, Seeded):
+        return bytes([_Kind.SEEDED]) + _SEEDED.pack(response.zxid) + response.digest
+    if isinstance(response, Denied):
+        return bytes([_Kind.DENIED]) + _DENIED.pack(response.raft_id) + response.reason.encode()
+    head = _WELCOME.pack(response.cell, response.raft_id, response.is_initial, len(response.members))
     members = [
         _MEMBER.pack(raft_id, number) + encode_buffer(address.encode())
-        for raft_id, (number, address) in sorted(answer.members.items())
+        for raft_id, (number, address) in sorted(response.members.items())
     ]
     kind = bytes([_Kind.WELCOME])
-    if answer.bindings:
-        kind = bytes([_Kind.WELCOME_WITH_BINDINGS]) + encode_bindings(answer.bindings.items())
-    return b"".join((kind, head, *members, answer.membership))
+    if response.bindings:
+        kind = bytes([_Kind.WELCOME_WITH_BINDINGS]) + encode_bindings(response.bindings.items())
+    return b"".join((kind, head, *members, response.membership))
 
 
-def decode_answer(payload: bytes) -> Answer:
+def decode_response(payload: bytes) -> Response:
     """Decode the payload of a join response. Raises JuteError if it is malformed."""
     if payload[:1] != bytes([_Kind.WITH_VOTERS]):
         return _decode_plain(payload)
-    answer = _decode_plain(payload[1 + _DIGEST_BYTES :])
-    if not isinstance(answer, Blank | Seeded):
+    response = _decode_plain(payload[1 + _DIGEST_BYTES :])
+    if not isinstance(response, Empty | Seeded):
         raise JuteError("a digest of voters in the answer of a member that is in a cluster")
-    return answer._replace(voters=payload[1 : 1 + _DIGEST_BYTES])
+    return response._replace(voters=payload[1 : 1 + _DIGEST_BYTES])
 
 
-def _decode_plain(payload: bytes) -> Answer:
+def _decode_plain(payload: bytes) -> Response:
     kind, reader = payload[:1], Reader(payload, min(1, len(payload)))
     try:
         if kind == bytes([_Kind.BLANK]):
-            return Blank(payload[1:])
+            return Empty(payload[1:])
         if kind == bytes([_Kind.SEEDED]):
             (zxid,) = reader.unpack(_SEEDED)
             return Seeded(payload[reader.position :], zxid)
@@ -294,7 +294,7 @@ def _decode_plain(payload: bytes) -> Answer:
 
 
 def _decode_welcome(reader: Reader) -> Welcome:
-    cell, raft_id, founding, count = reader.unpack(_WELCOME)
+    cell, raft_id, is_initial, count = reader.unpack(_WELCOME)
     if count * (_MEMBER.size + 4) > reader.remaining:
         raise JuteError(f"{count} members in {reader.remaining} bytes")
     members = {}
@@ -304,10 +304,10 @@ def _decode_welcome(reader: Reader) -> Welcome:
         if len(address) > ADDRESS_BYTES_LIMIT:
             raise JuteError(f"an address of {len(address)} bytes")
         members[member] = number, address.decode()
-    return Welcome(cell, raft_id, founding, reader.data[reader.position :], members)
+    return Welcome(cell, raft_id, is_initial, reader.data[reader.position :], members)
 
 
-class Found(NamedTuple):
+class Bootstrap(NamedTuple):
     """The decision to bootstrap a new cluster, whose raft ids are the member numbers.
 
     The caller generates the cluster id, stores it durably and calls `Peers.adopt`. `incarnations` maps member numbers
@@ -331,7 +331,7 @@ class Wait(NamedTuple):
     why: str
 
 
-Decision = Found | Join | Wait
+Decision = Bootstrap | Join | Wait
 
 EMPTY_THE_OTHERS = (
     "empty the other data directories (keep myid and version-2; with a log.dir or dataLogDir, remove the folder znoded "
@@ -347,25 +347,25 @@ _CLUSTER_EXISTS = (
 )
 
 
-def decide(own_number: int, table: Table, answers: Mapping[int, Answer], callers: Iterable[int] = ()) -> Decision:
+def decide(own_number: int, table: Table, responses: Mapping[int, Response], callers: Iterable[int] = ()) -> Decision:
     """Decide whether to bootstrap, join or wait, from one round's responses by member number.
 
     `callers` are the numbers of the members of a running cluster that have dialled this member.
     """
-    welcomes = [answer for answer in answers.values() if isinstance(answer, Welcome)]
+    welcomes = [response for response in responses.values() if isinstance(response, Welcome)]
     if len({welcome.cell for welcome in welcomes}) > 1:
-        return Wait(f"the members belong to different clusters: {_cells(answers)}")
+        return Wait(f"the members belong to different clusters: {_describe_clusters(responses)}")
     # If this member was removed and added again, up-to-date responders know its highest raft id. A welcome under an
     # initial id may come from a responder that is far behind and has missed the removal, so any denial overrides it.
     welcome = max(welcomes, key=lambda welcome: welcome.raft_id, default=None)
     if welcome and welcome.bindings:
         return Join(welcome)  # the id is bound to this directory; a member that denies it is only lagging
-    for number, answer in sorted(answers.items()):
-        if not isinstance(answer, Denied):
+    for number, response in sorted(responses.items()):
+        if not isinstance(response, Denied):
             continue
-        if welcome is None or welcome.founding or answer.raft_id >= welcome.raft_id:
+        if welcome is None or welcome.is_initial or response.raft_id >= welcome.raft_id:
             hint = _CLUSTER_EXISTS if table.has_data and not table.was_member else ""
-            return Wait(f"member {number} says: {answer.reason}{hint}")
+            return Wait(f"member {number} says: {response.reason}{hint}")
     if welcome:
         return Join(welcome)
     if unlisted := set(callers) - table.addresses.keys():
@@ -373,27 +373,27 @@ def decide(own_number: int, table: Table, answers: Mapping[int, Answer], callers
             f"a running cluster has this member's number and address, and this member's configuration does not list "
             f"{_members(unlisted)} of it, which did not answer: add its members to cluster.members"
         )
-    return _found(own_number, table, answers)
+    return _decide_bootstrap(own_number, table, responses)
 
 
-def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Decision:
+def _decide_bootstrap(own_number: int, table: Table, responses: Mapping[int, Response]) -> Decision:
     """Decide whether this member bootstraps a cluster now, given that no existing cluster has responded."""
-    everybody = {**answers, own_number: table.answer}
-    if former := [number for number, answer in everybody.items() if answer == _WAS_MEMBER]:
+    everybody = {**responses, own_number: table.response}
+    if former := [number for number, response in everybody.items() if response == _WAS_MEMBER]:
         return Wait(
             f"a cluster was known to {_members(former)}, so no new one is bootstrapped: start a member that has its "
             "data. If none starts, stop all members: `znoded recover DATA_DIR` shows what each has left, and "
             "`znoded restore BACKUP --data-dir DATA_DIR --replace` at each restores a backup"
             + (_WITH_THE_INSTALLER if table.may_have_lost_data or table.requests_empty else "")
         )
-    missing = table.voters - answers.keys() - {own_number}
+    missing = table.voters - responses.keys() - {own_number}
     # `Bootstrap` makes the startup fail with the obstacle. A learner waits, or the voters would bootstrap without it.
     if table.obstacle:
-        return Wait(table.obstacle) if missing or own_number not in table.voters else Found()
-    if others := [number for number, answer in answers.items() if answer == _HAS_NEIGHBOUR]:
+        return Wait(table.obstacle) if missing or own_number not in table.voters else Bootstrap()
+    if others := [number for number, response in responses.items() if response == _HAS_NEIGHBOUR]:
         return Wait(f"there is data directly above or below the data directory of {_members(others)}: see its log")
     opposite = table._replace(migrates=not table.migrates)
-    if others := [number for number, answer in answers.items() if opposite.agrees_with(answer)]:
+    if others := [number for number, response in responses.items() if opposite.agrees_with(response)]:
         if table.migrates:
             return Wait(
                 f"[migrate] is in the configuration of member {own_number}, and {_members(others)} either lacks it, "
@@ -405,12 +405,12 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             "would start an empty cluster beside ZooKeeper: give it to all members, and restart those that lacked it"
         )
     silent = Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")
-    if objectors := [number for number, answer in everybody.items() if answer == _OBJECTS]:
+    if objectors := [number for number, response in everybody.items() if response == _OBJECTS]:
         return Wait(_why_objected(own_number, table, objectors) + (f". Also, {silent.why}" if missing else ""))
-    if others := [number for number, answer in answers.items() if not table.agrees_with(answer)]:
+    if others := [number for number, response in responses.items() if not table.agrees_with(response)]:
         why = silent.why if missing else "all must list the same voters, and reach them"
         return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's; {why}")
-    seeds = {number: answer for number, answer in everybody.items() if isinstance(answer, Seeded)}
+    seeds = {number: response for number, response in everybody.items() if isinstance(response, Seeded)}
     unused_zxid = max((seed.zxid + _UNUSED_OFFSET for seed in seeds.values() if seed.zxid < 0), default=0)
     seeds = {number: seed for number, seed in seeds.items() if seed.zxid >= 0 or number in table.voters}
     if _have_diverged(seeds.values()):
@@ -418,12 +418,12 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             f"the data of {_members(seeds)} is from different clusters, or from copies that ran separately, so the "
             "newest is not known: empty the data directories whose data is not to be used"
         )
-    founder = _founder(table.voters, seeds)
-    if founder not in table.voters:
-        return Wait(f"the newest seed is at member {founder}, which does not vote: put it at a voter")
-    if own_number != founder:
-        return Wait(f"member {founder} has not bootstrapped the cluster yet")
-    return silent if missing else Found(unused_zxid=unused_zxid)
+    bootstrapper = _bootstrapper(table.voters, seeds)
+    if bootstrapper not in table.voters:
+        return Wait(f"the newest seed is at member {bootstrapper}, which does not vote: put it at a voter")
+    if own_number != bootstrapper:
+        return Wait(f"member {bootstrapper} has not bootstrapped the cluster yet")
+    return silent if missing else Bootstrap(unused_zxid=unused_zxid)
 
 
 def _why_objected(own_number: int, table: Table, objectors: Iterable[int]) -> str:
@@ -446,16 +446,16 @@ def _have_diverged(seeds: Collection[Seeded]) -> bool:
     return len(histories) > 1 or len({seed.zxid for seed in seeds if seed.was_standalone}) > 1
 
 
-def _founder(voters: frozenset[int], seeds: Mapping[int, Seeded]) -> int:
+def _bootstrapper(voters: frozenset[int], seeds: Mapping[int, Seeded]) -> int:
     """Return the member that should bootstrap: the one with the newest seed. Ties go to the lowest-numbered voter."""
     return max(seeds, key=lambda number: (seeds[number].zxid, number in voters, -number), default=min(voters))
 
 
-def _cells(answers: Mapping[int, Answer]) -> str:
+def _describe_clusters(responses: Mapping[int, Response]) -> str:
     return ", ".join(
-        f"member {number} belongs to {answer.cell.hex()}"
-        for number, answer in sorted(answers.items())
-        if isinstance(answer, Welcome)
+        f"member {number} belongs to {response.cell.hex()}"
+        for number, response in sorted(responses.items())
+        if isinstance(response, Welcome)
     )
 
 

@@ -28,7 +28,7 @@ from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, R
 FLUSH_BYTES = 1 << 20
 
 
-class Outlet:
+class SendQueue:
     """A bounded, ordered queue of outgoing frames for one transport. Nothing else may write to that transport.
 
     At most `limit_bytes` are queued here, and the transport may buffer about as much again.
@@ -63,7 +63,7 @@ class Outlet:
         """Discard the queued frames and reject further sends."""
         self._closed = True
         self._waiting.clear()
-        self._sender.let_go()
+        self._sender.release()
 
     def finish(self) -> None:
         """Close the connection after all queued frames have been written."""
@@ -120,15 +120,15 @@ class PeerConnection(TwistedProtocol):
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._splitter = FrameSplitter(HANDSHAKE_BYTES_LIMIT)
-        self._outlet: Outlet
+        self._send_queue: SendQueue
         self._timeout: DelayedCall | None = None
         self._is_open = False
         self._first_bytes = b""
         self.has_tls_error = False
         self.closing = False
         self.received_bytes = 0
-        self.heard_s = 0.0
-        self.on_payload: Callable[[bytes], None] = self._shake
+        self.last_received_s = 0.0
+        self.on_payload: Callable[[bytes], None] = self._handshake_step
         #: Called with the size of every read, even if the read completes no frame.
         self.on_bytes: Callable[[int], None] | None = None
 
@@ -138,13 +138,13 @@ class PeerConnection(TwistedProtocol):
         self.host = str(getattr(peer, "host", peer))
         self.where = f"{self.host}:{peer.port}" if hasattr(peer, "port") else self.host
         _tune(self.transport)
-        self._outlet = Outlet(self.transport, HANDSHAKE_BYTES_LIMIT)
+        self._send_queue = SendQueue(self.transport, HANDSHAKE_BYTES_LIMIT)
         self._start_timeout(self.first_payload_timeout_s)
 
     def dataReceived(self, data: bytes) -> None:
         fit_reads(self.transport, len(data))
         self.received_bytes += len(data)
-        self.heard_s = self._reactor.seconds()
+        self.last_received_s = self._reactor.seconds()
         if self.on_bytes:
             self.on_bytes(len(data))
         if not self._is_open:
@@ -167,14 +167,14 @@ class PeerConnection(TwistedProtocol):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._stop_timeout()
-        self._outlet.close()
+        self._send_queue.close()
         by_other, self.closing = not self.closing, True
         self.has_tls_error = isinstance(reason.value, SSL.Error)
         self.ended(by_other, reason.getErrorMessage())
 
     # Hooks for subclasses
 
-    def shake(self, payload: bytes) -> None:
+    def handshake_received(self, payload: bytes) -> None:
         """Handle one handshake payload. Raises JuteError, Mistrusted or Refused."""
         raise NotImplementedError
 
@@ -192,7 +192,7 @@ class PeerConnection(TwistedProtocol):
         `limit_bytes` limits the send queue, and `frame_bytes_limit` the size of an incoming frame.
         """
         self._stop_timeout()
-        self._outlet.limit_bytes = limit_bytes
+        self._send_queue.limit_bytes = limit_bytes
         self._splitter = FrameSplitter(frame_bytes_limit)
         self.on_payload = on_payload
         self._is_open = True
@@ -202,21 +202,21 @@ class PeerConnection(TwistedProtocol):
 
     def send(self, frame: bytes) -> bool:
         """Send an encoded frame. Return False if the send queue is full or the connection is closed."""
-        return not self.closing and self._outlet.send(frame)
+        return not self.closing and self._send_queue.send(frame)
 
     @property
     def is_gone(self) -> bool:
         """Whether the connection is closed, or a write has failed and `ended` is about to be called."""
-        return self.closing or self._outlet.is_gone
+        return self.closing or self._send_queue.is_gone
 
     def push(self) -> None:
         """Flush buffered output to the socket now, without waiting for the reactor."""
         if not self.closing:
             push(self._transport)
 
-    def say(self, payload: bytes) -> None:
+    def send_handshake(self, payload: bytes) -> None:
         """Frame and send a handshake payload."""
-        self._outlet.send(frame(payload))
+        self._send_queue.send(frame(payload))
 
     def refuse(self, reason: str) -> None:
         """Reject the peer: log `reason` and close the connection."""
@@ -228,24 +228,24 @@ class PeerConnection(TwistedProtocol):
         """Abort the connection, discarding unsent data."""
         if not self.closing:
             self.closing = True
-            self._outlet.close()
+            self._send_queue.close()
             self._transport.abortConnection()
 
     def close_when_sent(self) -> None:
         """Reject further sends, and close the connection once the queued data has been written."""
         if not self.closing:
             self.closing = True
-            self._outlet.finish()
+            self._send_queue.finish()
 
     @property
     def _transport(self) -> Any:
         return self.transport
 
-    def _shake(self, payload: bytes) -> None:
+    def _handshake_step(self, payload: bytes) -> None:
         try:
-            self.shake(payload)
+            self.handshake_received(payload)
         except Mistrusted as error:
-            self.say(verdict(str(error)))
+            self.send_handshake(verdict(str(error)))
             self.refused(str(error))
             self.close_when_sent()
         except Refused as error:

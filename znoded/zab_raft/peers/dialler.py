@@ -41,11 +41,11 @@ def connector(reactor: Reactor, tls: IOpenSSLClientConnectionCreator | None) -> 
 
     def connect(address: str, factory: Factory) -> Deferred[Any]:
         host, port = Address.parse(address)
-        endpoint = endpoint_to(reactor, host, port, timeouts.of(address))
+        endpoint = endpoint_to(reactor, host, port, timeouts.timeout_for(address))
         if tls is None:
             connected: Deferred[Any] = endpoint.connect(factory)
         else:
-            connected = endpoint.connect(TlsFactory(tls, factory, reactor, dials=True)).addCallback(_within)
+            connected = endpoint.connect(TlsFactory(tls, factory, reactor, dials=True)).addCallback(_unwrap_tls)
         return connected.addBoth(timeouts.ended, address, reactor.seconds())
 
     return connect
@@ -58,7 +58,7 @@ class ConnectTimeouts:
         self._reactor = reactor
         self._timeouts_s: dict[str, float] = {}  # oldest first
 
-    def of(self, address: str) -> float:
+    def timeout_for(self, address: str) -> float:
         return self._timeouts_s.get(address, CONNECT_TIMEOUT_S)
 
     def ended(self, result: Any, address: str, began_s: float) -> Any:
@@ -75,7 +75,7 @@ class ConnectTimeouts:
         return result
 
 
-def _within(connection: Any) -> Any:
+def _unwrap_tls(connection: Any) -> Any:
     return connection.wrappedProtocol
 
 
@@ -119,34 +119,34 @@ class Dialled(PeerConnection):
         """The acceptor's feature levels, once the connection is open."""
         return self._handshake.versions
 
-    def ask(self, question: bytes, limit_bytes: int) -> Deferred[bytes]:
+    def request(self, request: bytes, limit_bytes: int) -> Deferred[bytes]:
         """Send one request, fire with the response and close. Fires with b"" if the peer closes; fails on a timeout."""
-        answer: Deferred[bytes] = Deferred(lambda _: self.close())
+        response: Deferred[bytes] = Deferred(lambda _: self.close())
 
         def end(payload: bytes) -> None:
-            if not answer.called:
-                answer.callback(payload)
+            if not response.called:
+                response.callback(payload)
             self.close()
 
         self.open(limit_bytes, limit_bytes, end)
         self.on_ended = lambda _by_other: end(b"")
-        self.send(frame(question))
-        return answer.addTimeout(SILENCE_S, self._reactor)
+        self.send(frame(request))
+        return response.addTimeout(SILENCE_S, self._reactor)
 
     def connectionMade(self) -> None:
         super().connectionMade()
         gate = self._dialler.gate
         nonce = gate.levels.in_nonce(self._dialler.random_bytes(NONCE_BYTES))
         self._handshake = Dialling(Hello(self._purpose, gate.identity, self._number, gate.address, nonce), gate.secret)
-        self.say(self._handshake.hello)
+        self.send_handshake(self._handshake.hello)
 
-    def shake(self, payload: bytes) -> None:
+    def handshake_received(self, payload: bytes) -> None:
         if not self._replied:
-            self._check(payload)
+            self._check_reply(payload)
             self._replied = True
-            self.say(self._handshake.proof)
+            self.send_handshake(self._handshake.proof)
         else:
-            self._take_verdict(payload)
+            self._handle_verdict(payload)
             if self._purpose is not Purpose.ENTER:
                 if why := self._why_not_member(self._dialler.gate):
                     self.refuse(why)  # send no verdict: the acceptor already expects frames
@@ -155,10 +155,10 @@ class Dialled(PeerConnection):
             self._dialler.note_handshake(self._number, "")
             self.opened.callback(self)
 
-    def _take_verdict(self, payload: bytes) -> None:
+    def _handle_verdict(self, payload: bytes) -> None:
         """Handle the acceptor's verdict. The acceptor is authenticated by now, so act on the cause of a rejection."""
         try:
-            self._handshake.judged(payload)
+            self._handshake.receive_verdict(payload)
         except Refused as refusal:
             if refusal.cause:
                 self._dialler.gate.on_refused(refusal.cause)
@@ -184,14 +184,14 @@ class Dialled(PeerConnection):
             self._dialler.note_handshake(self._number, str(self._refusal or why) if has_answered else "")
             self.opened.errback(self._refusal or ConnectionLost(why))
 
-    def _check(self, payload: bytes) -> None:
+    def _check_reply(self, payload: bytes) -> None:
         gate = self._dialler.gate
-        identity = self.other = self._handshake.replied(payload)
+        identity = self.other = self._handshake.receive_reply(payload)
         why = gate.why_not_number(identity, self._number)
         why = why or gate.why_not_certificate(identity, self._purpose, self.transport, incoming=False)
         # Two kinds of peer will reject us, but still get our proof, as they may know nobody to dial: an unjoined member
         # learns that a cluster expects it, and a member from before a recovery that its cluster was replaced.
-        refuses = identity.blank or gate.gives_up(identity)
+        refuses = identity.unjoined or gate.supersedes(identity)
         if self._purpose is not Purpose.ENTER and not refuses:
             why = why or gate.why_not_process(identity, self.versions, self._address)
             why = why or gate.why_not_acceptor(identity, self._raft_id, self._number)

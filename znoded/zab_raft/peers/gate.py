@@ -12,7 +12,7 @@ from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import Identity, is_successor
 from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.pinning import Pinning
-from znoded.zab_raft.peers.proxies import ProxyDoor
+from znoded.zab_raft.peers.proxies import ProxyAccess
 
 CALLERS_LIMIT = 256
 
@@ -45,7 +45,7 @@ class Gate:
         incarnations: KnownIncarnations,
         holders: Holders,
         pinning: Pinning | None = None,
-        proxy_door: ProxyDoor | None = None,
+        proxy_access: ProxyAccess | None = None,
         on_abandoned: Callable[[str], object] = lambda reason: None,
         on_refused: Callable[[Cause | None], object] = lambda cause: None,
     ) -> None:
@@ -57,7 +57,7 @@ class Gate:
         self.callers: dict[int, str] = {}
         self.levels = Levels()
         self.pinning = pinning or Pinning({})
-        self.proxy_door = proxy_door
+        self.proxy_access = proxy_access
         self.on_abandoned = on_abandoned
         self.on_refused = on_refused
         self.holders = holders
@@ -78,15 +78,15 @@ class Gate:
         if not self.pinning.knows(other.number) and (purpose is Purpose.ENTER or is_outsider):
             return ""
         why = self.pinning.why_not(self.identity, other, transport, incoming=incoming)
-        if why and other.blank and not self.identity.blank:
+        if why and other.unjoined and not self.identity.unjoined:
             return f"{why}; for a new machine, first run `znoded members replace {other.number} NEW_SERVER_LINE`"
         return why
 
     def why_not_proxy(self, transport: Any) -> str:
         """Return the reason to reject a proxy that has proven its secret, or "" to accept it."""
-        if self.proxy_door is None:
+        if self.proxy_access is None:
             return "this member takes no proxies"
-        return self.pinning.why_not_proxy(self.identity, transport, self.proxy_door.hosts)
+        return self.pinning.why_not_proxy(self.identity, transport, self.proxy_access.hosts)
 
     def why_not_dialler(self, hello: Hello) -> str:
         """Return the reason to reject an incoming connection from a member, or "" to accept it."""
@@ -95,7 +95,7 @@ class Gate:
             return f"it expects member {hello.to_number}, but this is member {own.number}: check the peer addresses"
         if hello.purpose is Purpose.ENTER:
             return self.levels.why_too_old(other.number, hello.versions)  # the join response reports any other problem
-        if own.blank and not other.blank and len(self.callers) < CALLERS_LIMIT:
+        if own.unjoined and not other.unjoined and len(self.callers) < CALLERS_LIMIT:
             self.callers[other.number] = hello.address
         if why := self.why_not_process(other, hello.versions, hello.address):
             return why
@@ -110,7 +110,7 @@ class Gate:
         stops a recovered copy from making the original cluster shut down.
         """
         own = self.identity
-        if not own.blank and other.incarnation == own.incarnation:
+        if not own.unjoined and other.incarnation == own.incarnation:
             return f"{_name(other)} has a copy of the data directory of member {own.number}"
         is_known = self._incarnations.has(other.raft_id, other.incarnation)
         if not is_known or not self.holders.is_rival(other.raft_id, versions.process):
@@ -119,7 +119,7 @@ class Gate:
         cause = Cause.HELD if listens_at(address, recorded) else Cause.HELD_ELSEWHERE
         return f"{_name(other)} {cause}: it has just restarted, or one of the two runs on a copy of the data directory"
 
-    def gives_up(self, other: Identity) -> bool:
+    def supersedes(self, other: Identity) -> bool:
         """Return whether this cluster has replaced the peer's cluster in a recovery.
 
         False if the peer runs on the original of a data directory that was copied into this cluster.
@@ -133,7 +133,7 @@ class Gate:
         The address must match too, so that a replaced machine that comes back cannot take its successor's place.
         """
         other = hello.identity
-        if other.blank or other.cell != self.identity.cell or other.raft_id in self.members:
+        if other.unjoined or other.cell != self.identity.cell or other.raft_id in self.members:
             return False
         return any(
             raft_id > other.raft_id and number == other.number and listens_at(hello.address, address)
@@ -152,7 +152,7 @@ class Gate:
         """
         if why := self.why_not_number(other, number):
             return why
-        if not other.blank and other.cell == self.identity.cell and raft_id != other.raft_id <= self.highest_id:
+        if not other.unjoined and other.cell == self.identity.cell and raft_id != other.raft_id <= self.highest_id:
             is_predecessor = other.raft_id < raft_id and other.raft_id not in self.members
             return "" if is_predecessor else why_not_expected(other, raft_id)
         return self._why_not_member(other)
@@ -174,9 +174,9 @@ class Gate:
 
     def _why_not_member(self, other: Identity) -> str:
         own = self.identity
-        if own.blank:
+        if own.unjoined:
             return f"member {own.number} {Cause.NOT_JOINED_YET}"
-        if other.blank:
+        if other.unjoined:
             return f"member {other.number} {Cause.NOT_JOINED_YET}"
         if other.cell != own.cell:
             return self._why_not_of_another_cluster(other)
@@ -204,22 +204,22 @@ class Gate:
         The peer's cluster id shows a replacement. After a recovery by an older version, or two in a row, the recovered
         member's known incarnation shows it instead. A removed member cannot make its former cluster shut down.
         """
-        cells = (
+        clusters = (
             f"member {other.number} belongs to cluster {other.cell.hex()}, member {self.identity.number} to cluster "
         )
-        cells += self.identity.cell.hex()
+        clusters += self.identity.cell.hex()
         was_removed = other.raft_id not in self.members and other.raft_id <= self.highest_id
         is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
         if is_successor(self.identity.cell, of=other.cell):
-            return cells  # here a known incarnation is the original of a recovered copy, not a recovered member
+            return clusters  # here a known incarnation is the original of a recovered copy, not a recovered member
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
-                f"{cells}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
+                f"{clusters}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
                 "cluster with `znoded members add`, and start it again"
             )
-            return cells
+            return clusters
         return (
-            f"{cells}. Check the peer addresses, or move the stray member's data away. Only if that is the data to "
+            f"{clusters}. Check the peer addresses, or move the stray member's data away. Only if that is the data to "
             "keep: stop all, `znoded restore` it, and start the others empty"
         )
 

@@ -111,7 +111,7 @@ class Dialling:
         self._secret = secret
         self._own_versions = hello.versions
 
-    def replied(self, payload: bytes) -> Identity:
+    def receive_reply(self, payload: bytes) -> Identity:
         """Verify the acceptor's reply, set `proof` and `versions`, and return the acceptor's identity.
 
         Raises JuteError, Mistrusted or Refused.
@@ -126,7 +126,7 @@ class Dialling:
         self.proof = _head(_PROOF_KIND) + _proof(secret, b"dialer", transcript)
         return identity
 
-    def judged(self, payload: bytes) -> None:
+    def receive_verdict(self, payload: bytes) -> None:
         """Check the acceptor's final message. Raises Refused if it is a rejection, or JuteError if it is malformed."""
         _raise_refusal(payload)
         _body(payload, _VERDICT_KIND)
@@ -137,23 +137,23 @@ class Accepting:
 
     def __init__(self, identity: Identity, secret: bytes, nonce: bytes, proxy_secret: bytes | None = None) -> None:
         """Prepare the handshake. If `proxy_secret` is given, proxies authenticate with it instead of `secret`."""
-        self._said = _head(_REPLY_KIND) + _encode_identity(identity) + nonce
+        self._reply_body = _head(_REPLY_KIND) + _encode_identity(identity) + nonce
         self._secret = secret
         self._proxy_secret = proxy_secret
         self._own_versions = Versions.of_nonce(nonce)
 
-    def greeted(self, payload: bytes) -> Hello:
+    def receive_hello(self, payload: bytes) -> Hello:
         """Return the decoded, still unverified hello, and set `reply`. Raises JuteError, Mistrusted or Refused."""
         _raise_refusal(payload)
         hello = Hello.decode(payload)
         if hello.purpose is Purpose.PROXY and self._proxy_secret is not None:
             self._secret = self._proxy_secret
         self._secret = _common_form(self._secret, self._own_versions, hello.versions)
-        self._transcript = _transcript(payload, self._said)
-        self.reply = self._said + _proof(self._secret, b"acceptor", self._transcript)
+        self._transcript = _transcript(payload, self._reply_body)
+        self.reply = self._reply_body + _proof(self._secret, b"acceptor", self._transcript)
         return hello
 
-    def proven(self, payload: bytes) -> None:
+    def receive_proof(self, payload: bytes) -> None:
         """Verify the dialler's proof of the shared secret. Raises JuteError, Mistrusted or Refused."""
         _raise_refusal(payload)
         reader = _body(payload, _PROOF_KIND)

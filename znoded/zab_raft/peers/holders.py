@@ -16,7 +16,7 @@ SILENT_S = 2.5
 class Connection(Protocol):
     closing: bool
     #: When bytes last arrived.
-    heard_s: float
+    last_received_s: float
 
     def close(self) -> None: ...
 
@@ -30,22 +30,26 @@ class Holders:
 
     def is_rival(self, raft_id: int, process: bytes) -> bool:
         """Return whether a different process holds this raft id and has sent data recently."""
-        return any(self._seconds() - each.heard_s < SILENT_S for each in self._of_others(raft_id, process))
+        return any(
+            self._seconds() - each.last_received_s < SILENT_S for each in self._rival_connections(raft_id, process)
+        )
 
-    def answers(self, raft_id: int) -> bool:
+    def is_alive(self, raft_id: int) -> bool:
         """Return whether any process with this raft id has sent data recently on an open connection."""
         since_s = self._seconds() - SILENT_S
         held = self._connections.items()
-        return any(its_id == raft_id and not each.closing and each.heard_s > since_s for each, (its_id, _) in held)
+        return any(
+            its_id == raft_id and not each.closing and each.last_received_s > since_s for each, (its_id, _) in held
+        )
 
     def add(self, raft_id: int, process: bytes, connection: Connection) -> None:
         """Register a connection to or from a member, and close the connections of other processes with its raft id."""
-        for each in self._of_others(raft_id, process):
+        for each in self._rival_connections(raft_id, process):
             each.close()
         self._connections = {each: holder for each, holder in self._connections.items() if not each.closing}
         self._connections[connection] = raft_id, process
 
-    def _of_others(self, raft_id: int, process: bytes) -> list[Connection]:
+    def _rival_connections(self, raft_id: int, process: bytes) -> list[Connection]:
         return [
             each
             for each, (its_id, its_process) in self._connections.items()

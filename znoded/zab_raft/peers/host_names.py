@@ -80,17 +80,17 @@ class LastKnownResolver:
         answered: Deferred[None] = Deferred(name.waiting.remove)
         name.waiting.append(answered)
         answered.addTimeout(KNOWN_TIMEOUT_S if name.addresses else UNKNOWN_TIMEOUT_S, self._reactor)
-        answered.addBoth(lambda _result: _answer(resolutionReceiver, name.addresses))
+        answered.addBoth(lambda _result: _deliver(resolutionReceiver, name.addresses))
         now_s = self._reactor.seconds()
         if len(name.lookups_s) < MAX_LOOKUPS and all(now_s - each >= UNKNOWN_TIMEOUT_S for each in name.lookups_s):
             name.lookups_s.append(now_s)
             lookup = _Addresses()
-            lookup.found.addCallback(_found, name, now_s)
+            lookup.found.addCallback(_lookup_done, name, now_s)
             self._resolver.resolveHostName(lookup, hostName, *options, **named)
         return resolution
 
 
-def _found(addresses: list[Any], name: _Name, began_s: float) -> None:
+def _lookup_done(addresses: list[Any], name: _Name, began_s: float) -> None:
     name.lookups_s.remove(began_s)
     name.addresses = addresses or name.addresses
     waiting = name.waiting[:]
@@ -99,7 +99,7 @@ def _found(addresses: list[Any], name: _Name, began_s: float) -> None:
         answered.callback(None)
 
 
-def _answer(receiver: IResolutionReceiver, addresses: list[Any]) -> None:
+def _deliver(receiver: IResolutionReceiver, addresses: list[Any]) -> None:
     for address in addresses:
         receiver.addressResolved(address)
     receiver.resolutionComplete()

@@ -57,7 +57,7 @@ class Identity:
     incarnation: bytes
 
     @property
-    def blank(self) -> bool:
+    def unjoined(self) -> bool:
         return self.cell == NO_CLUSTER
 
 

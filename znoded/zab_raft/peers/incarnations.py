@@ -20,12 +20,12 @@ _HEAD = f"znoded peers\nformat {FORMAT}\n"
 class Incarnations:
     """A durable map of raft id -> incarnation (data directory id). An entry stays until its id leaves the cluster."""
 
-    def __init__(self, directory: str, files: Files | None = None, *, is_blank: bool = False) -> None:
+    def __init__(self, directory: str, files: Files | None = None, *, unjoined: bool = False) -> None:
         """Load the map from `directory`, or start empty if not in a cluster. Raises DirectoryError if it is corrupt."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._known: dict[int, bytes] = {}
-        if not is_blank:
+        if not unjoined:
             with suppress(FileNotFoundError), open(self._path, "rb") as file:
                 self._known = _decode(file.read(), self._path)
 

@@ -18,7 +18,7 @@ from znoded.jute.primitives import JuteError
 from znoded.zab_raft.peers.snapshot_wire import decode_chunk
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, FIRST_MAP_BYTES, CheckpointSource
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.increment import give_way
+from znoded.zab_raft.storage.increment import yield_gil
 from znoded.zab_raft.storage.lmdb_engines import open_environment
 from znoded.zab_raft.storage.table_digests import DigestDiffers, verify_tables
 
@@ -67,7 +67,7 @@ class IncomingState:
         chunks = []
         for payload in payloads:
             chunks.append(decode_chunk(payload))
-            give_way()
+            yield_gil()
         last_table, last_items = chunks[-1]
         while True:
             try:
@@ -80,7 +80,7 @@ class IncomingState:
                 with self._environment.begin(write=True) as transaction:
                     for table, items in filled:
                         _append(transaction, table, items)
-                        give_way()
+                        yield_gil()
                     transaction.put(_TABLE_KEY, last_table, db=progress)
                     transaction.put(_KEY_KEY, last_items[-1][0] if last_items else b"", db=progress)
                 return
@@ -92,7 +92,7 @@ class IncomingState:
 
         Raises JuteError, and discards the snapshot, if it is corrupt or has the wrong index or term.
         """
-        if fault := self._fault():
+        if fault := self._verify():
             self._discard()
             raise JuteError(f"the snapshot of index {self._index} {fault}")
         with self._environment.begin(write=True) as transaction:  # not earlier: verification may be interrupted
@@ -105,7 +105,7 @@ class IncomingState:
         self._environment.close()
         self._tables.clear()
 
-    def _fault(self) -> str:
+    def _verify(self) -> str:
         """Verify the snapshot's index, term and table digests. Return an error text, or "" if all are correct.
 
         Chunk checksums cover only the network, not the sender's disk, and older senders verify nothing.

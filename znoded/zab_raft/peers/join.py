@@ -14,15 +14,15 @@ from znoded.common.backoff import Backoff
 from znoded.jute.frames import frame
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.bootstrap import (
-    ANSWER_BYTES_LIMIT,
-    Answer,
+    RESPONSE_BYTES_LIMIT,
+    Bootstrap,
     Decision,
     Denied,
-    Found,
+    Response,
     Table,
     Wait,
     decide,
-    decode_answer,
+    decode_response,
 )
 from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
@@ -43,7 +43,7 @@ LEARNERS_S = 30.0
 log = Logger()
 
 
-class Entering:
+class Joiner:
     """Polls the other members until this member can bootstrap or join, and fires `decided` with that decision.
 
     `on_met()` is called once if an empty member finds a cluster that does not admit it yet. A one-member cluster
@@ -59,9 +59,9 @@ class Entering:
         self._addresses: dict[int, str] = {}
         self._has_met_cluster = False
         self._random = random
-        self._answers: dict[int, Answer] = {}
+        self._responses: dict[int, Response] = {}
         self._incarnations: dict[int, bytes] = {}
-        self._asking: dict[int, Deferred[Any]] = {}
+        self._pending: dict[int, Deferred[Any]] = {}
         self._connections: list[Dialled] = []
         self._call: DelayedCall | None = None
         #: Why the member is still waiting, as of the last round.
@@ -71,7 +71,7 @@ class Entering:
         self.may_take_over = False
         self._round = Backoff(ROUND_S, MAX_ROUND_S)
         self._learners_due_s: float | None = None
-        self._told: set[tuple[int, str]] = set()
+        self._logged: set[tuple[int, str]] = set()
 
     def start(self) -> None:
         """Start polling the other members. A sole voter first waits for `LISTEN_S`."""
@@ -81,15 +81,15 @@ class Entering:
             self._begin_round()
 
     def _begin_round(self) -> None:
-        self._answers.clear()
+        self._responses.clear()
         self._incarnations = {self._number: self._dialler.gate.identity.incarnation}
         self._call = self._dialler.reactor.callLater(self._round.delay, self._end_round)
         self._addresses = {**self._dialler.gate.callers, **self.table.addresses}  # the config may omit members
         others = {number: where for number, where in self._addresses.items() if number != self._number}
         for number, address in others.items():
-            self._asking[number] = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)
-        for number, asking in list(self._asking.items()):
-            asking.addCallback(partial(self._ask, number)).addErrback(partial(self._failed, number))
+            self._pending[number] = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)
+        for number, pending in list(self._pending.items()):
+            pending.addCallback(partial(self._send_request, number)).addErrback(partial(self._failed, number))
         if not others:
             self._end_round()
 
@@ -98,46 +98,48 @@ class Entering:
         if self._call is not None and self._call.active():
             self._call.cancel()
         self._call = None
-        asking, self._asking = list(self._asking.values()), {}
-        for each in asking:
+        pending, self._pending = list(self._pending.values()), {}
+        for each in pending:
             each.cancel()
         for connection in self._connections:
             connection.close()
         self._connections.clear()
 
-    def _ask(self, number: int, connection: Dialled) -> None:
+    def _send_request(self, number: int, connection: Dialled) -> None:
         self._connections.append(connection)
-        if not connection.other.blank and connection.other.cell == self.table.given_up:
-            self._tell(number, "it is still in the cluster that was given up")
-            self._over(number)
+        if not connection.other.unjoined and connection.other.cell == self.table.given_up:
+            self._log_failure(number, "it is still in the cluster that was given up")
+            self._member_done(number)
             return
-        connection.open(ANSWER_BYTES_LIMIT, ANSWER_BYTES_LIMIT, partial(self._answered, number, connection))
+        connection.open(
+            RESPONSE_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, partial(self._response_received, number, connection)
+        )
         connection.on_ended = partial(self._ended, number)
-        connection.send(frame(self.table.question))
+        connection.send(frame(self.table.request))
 
-    def _answered(self, number: int, connection: Dialled, payload: bytes) -> None:
-        answer = self._answers[number] = decode_answer(payload)
-        is_unused = isinstance(answer, Denied) and Cause.of(answer.reason) is Cause.UNUSED
-        if not connection.other.blank and not is_unused:
+    def _response_received(self, number: int, connection: Dialled, payload: bytes) -> None:
+        response = self._responses[number] = decode_response(payload)
+        is_unused = isinstance(response, Denied) and Cause.of(response.reason) is Cause.UNUSED
+        if not connection.other.unjoined and not is_unused:
             self._has_met_cluster = True
         self._incarnations[number] = connection.other.incarnation
         connection.close()
-        self._over(number)
+        self._member_done(number)
 
     def _ended(self, number: int, by_other: bool) -> None:
         if by_other:
-            self._tell(number, "it closed the connection")
-        self._over(number)
+            self._log_failure(number, "it closed the connection")
+        self._member_done(number)
 
     def _failed(self, number: int, failure: Failure) -> None:
         if not failure.check(Refused):  # a rejection is already logged
-            self._tell(number, failure.getErrorMessage())
-        self._over(number)
+            self._log_failure(number, failure.getErrorMessage())
+        self._member_done(number)
 
-    def _tell(self, number: int, why: str) -> None:
+    def _log_failure(self, number: int, why: str) -> None:
         """Log why a polled member did not respond, once per member and reason."""
-        if number in self._asking and (number, why) not in self._told:
-            self._told.add((number, why))
+        if number in self._pending and (number, why) not in self._logged:
+            self._logged.add((number, why))
             log.info(
                 "no answer from member {number} at {address}: {why}; retrying",
                 number=number,
@@ -145,8 +147,8 @@ class Entering:
                 why=why,
             )
 
-    def _over(self, number: int) -> None:
-        if self._asking.pop(number, None) is not None and not self._asking:
+    def _member_done(self, number: int) -> None:
+        if self._pending.pop(number, None) is not None and not self._pending:
             self._end_round()
 
     def _wait_for_learners(self) -> Wait | None:
@@ -159,25 +161,25 @@ class Entering:
         return Wait(f"learner {missing[0]} did not answer and may have data; going on without it in {LEARNERS_S:g} s")
 
     def _end_round(self) -> None:
-        for number in self._asking:
-            self._tell(number, "timed out")
-        if self._asking:
+        for number in self._pending:
+            self._log_failure(number, "timed out")
+        if self._pending:
             self._round.next()
         self.stop()
-        self.table = self.table.after_round(self._incarnations, self._answers.values())
+        self.table = self.table.after_round(self._incarnations, self._responses.values())
         callers = self._dialler.gate.callers
         has_met = (self._has_met_cluster or bool(callers)) and not (self.table.was_member or self.table.has_data)
         if has_met:
             self.table = self.table._replace(was_member=True)
-        decision = decide(self._number, self.table, self._answers, callers)
-        if isinstance(decision, Found):
+        decision = decide(self._number, self.table, self._responses, callers)
+        if isinstance(decision, Bootstrap):
             decision = self._wait_for_learners() or decision._replace(incarnations=self._incarnations)
         if not isinstance(decision, Wait):
             self.decided.callback(decision)
             return
         if has_met:
             self._on_met()
-        causes = {Cause.of(each.reason) for each in self._answers.values() if isinstance(each, Denied)}
+        causes = {Cause.of(each.reason) for each in self._responses.values() if isinstance(each, Denied)}
         self.may_take_over = not (self.table.has_data or self.table.has_old_files or Cause.STILL_ANSWERS in causes)
         if decision.why != self.why:
             self.why = decision.why

@@ -32,7 +32,7 @@ from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.levels import Versions
-from znoded.zab_raft.peers.liveness import Requests, silence_s
+from znoded.zab_raft.peers.liveness import RequestTimeout, silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
 #: Reports that may be buffered until the next frame. Not session reports, which wake the leader for the next read.
@@ -50,9 +50,9 @@ RECEIPT_S = 0.1
 #: The check interval. Timeouts count checks, not seconds, so that a local stall is not blamed on the network.
 CHECK_S = 0.2
 #: The number of checks between keep-alives: empty frames on both connections, so that silence means a dead link.
-CHECKS_PER_FILLER = 5
+CHECKS_PER_KEEP_ALIVE = 5
 
-_FILLER = frame(b"")
+_KEEP_ALIVE = frame(b"")
 _RECEIPT = Struct(">Q")
 _KIND_AT, _CODE_AT = 4, 5
 _RAFT, _APPEND_CODE = FrameKind.RAFT.value, 1
@@ -78,21 +78,21 @@ class Receipts:
 
     def __init__(self, reactor: Reactor, connection: PeerConnection, election_s: float) -> None:
         self._connection = connection
-        self._arrived_bytes = self._told_bytes = 0
+        self._arrived_bytes = self._reported_bytes = 0
         self._is_pausing = False
-        self._timer = Periodic(reactor, self._tell)
+        self._timer = Periodic(reactor, self._send_receipt)
         self._timer.start(RECEIPT_S if election_s >= 1 else RECEIPT_S / 2, now=False)
 
     def arrived(self, size_bytes: int) -> None:
         self._arrived_bytes += size_bytes
         if not self._is_pausing:
-            self._tell()
+            self._send_receipt()
 
-    def _tell(self) -> None:
-        self._is_pausing = self._arrived_bytes > self._told_bytes
+    def _send_receipt(self) -> None:
+        self._is_pausing = self._arrived_bytes > self._reported_bytes
         if self._is_pausing:
-            self._told_bytes = self._arrived_bytes
-            self._connection.send(frame(_RECEIPT.pack(self._told_bytes)))
+            self._reported_bytes = self._arrived_bytes
+            self._connection.send(frame(_RECEIPT.pack(self._reported_bytes)))
         elif self._connection.closing:
             self._timer.stop()
 
@@ -104,16 +104,16 @@ class Overtaking:
     handshake may get through where entries do not. So after a stuck connection, overtaking stays off for twice as long.
     """
 
-    def __init__(self, patience_s: float) -> None:
-        self._patience_checks = max(2, ceil(patience_s / CHECK_S))
-        self._dead_checks = ceil(silence_s(patience_s) / CHECK_S)
+    def __init__(self, timeout_s: float) -> None:
+        self._stuck_checks = max(2, ceil(timeout_s / CHECK_S))
+        self._dead_checks = ceil(silence_s(timeout_s) / CHECK_S)
         self._idle_checks = self._probation_checks = 0
         self.is_allowed = True
         self.sent_bytes = self.arrived_bytes = 0
 
     @property
     def is_stuck(self) -> bool:
-        return self._idle_checks >= self._patience_checks
+        return self._idle_checks >= self._stuck_checks
 
     @property
     def is_dead(self) -> bool:
@@ -121,7 +121,7 @@ class Overtaking:
 
     def reconnected(self) -> None:
         if not self.is_allowed:
-            self._probation_checks = 2 * self._patience_checks
+            self._probation_checks = 2 * self._stuck_checks
         self._idle_checks = self.sent_bytes = self.arrived_bytes = 0
 
     def arrived(self, total_bytes: int) -> None:
@@ -142,7 +142,7 @@ class Lanes:
         reactor: Reactor,
         entries: Dialled,
         overtaking: Overtaking,
-        requests: Requests,
+        requests: RequestTimeout,
         on_loss: Callable[[int], None],
     ) -> None:
         """Take over the entries connection. `on_loss(percent)` is called at every check that finds packet loss."""
@@ -163,7 +163,7 @@ class Lanes:
         #: Buffered reports, which are sent with the next control frame or in the next reactor iteration.
         self._reports = b""
         self._checks = 0
-        self._timer = Periodic(reactor, self._check, rests=True)
+        self._timer = Periodic(reactor, self._check, fixed_delay=True)
         self._add(entries)
 
     @property
@@ -219,14 +219,14 @@ class Lanes:
             self.close()
         return not self.closing
 
-    def answered(self) -> None:
+    def response_received(self) -> None:
         """Reset the request timeout, because the member responded to a heartbeat, read or vote request."""
         self._requests.clear()
 
     def push(self) -> None:
         """Send keep-alives and flush both connections now, for when the reactor is too busy to run its timers."""
         self._send_reports()
-        self._send_fillers()
+        self._send_keep_alives()
         for connection in self._connections:
             connection.push()
 
@@ -238,7 +238,7 @@ class Lanes:
 
     def _add(self, connection: Dialled) -> None:
         self._connections.append(connection)
-        connection.open(QUEUE_BYTES_LIMIT, RECEIPT_BYTES_LIMIT, self._receipt)
+        connection.open(QUEUE_BYTES_LIMIT, RECEIPT_BYTES_LIMIT, self._receipt_received)
         connection.on_ended = lambda by_other: self._ended(by_other, connection.why_ended)
 
     def _send_entries(self, encoded: bytes) -> bool:
@@ -276,7 +276,7 @@ class Lanes:
             self._held_bytes -= len(encoded)
             self._send_control(self._control, encoded)
 
-    def _receipt(self, payload: bytes) -> None:
+    def _receipt_received(self, payload: bytes) -> None:
         if len(payload) < _RECEIPT.size:
             raise JuteError(f"a receipt of {len(payload)} bytes")
         self._overtaking.arrived(*_RECEIPT.unpack_from(payload))
@@ -295,13 +295,13 @@ class Lanes:
             self._release()
         if self._is_unanswered or (self._control and self._overtaking.is_dead):
             self.close()
-        elif self._checks % CHECKS_PER_FILLER == 0:
-            self._send_fillers()
+        elif self._checks % CHECKS_PER_KEEP_ALIVE == 0:
+            self._send_keep_alives()
 
-    def _send_fillers(self) -> None:
+    def _send_keep_alives(self) -> None:
         if self._control:
-            self._send_entries(_FILLER)
-            self._control.send(_FILLER)
+            self._send_entries(_KEEP_ALIVE)
+            self._control.send(_KEEP_ALIVE)
 
     def _ended(self, by_other: bool, why: str) -> None:
         on_ended, self.on_ended = self.on_ended, lambda by_other, why: None
@@ -312,13 +312,13 @@ class Lanes:
 class LaneDialler:
     """Opens the entries and control connections to one member on each reconnect. `timeout_s` is for `Overtaking`."""
 
-    def __init__(self, dialler: Dialler, raft_id: int, number: int, patience_s: float, log: RateLimitedLog) -> None:
+    def __init__(self, dialler: Dialler, raft_id: int, number: int, timeout_s: float, log: RateLimitedLog) -> None:
         self.reactor = dialler.reactor
         self._dialler = dialler
         self._raft_id = raft_id
         self._number = number
-        self._overtaking = Overtaking(patience_s)
-        self._requests = Requests(patience_s)
+        self._overtaking = Overtaking(timeout_s)
+        self._requests = RequestTimeout(timeout_s)
         self._log = log
         self._quiet_until_s = 0.0
 

@@ -76,7 +76,9 @@ class Levels:
         """This process' random id, as a peer decodes it from the handshake."""
         return Versions.of_nonce(self.in_nonce(bytes(_IN_NONCE.size))).process
 
-    def keep_in(self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]) -> None:
+    def use_storage(
+        self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]
+    ) -> None:
         """Initialize the required level from `stored`, and persist later increases through `store(level)`.
 
         `store` may raise OSError. `on_outdated(error)` is called if the cluster requires an unsupported level.

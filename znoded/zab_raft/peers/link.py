@@ -64,7 +64,7 @@ class Link:
         self._pause: DelayedCall | None = None
         self._opened_s = 0.0
         self._stopped = False
-        self._found_blank = False
+        self._peer_unjoined = False
         self._reported_unreachable: set[str] = set()
 
     @property
@@ -86,7 +86,7 @@ class Link:
         """A description of the connection's problem, or of why there is no connection; "" if none is known."""
         if self._connection is not None:
             return self._connection.fault
-        return "it runs without this cluster's data, and waits to join" if self._found_blank else ""
+        return "it runs without this cluster's data, and waits to join" if self._peer_unjoined else ""
 
     @property
     def has_severe_loss(self) -> bool:
@@ -107,7 +107,7 @@ class Link:
         self._dialling = self._dialler.dial(self.dialled)
         self._dialling.addCallbacks(self._opened, self._failed)
 
-    def hurry(self, announced: str = "") -> None:
+    def retry_now(self, announced: str = "") -> None:
         """Skip the reconnect backoff, as the member is known to be up. Try its `announced` address first, if any."""
         self._announced = announced
         if not self.connected:
@@ -121,10 +121,10 @@ class Link:
         """Send an encoded frame. Return False if the link is disconnected or its queue is full."""
         return self._connection is not None and self._connection.send(frame)
 
-    def answered(self) -> None:
+    def response_received(self) -> None:
         """Reset the request timeout, because the member responded to a heartbeat, read or vote request."""
         if self._connection is not None:
-            self._connection.answered()
+            self._connection.response_received()
 
     def push(self) -> None:
         """Flush buffered frames to the socket now, without waiting for the reactor."""
@@ -154,7 +154,7 @@ class Link:
     def _opened(self, connection: Lanes) -> None:
         self._dialling = None
         connection.on_ended = self._lost
-        self._connection, self._found_blank = connection, False
+        self._connection, self._peer_unjoined = connection, False
         self._opened_s = self._dialler.reactor.seconds()
         self._reported_unreachable.clear()
         self._next_address = ""
@@ -165,7 +165,7 @@ class Link:
         self._dialling = None
         if self._stopped:
             return
-        self._found_blank = isinstance(failure.value, Refused) and failure.value.cause is Cause.NOT_JOINED_YET
+        self._peer_unjoined = isinstance(failure.value, Refused) and failure.value.cause is Cause.NOT_JOINED_YET
         if self.dialled not in self._reported_unreachable and not failure.check(Refused):
             self._reported_unreachable.add(self.dialled)
             self._log.info(

@@ -44,7 +44,7 @@ class SilenceWatch:
         self._on_silent = on_silent
         self._seen_bytes = connection.received_bytes
         self._silent_checks = 0
-        self._timer = Periodic(reactor, self._check, rests=True)
+        self._timer = Periodic(reactor, self._check, fixed_delay=True)
         self._timer.start(CHECK_S, now=False)
 
     def _check(self) -> None:
@@ -58,7 +58,7 @@ class SilenceWatch:
             self._on_silent(f"nothing has arrived on it for {self._timeout_s:g} s")
 
 
-class Requests:
+class RequestTimeout:
     """Detects that a member has stopped responding to heartbeats, votes and reads. Its state survives reconnects.
 
     Below `Level.HEALING`, responses are the only proof that control frames arrive. A response may just be queued behind

@@ -18,7 +18,7 @@ from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Purpose
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
 
-QUESTION = b"own line?"
+OWN_LINE_REQUEST = b"own line?"
 PAUSE_S = 0.2
 WAITS_FOR_LINE = "own host is a wildcard or loopback: waiting for another member whose file names this one"
 
@@ -37,42 +37,44 @@ class OwnLineQuery:
 
     def __init__(self, dialler: Dialler, configured: Mapping[int, Listing]) -> None:
         self._step: Deferred[Any] = Deferred()
-        self.answered: Deferred[str] = Deferred(lambda _: self._step.cancel())
+        self.result: Deferred[str] = Deferred(lambda _: self._step.cancel())
         self._dialler = dialler
         own = dialler.gate.identity.number
         self._others = [(number, each.address) for number, each in configured.items() if number != own]
-        self._asked = 0
+        self._attempts = 0
 
     def start(self) -> None:
         """Request this member's server line from the next peer, round-robin."""
         if not self._others:
-            self.answered.callback("")
+            self.result.callback("")
             return
-        if self._asked == len(self._others):
+        if self._attempts == len(self._others):
             log.info(WAITS_FOR_LINE)
-        number, address = self._others[self._asked % len(self._others)]
-        self._asked += 1
+        number, address = self._others[self._attempts % len(self._others)]
+        self._attempts += 1
         self._step = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)
-        self._step.addCallback(_ask)
+        self._step.addCallback(_request_line)
         self._step.addBoth(self._ended)
 
     def _ended(self, result: object) -> None:
         """Handle the end of one attempt: schedule delivery of a string result, or else a retry with the next peer."""
-        self._step = deferLater(self._dialler.reactor, 0 if isinstance(result, str) else PAUSE_S, self._go_on, result)
+        self._step = deferLater(
+            self._dialler.reactor, 0 if isinstance(result, str) else PAUSE_S, self._finish_or_retry, result
+        )
         self._step.addErrback(lambda failure: failure.trap(CancelledError))
 
-    def _go_on(self, result: object) -> None:
-        if self.answered.called:
+    def _finish_or_retry(self, result: object) -> None:
+        if self.result.called:
             return
         if isinstance(result, str):
-            self.answered.callback(result)
+            self.result.callback(result)
         else:
             self.start()
 
 
-def _ask(connection: Dialled) -> Deferred[str | None]:
-    if connection.other.blank and connection.versions.supported >= Level.ONE_ENGINE:
-        answer = connection.ask(QUESTION, HANDSHAKE_BYTES_LIMIT)
-        return answer.addCallback(lambda line: line.decode(errors="replace") or None)
+def _request_line(connection: Dialled) -> Deferred[str | None]:
+    if connection.other.unjoined and connection.versions.supported >= Level.ONE_ENGINE:
+        response = connection.request(OWN_LINE_REQUEST, HANDSHAKE_BYTES_LIMIT)
+        return response.addCallback(lambda line: line.decode(errors="replace") or None)
     connection.close()
-    return succeed(None if connection.other.blank else "")
+    return succeed(None if connection.other.unjoined else "")

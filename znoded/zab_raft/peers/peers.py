@@ -28,19 +28,19 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import InstallSnapshot, Message
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.bootstrap import (
-    ANSWER_BYTES_LIMIT,
     DIGEST_BYTES_LIMIT,
-    Answer,
-    Blank,
+    RESPONSE_BYTES_LIMIT,
+    Bootstrap,
     Decision,
     Denied,
-    Found,
+    Empty,
     Join,
+    Response,
     Seeded,
     SeedMark,
     Table,
     Welcome,
-    encode_answer,
+    encode_response,
     seed_in,
 )
 from znoded.zab_raft.peers.dialler import Connect, Dialled, Dialler, connector
@@ -49,16 +49,16 @@ from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.peers.join import Entering
+from znoded.zab_raft.peers.join import Joiner
 from znoded.zab_raft.peers.lanes import LaneDialler, Receipts, has_two_lanes
 from znoded.zab_raft.peers.link import Link
 from znoded.zab_raft.peers.liveness import RESPONSES, SilenceWatch
-from znoded.zab_raft.peers.own_line import QUESTION, WAITS_FOR_LINE, Listing, OwnLineQuery
+from znoded.zab_raft.peers.own_line import OWN_LINE_REQUEST, WAITS_FOR_LINE, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.placement import Placement
-from znoded.zab_raft.peers.proxies import ProxyDoor
+from znoded.zab_raft.peers.proxies import ProxyAccess
 from znoded.zab_raft.peers.refusal_log import RefusalLog
-from znoded.zab_raft.peers.snapshot_receive import SnapshotReceiver, SnapshotTaker
+from znoded.zab_raft.peers.snapshot_receive import SnapshotHandler, SnapshotReceiver
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream, StreamEvents
 from znoded.zab_raft.peers.wire import (
     FRAME_BYTES_LIMIT,
@@ -73,7 +73,7 @@ from znoded.zab_raft.peers.wire import (
 
 log = Logger()
 
-ANSWERS_BYTES_LIMIT = 1024
+SEND_QUEUE_BYTES = 1024
 #: The rate limit for log lines about the link to one member.
 LOG_LINES_PER_MINUTE = 10
 #: The maximum number of links to members that have dialled this one, but are not in its membership yet.
@@ -88,7 +88,7 @@ HOW_TO_ADD = (
     + INSTEAD_OF_DEAD
 )
 #: Requests an unjoined member's server lines. The response starts with these bytes, except from versions before 0.8.
-FILE_QUESTION = b"server lines?"
+FILE_REQUEST = b"server lines?"
 
 
 class Tls(NamedTuple):
@@ -103,7 +103,7 @@ class Tls(NamedTuple):
     verify_incoming_hosts: bool = True
 
 
-class PeerHandler(SnapshotTaker, StreamEvents, Protocol):
+class PeerHandler(SnapshotHandler, StreamEvents, Protocol):
     """The replica's callbacks for network events. They run on the reactor, never from within a call to `Peers`."""
 
     def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
@@ -160,7 +160,7 @@ class Peers:
         random_bytes: Callable[[int], bytes] = os.urandom,
         connect: Connect | None = None,
         configured: Mapping[int, Listing] | None = None,
-        proxy_door: ProxyDoor | None = None,
+        proxy_access: ProxyAccess | None = None,
     ) -> None:
         """Set up the peer network without listening yet. Raises DirectoryError if the file `peers` is corrupt.
 
@@ -181,7 +181,7 @@ class Peers:
         self._snapshot_bytes_per_second = snapshot_bytes_per_second
         self._incoming_path = os.path.join(directory, "incoming")
         self._refusals = RefusalLog(reactor.seconds)
-        self.incarnations = Incarnations(directory, is_blank=identity.blank)
+        self.incarnations = Incarnations(directory, unjoined=identity.unjoined)
         addresses = {number: listing.address for number, listing in self._configured.items()}
         self.placement = Placement(address, addresses)
         self._probe: Deferred[Dialled] | None = None
@@ -196,9 +196,9 @@ class Peers:
             incarnations=self.incarnations,
             holders=Holders(reactor.seconds),
             pinning=pinning,
-            proxy_door=proxy_door,
-            on_abandoned=lambda reason: reactor.callLater(0, self._tell, handler.abandoned, reason),
-            on_refused=lambda cause: reactor.callLater(0, self._tell, handler.refused, cause),
+            proxy_access=proxy_access,
+            on_abandoned=lambda reason: reactor.callLater(0, self._notify, handler.abandoned, reason),
+            on_refused=lambda cause: reactor.callLater(0, self._notify, handler.refused, cause),
         )
         self.levels = self._gate.levels
         self.levels.on_raised = self._level_raised
@@ -212,7 +212,7 @@ class Peers:
         self._incoming: dict[int, Incoming] = {}
         self._incoming_control: dict[int, Incoming] = {}
         self._absent: set[int] = set()
-        self._entering: Entering | None = None
+        self._joiner: Joiner | None = None
         self._streams: dict[int, SnapshotStream] = {}
         self._receivers: dict[Incoming, SnapshotReceiver] = {}
         self._sending_pool = ThreadPool(0, SENDING_THREADS, "snapshots out")
@@ -228,7 +228,7 @@ class Peers:
         """The reason that this member cannot bootstrap or join a cluster yet; empty until peers have been polled."""
         if self._own_line is not None and not self._own_line.called:
             return WAITS_FOR_LINE
-        return self._entering.why if self._entering else ""
+        return self._joiner.why if self._joiner else ""
 
     def start(self) -> Deferred[None]:
         """Start the snapshot threads and listen on the peer port. Fails with CannotListenError."""
@@ -249,8 +249,8 @@ class Peers:
             self._own_line.cancel()
         if self._probe is not None:
             self._probe.cancel()
-        if self._entering is not None:
-            self._entering.decided.cancel()
+        if self._joiner is not None:
+            self._joiner.decided.cancel()
         for link in self._links.values():
             link.stop()
         self._links.clear()
@@ -263,21 +263,21 @@ class Peers:
         closed = maybeDeferred(port.stopListening) if port else maybeDeferred(lambda: None)
         return closed.addCallback(self._stop_pools)
 
-    def ask_own_line(self) -> Deferred[str]:
+    def fetch_own_line(self) -> Deferred[str]:
         """Fetch this member's `server.N` line from a peer's configuration; "" if a cluster already exists."""
         query = OwnLineQuery(self._dialler, self._configured)
-        self._own_line = query.answered
+        self._own_line = query.result
         query.start()
-        return query.answered
+        return query.result
 
     def enter_cluster(self, table: Table, on_met: Callable[[], None] = lambda: None) -> Deferred[Decision]:
         """Poll the other members until this member can bootstrap or join a cluster. Fires with `Bootstrap` or `Join`.
 
         The Deferred can be cancelled, and `stop` cancels it. For `on_met`, see `Joiner`.
         """
-        self._entering = Entering(self._dialler, table, self._random, on_met)
-        self._entering.start()
-        return self._entering.decided.addCallback(self._entered)
+        self._joiner = Joiner(self._dialler, table, self._random, on_met)
+        self._joiner.start()
+        return self._joiner.decided.addCallback(self._set_initial_level)
 
     def adopt(self, identity: Identity) -> None:
         """Switch to the identity that this member has durably stored after bootstrapping or joining a cluster."""
@@ -342,15 +342,15 @@ class Peers:
         """Return whether there is a connection to or from the member."""
         return self.connected(raft_id) or raft_id in self._incoming
 
-    def hears(self, raft_id: int) -> bool:
+    def is_alive(self, raft_id: int) -> bool:
         """Return whether the member has sent data recently. An open connection alone may be to a dead machine."""
-        return self._gate.holders.answers(raft_id)
+        return self._gate.holders.is_alive(raft_id)
 
     def identify(self, raft_id: int) -> Deferred[Identity]:
         """Dial a member's address, and fire with the verified identity of the process there. Fails if unreachable."""
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)
 
-    def ask_file(self, number: int, address: str) -> Deferred[tuple[Identity, str]]:
+    def fetch_server_lines(self, number: int, address: str) -> Deferred[tuple[Identity, str]]:
         """Fetch the identity and the configured `server.N` lines of the process at `address`.
 
         The lines are empty unless that process has no data and may replace member `number`.
@@ -433,8 +433,8 @@ class Peers:
 
     def accepted(self, connection: Incoming, hello: Hello) -> None:
         """Take over an incoming connection after its handshake, and dispatch it by its purpose."""
-        if hello.purpose is Purpose.PROXY and self._gate.proxy_door:
-            self._gate.proxy_door.proxies.accepted(connection)
+        if hello.purpose is Purpose.PROXY and self._gate.proxy_access:
+            self._gate.proxy_access.proxies.accepted(connection)
             return
         self._connections.add(connection)
         if hello.purpose is not Purpose.ENTER:
@@ -446,12 +446,14 @@ class Peers:
         elif hello.purpose is Purpose.SNAPSHOT:
             self._accept_snapshot(connection)
         else:
-            connection.open(ANSWER_BYTES_LIMIT, DIGEST_BYTES_LIMIT, partial(self._answer, connection, hello.identity))
+            connection.open(
+                RESPONSE_BYTES_LIMIT, DIGEST_BYTES_LIMIT, partial(self._handle_request, connection, hello.identity)
+            )
 
     def gone(self, connection: Incoming, by_other: bool) -> None:
         """Clean up after an accepted incoming connection has closed."""
-        if connection.hello.purpose is Purpose.PROXY and self._gate.proxy_door:
-            self._gate.proxy_door.proxies.gone(connection)
+        if connection.hello.purpose is Purpose.PROXY and self._gate.proxy_access:
+            self._gate.proxy_access.proxies.gone(connection)
             return
         self._connections.discard(connection)
         if receiver := self._receivers.pop(connection, None):
@@ -489,32 +491,32 @@ class Peers:
         if not self._stopped:
             self._handler.snapshot_finished(raft_id, delivered)
 
-    def _tell(self, event: Callable[[Any], None], argument: object) -> None:
+    def _notify(self, event: Callable[[Any], None], argument: object) -> None:
         if not self._stopped:
             event(argument)
 
-    def _probed(self, answer: Dialled | Failure, address: str) -> None:
+    def _probed(self, response: Dialled | Failure, address: str) -> None:
         """Handle the result of dialling this member's own address, and notify the handler if another process is there.
 
         A higher raft id there also means that this process is a copy: the original has been replaced since.
         """
         self._probe = None
-        if isinstance(answer, Failure):
+        if isinstance(response, Failure):
             self.placement.probed(found_itself=False)
             return
-        own, other = self.identity, _identity_at(answer)
-        found_itself = answer.versions.process == self.levels.own_process
+        own, other = self.identity, _identity_at(response)
+        found_itself = response.versions.process == self.levels.own_process
         if not found_itself and other.cell == own.cell and other.raft_id >= own.raft_id:
-            self._tell(self._handler.original_answers, address)
+            self._notify(self._handler.original_answers, address)
         else:
             self.placement.probed(found_itself)
 
-    def _entered(self, decision: Decision) -> Decision:
+    def _set_initial_level(self, decision: Decision) -> Decision:
         """Set the required feature level after a bootstrap or join decision, and return the decision.
 
         A new cluster starts at the highest level that all its initial members allow.
         """
-        if isinstance(decision, Found):
+        if isinstance(decision, Bootstrap):
             self.levels.require(min([self.levels.allowed, *self.levels.reported.values()]))
         elif isinstance(decision, Join) and decision.welcome.bindings:
             self.levels.require(Level.SAFETY)
@@ -548,16 +550,16 @@ class Peers:
         if has_two_lanes(self.levels.supported, hello.versions):
             connection.on_bytes = Receipts(self._reactor, connection, self._election_s).arrived
         self._absent.discard(raft_id)
-        connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
+        connection.open(SEND_QUEUE_BYTES, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
         self.placement.called(hello.identity.number, _announced(connection))
         if raft_id not in self._gate.members:
             self._add_newcomer(raft_id, hello.identity.number, _announced(connection))
         if link := self._links.get(raft_id):
-            link.hurry(_announced(connection))
+            link.retry_now(_announced(connection))
 
     def _accept_control(self, connection: Incoming, raft_id: int) -> None:
         self._close_control(raft_id)
-        connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
+        connection.open(SEND_QUEUE_BYTES, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
         if raft_id in self._incoming:
             self._incoming_control[raft_id] = connection
             for lane in self._incoming[raft_id], connection:
@@ -593,7 +595,7 @@ class Peers:
             if isinstance(message, InstallSnapshot):
                 raise JuteError("a snapshot came without its state")
             if type(message) in RESPONSES and (link := self._links.get(raft_id)):
-                link.answered()
+                link.response_received()
         elif isinstance(record, Required):
             connection = self._incoming[raft_id]
             hello = connection.hello
@@ -603,37 +605,37 @@ class Peers:
             return
         self._handler.received(raft_id, kind, record)
 
-    def _answer(self, connection: Incoming, other: Identity, question: bytes) -> None:
+    def _handle_request(self, connection: Incoming, other: Identity, request: bytes) -> None:
         """Respond to a join request, or to a request for configured server lines."""
-        if question == QUESTION:
+        if request == OWN_LINE_REQUEST:
             listing = self._configured.get(other.number)
             connection.send(frame(listing.line.encode() if listing else b""))
             return
-        if question == FILE_QUESTION:
-            may_take_over = self.identity.blank and self._entering is not None and self._entering.may_take_over
+        if request == FILE_REQUEST:
+            may_take_over = self.identity.unjoined and self._joiner is not None and self._joiner.may_take_over
             lines = "\n".join(each.line for each in self._configured.values()) if may_take_over else ""
-            connection.send(frame(FILE_QUESTION + lines.encode()))
+            connection.send(frame(FILE_REQUEST + lines.encode()))
             return
-        if self._entering:
-            self._entering.table = self._entering.table.after_question(other.number, question)
-        answer = self._answer_to(connection, other, seed_in(question))
+        if self._joiner:
+            self._joiner.table = self._joiner.table.after_request(other.number, request)
+        response = self._join_response(connection, other, seed_in(request))
         # A negative zxid marks an unused seed.
-        needed = Level.SAFETY if isinstance(answer, Seeded) and answer.zxid < 0 else self.levels.supported
-        if isinstance(answer, Seeded) and connection.hello.versions.supported < needed:
-            answer = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
-        if isinstance(answer, Blank | Seeded) and connection.hello.versions.supported < Level.HEALING:
-            answer = answer._replace(voters=b"")
-        if isinstance(answer, Denied):
-            self._refusals.add(connection.host, f"member {other.number} at {connection.where}", answer.reason)
-        connection.send(frame(encode_answer(answer)))
+        needed = Level.SAFETY if isinstance(response, Seeded) and response.zxid < 0 else self.levels.supported
+        if isinstance(response, Seeded) and connection.hello.versions.supported < needed:
+            response = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
+        if isinstance(response, Empty | Seeded) and connection.hello.versions.supported < Level.HEALING:
+            response = response._replace(voters=b"")
+        if isinstance(response, Denied):
+            self._refusals.add(connection.host, f"member {other.number} at {connection.where}", response.reason)
+        connection.send(frame(encode_response(response)))
 
     def _why_not_pinned(self, connection: Incoming) -> str:
         gate = self._gate
         return gate.pinning.why_not(gate.identity, connection.hello.identity, connection.transport, incoming=True)
 
-    def _answer_to(self, connection: Incoming, other: Identity, seed: SeedMark | None) -> Answer:
-        if self._gate.identity.blank:
-            return self._entering.table.answer if self._entering else Blank(b"")
+    def _join_response(self, connection: Incoming, other: Identity, seed: SeedMark | None) -> Response:
+        if self._gate.identity.unjoined:
+            return self._joiner.table.response if self._joiner else Empty(b"")
         is_listed = any(number == other.number for number, _ in self._gate.members.values())
         if is_listed and (why := self._why_not_pinned(connection)):  # the peer may have been added since its handshake
             return Denied(NO_RAFT_ID, why)
@@ -667,7 +669,7 @@ class Peers:
         self._links[raft_id] = link
         link.start()
         if connection := self._incoming.get(raft_id):
-            link.hurry(_announced(connection))
+            link.retry_now(_announced(connection))
 
     def _drop_link(self, raft_id: int) -> None:
         if link := self._links.pop(raft_id, None):
@@ -694,8 +696,8 @@ def _identity_at(connection: Dialled) -> Identity:
 
 
 def _file_at(connection: Dialled) -> Deferred[tuple[Identity, str]]:
-    answer = connection.ask(FILE_QUESTION, ANSWER_BYTES_LIMIT)
-    return answer.addCallback(lambda it: (connection.other, it.partition(FILE_QUESTION)[2].decode(errors="replace")))
+    response = connection.request(FILE_REQUEST, RESPONSE_BYTES_LIMIT)
+    return response.addCallback(lambda it: (connection.other, it.partition(FILE_REQUEST)[2].decode(errors="replace")))
 
 
 def _announced(connection: Incoming) -> str:

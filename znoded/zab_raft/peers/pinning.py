@@ -48,7 +48,7 @@ class Pinning:
 
     def warn_if_off(self, own: Identity) -> None:
         """Log a warning if host checks are off by default because znoded 0.1 created the cluster."""
-        if self._verify is None and not own.blank and not is_pinned(own.cell):
+        if self._verify is None and not own.unjoined and not is_pinned(own.cell):
             log.warn(
                 "this cluster was created by znoded 0.1, so any certificate of the CA can act as any member; give each "
                 "member a certificate for its peer host and set {setting} = true",
@@ -62,16 +62,20 @@ class Pinning:
         """
         if self._verify is False or (incoming and not self._incoming):
             return ""
-        shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
-        if shown is None:
+        peer_cert = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
+        if peer_cert is None:
             return ""
-        why = self._mismatch(shown, own.number, other.number)
-        if why and self._verify is None and self._is_shared(shown, transport.getHandle().get_certificate(), own.number):
+        why = self._mismatch(peer_cert, own.number, other.number)
+        if (
+            why
+            and self._verify is None
+            and self._is_shared(peer_cert, transport.getHandle().get_certificate(), own.number)
+        ):
             self._warn("the members share a certificate that names no peer host, so each can act as any other")
             return ""
         # An unjoined member uses the default of the cluster that it is about to join.
-        cell = other if own.blank else own
-        if not why or self._verify or cell.blank or is_pinned(cell.cell):
+        cell = other if own.unjoined else own
+        if not why or self._verify or cell.unjoined or is_pinned(cell.cell):
             return why
         self._warn(why)
         return ""
@@ -82,23 +86,25 @@ class Pinning:
         A proxy sees all data, so its certificate must name one of `hosts` or a member's host. If the operator has
         listed `hosts`, the check applies even when host checks of members are off.
         """
-        shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
-        if shown is None:
+        peer_cert = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
+        if peer_cert is None:
             return "the proxy showed no certificate, and proxy.hosts requires one" if hosts else ""
-        pins = (own.blank or is_pinned(own.cell)) if self._verify is None else self._verify
+        pins = (own.unjoined or is_pinned(own.cell)) if self._verify is None else self._verify
         if not hosts and not (pins and self._incoming):
             return ""
         numbers = {*self._membership, *self._configured}
-        names = _names_if_not_for(shown, [*hosts, *(host for number in numbers for host in self._hosts(number))])
-        if not names or self._is_shared(shown, transport.getHandle().get_certificate(), own.number):
+        names = _names_if_not_for(peer_cert, [*hosts, *(host for number in numbers for host in self._hosts(number))])
+        if not names or self._is_shared(peer_cert, transport.getHandle().get_certificate(), own.number):
             return ""
         return f"the certificate of the proxy is for {names}; list one of its names in proxy.hosts"
 
     def why_not_upstream(self, host: str, transport: Any) -> str:
         """Return the reason for a proxy to reject the certificate of its upstream at `host`, or "" to accept it."""
-        shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
-        names = "" if shown is None or self._verify is False else _names_if_not_for(shown, [host])
-        if not names or (self._verify is None and self._is_shared(shown, transport.getHandle().get_certificate(), 0)):
+        peer_cert = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
+        names = "" if peer_cert is None or self._verify is False else _names_if_not_for(peer_cert, [host])
+        if not names or (
+            self._verify is None and self._is_shared(peer_cert, transport.getHandle().get_certificate(), 0)
+        ):
             return ""
         return f"its certificate is for {names}, not for {host} ({SETTING})"
 
@@ -107,10 +113,10 @@ class Pinning:
             self._warned.add(why)
             log.warn("accepted, but refused once {setting} = true: {why}", setting=SETTING, why=why)
 
-    def _is_shared(self, shown: Any, own: Any, own_number: int) -> bool:
+    def _is_shared(self, peer_cert: Any, own: Any, own_number: int) -> bool:
         """Return whether the peer and this member use one cluster-wide certificate, not tied to this member's host."""
         try:
-            theirs, ours = shown.to_cryptography(), own.to_cryptography()
+            theirs, ours = peer_cert.to_cryptography(), own.to_cryptography()
             is_same = (theirs.issuer, theirs.subject, host_names(theirs)) == (
                 ours.issuer,
                 ours.subject,
@@ -124,23 +130,23 @@ class Pinning:
         addresses = (self._membership.get(number), self._configured.get(number))
         return list(dict.fromkeys(host_of(address) for address in addresses if address))
 
-    def _mismatch(self, shown: Any, own_number: int, number: int) -> str:
+    def _mismatch(self, peer_cert: Any, own_number: int, number: int) -> str:
         hosts = self._hosts(number)
         if not hosts:
             return (
                 f"member {own_number} knows no host of member {number} to check its certificate against; if this "
                 f"lasts, list member {number} in the configuration file of member {own_number}"
             )
-        names = _names_if_not_for(shown, hosts)
+        names = _names_if_not_for(peer_cert, hosts)
         if names in ("", MALFORMED):
             return names and f"the certificate of member {number} is malformed"
         return f"the certificate of member {number} is for {names}, not for its host {' or '.join(hosts)} ({SETTING})"
 
 
-def _names_if_not_for(shown: Any, hosts: Collection[str]) -> str:
+def _names_if_not_for(peer_cert: Any, hosts: Collection[str]) -> str:
     """Return "" if the certificate matches one of `hosts`, and otherwise its host names for an error message."""
     try:
-        certificate = shown.to_cryptography()
+        certificate = peer_cert.to_cryptography()
         if any(names_host(certificate, host) for host in hosts):
             return ""
         return printable(", ".join(host_names(certificate))[:SHOWN_NAMES_CHARACTERS]) or "no host"

@@ -21,7 +21,7 @@ class Proxies(Protocol):
         """Called when a proxy's connection has closed."""
 
 
-class ProxyDoor(NamedTuple):
+class ProxyAccess(NamedTuple):
     """The settings for accepting proxies: their connection handler, shared secret and allowed certificate hosts.
 
     Where host names are checked, a proxy's certificate must name one of `hosts` or a member's host.

@@ -26,7 +26,7 @@ from znoded.zab_raft.peers.snapshot_wire import (
     part_of,
 )
 
-ANSWERS_BYTES_LIMIT = 1 << 20
+SEND_QUEUE_BYTES = 1 << 20
 #: The limit for unwritten chunks. It must hold the sender's `WINDOW_BYTES` plus one chunk of `CHUNK_BYTES_LIMIT`.
 WAITING_BYTES_LIMIT = 64 << 20
 #: The interval between progress reports to the sender, while there is progress. Far below the sender's `GIVE_UP_S`.
@@ -39,7 +39,7 @@ class _Stopped(Exception):
     """Raised in the writer thread to abort work for a closed connection, which frees the thread for the next one."""
 
 
-class SnapshotTaker(Protocol):
+class SnapshotHandler(Protocol):
     """The callbacks of a `PeerHandler` for incoming snapshots."""
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
@@ -62,7 +62,7 @@ class SnapshotReceiver:
         connection: Incoming,
         raft_id: int,
         path: str,
-        handler: SnapshotTaker,
+        handler: SnapshotHandler,
     ) -> None:
         self._reactor = reactor
         self._pool = pool
@@ -78,8 +78,8 @@ class SnapshotReceiver:
         self._advanced = False
         self._working = False
         self._at_end = False
-        self._over = False
-        connection.open(ANSWERS_BYTES_LIMIT, CHUNK_BYTES_LIMIT, self._received)
+        self._stopped = False
+        connection.open(SEND_QUEUE_BYTES, CHUNK_BYTES_LIMIT, self._received)
         connection.on_bytes = self._bytes_arrived
         self._timer = reactor.callLater(REPORT_S, self._report)
 
@@ -87,8 +87,8 @@ class SnapshotReceiver:
         """Abort the transfer and close the connection. Stored chunks are kept, so that the next attempt can resume."""
         if self._timer.active():
             self._timer.cancel()
-        if not self._over:
-            self._over = True
+        if not self._stopped:
+            self._stopped = True
             self._waiting.clear()
             self._connection.close()
             self._pool.callInThread(self._close)
@@ -98,12 +98,12 @@ class SnapshotReceiver:
 
     def _stepped(self) -> None:
         """Record progress in the writer thread. Raises `_Stopped` if the transfer was aborted."""
-        if self._over:
+        if self._stopped:
             raise _Stopped
         self._advanced = True
 
     def _report(self) -> None:
-        if self._over:
+        if self._stopped:
             return
         self._timer = self._reactor.callLater(REPORT_S, self._report)
         if self._advanced and self._message is not None:
@@ -133,7 +133,7 @@ class SnapshotReceiver:
         self._message = message
         if not self._handler.wants_snapshot(message):
             self._connection.send(encode_part(Part.REFUSED, b"it is not wanted"))
-            self._over = True
+            self._stopped = True
             self._connection.close_when_sent()
             return
         snapshot = message.snapshot
@@ -148,7 +148,7 @@ class SnapshotReceiver:
 
     def _write(self) -> None:
         """Write all queued chunks in one transaction, unless a write is running. At the end, finish the snapshot."""
-        if self._working or self._over:
+        if self._working or self._stopped:
             return
         if self._waiting:
             payloads, self._waiting, self._waiting_bytes = self._waiting, [], 0
@@ -165,7 +165,7 @@ class SnapshotReceiver:
 
     def _finished(self) -> None:
         assert self._message is not None
-        self._over = True
+        self._stopped = True
         self._connection.send(encode_part(Part.DONE))
         self._handler.snapshot_arrived(self._message, self._path)
 
@@ -176,12 +176,12 @@ class SnapshotReceiver:
 
     def _done(self, then: Callable[[], None]) -> None:
         self._working = False
-        if not self._over:
+        if not self._stopped:
             then()
 
     def _failed(self, failure: Failure) -> None:
         self._working = False
-        if self._over:
+        if self._stopped:
             return
         if failure.check(JuteError):
             self._connection.refuse(failure.getErrorMessage())

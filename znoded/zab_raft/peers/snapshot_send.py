@@ -30,7 +30,7 @@ from znoded.zab_raft.peers.snapshot_wire import (
     encode_part,
     part_of,
 )
-from znoded.zab_raft.storage.increment import give_way
+from znoded.zab_raft.storage.increment import yield_gil
 
 #: The approximate size of a chunk.
 CHUNK_BYTES = 256 << 10
@@ -39,7 +39,7 @@ WINDOW_CHUNKS = 16
 #: Sending pauses at this many bytes in flight. This plus the largest chunk must fit into the queues of both ends.
 WINDOW_BYTES = 16 << 20
 SLICE_ITEMS = 128
-ANSWER_BYTES_LIMIT = 4096
+RESPONSE_BYTES_LIMIT = 4096
 QUEUE_BYTES_LIMIT = 64 << 20
 #: A transfer is aborted after this long without progress.
 GIVE_UP_S = 20.0
@@ -61,7 +61,7 @@ class SnapshotSource(Protocol):
     def tables(self) -> list[bytes]:
         """Return the names of all stored tables."""
 
-    def items(self, table: bytes, after: bytes, count: int, bytes_most: int) -> list[tuple[bytes, bytes]]:
+    def items(self, table: bytes, after: bytes, count: int, max_bytes: int) -> list[tuple[bytes, bytes]]:
         """Return up to `count` (key, value) pairs of a table in key order, starting after the key `after`.
 
         Stops early once the pairs total `max_bytes`.
@@ -121,7 +121,7 @@ class ChunkReader:
             items += slice_
             size_bytes += sum([len(key) + len(value) for key, value in slice_])
             key = slice_[-1][0]
-            give_way()
+            yield_gil()
         return items
 
 
@@ -162,7 +162,7 @@ class SnapshotStream:
         self._sent_chunks = 0
         self._unstored_sizes_bytes: deque[int] = deque()  # of the chunks sent and not stored yet, oldest first
         self._next_send_s = 0.0
-        self._over = False
+        self._stopped = False
         self._stored_bytes = 0
         self._fruitless_connections = 0
         self._progressed_s = reactor.seconds()
@@ -176,9 +176,9 @@ class SnapshotStream:
 
     def stop(self) -> None:
         """Abort the transfer without calling `snapshot_finished`."""
-        if self._over:
+        if self._stopped:
             return
-        self._over = True
+        self._stopped = True
         for call in (self._pause, self._deadline):
             if call is not None and call.active():
                 call.cancel()
@@ -193,11 +193,11 @@ class SnapshotStream:
         self._dialling = None
         self._connection = connection
         self._seek, self._read_all = None, True  # read nothing until the receiver reports its position
-        connection.open(QUEUE_BYTES_LIMIT, ANSWER_BYTES_LIMIT, self._answered)
+        connection.open(QUEUE_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, self._response_received)
         connection.on_ended = lambda by_other: self._lost()
         connection.send(encode_header(self._message))
 
-    def _answered(self, payload: bytes) -> None:
+    def _response_received(self, payload: bytes) -> None:
         part = part_of(payload)
         if part is Part.POSITION and self._stored_bytes and decode_position(payload) == (b"", b""):
             self._finish(False)  # the receiver discarded everything, perhaps as corrupt: retry with a newer checkpoint
@@ -236,7 +236,7 @@ class SnapshotStream:
 
     def _pump(self) -> None:
         """Start reading the next chunk to send, if the flow control window and the rate limit allow it."""
-        if self._connection is None or self._over or self._reading or self._read_all:
+        if self._connection is None or self._stopped or self._reading or self._read_all:
             return
         if len(self._unstored_sizes_bytes) >= WINDOW_CHUNKS or sum(self._unstored_sizes_bytes) >= WINDOW_BYTES:
             return
@@ -249,7 +249,7 @@ class SnapshotStream:
         self._reading = True
         seek, self._seek = self._seek, None
         reading = deferToThreadPool(self._reactor, self._pool, self._read, seek)
-        reading.addCallbacks(self._was_read, self._read_failed)
+        reading.addCallbacks(self._send_chunk, self._read_failed)
 
     def _read(self, seek: tuple[bytes, bytes] | None) -> bytes | None:
         if self._reader is None:
@@ -258,9 +258,9 @@ class SnapshotStream:
             self._reader.seek(*seek)
         return self._reader.next()
 
-    def _was_read(self, chunk: bytes | None) -> None:
+    def _send_chunk(self, chunk: bytes | None) -> None:
         self._reading = False
-        if self._over:
+        if self._stopped:
             self._source.close()
             return
         if self._connection is None or self._read_all or self._seek is not None:
@@ -279,7 +279,7 @@ class SnapshotStream:
 
     def _read_failed(self, failure: Failure) -> None:
         self._reading = False
-        if self._over:
+        if self._stopped:
             self._source.close()
             return
         text = "cannot read the checkpoint for the snapshot to raft id {raft_id}: {error}"
@@ -292,12 +292,12 @@ class SnapshotStream:
     def _lost(self) -> None:
         self._connection = None
         self._fruitless_connections += 1
-        if not self._over:
+        if not self._stopped:
             self._try_again()
 
     def _try_again(self, failure: Failure | None = None) -> None:
         self._dialling = None
-        if self._over:
+        if self._stopped:
             return
         if self._pause is not None and self._pause.active():
             self._pause.cancel()

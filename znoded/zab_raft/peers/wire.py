@@ -148,7 +148,7 @@ _CONFIGURATION = Struct(">?Q")
 #: The size of a Raft frame's prefix: the frame kind and the message code.
 _CODE_BYTES = 2
 _APPEND_END = _CODE_BYTES + _APPEND.size
-_ENTRY_LEAST_BYTES = 13
+_MIN_ENTRY_BYTES = 13
 #: An alias for the hot path: looking up an enum member costs as much as several calls.
 RAFT = FrameKind.RAFT
 _KINDS = list(EntryKind)
@@ -189,8 +189,8 @@ def _decode_append(payload: bytes) -> AppendRequest:
     sender, to, term, previous_index, previous_term, commit, count = _APPEND.unpack_from(payload, _CODE_BYTES)
     if not count and not rest_bytes:  # only announces the commit index
         return AppendRequest(sender, to, term, previous_index, previous_term, (), commit)
-    if count * _ENTRY_LEAST_BYTES > rest_bytes:  # check the count before allocating
-        raise JuteError(f"{count} entries need at least {count * _ENTRY_LEAST_BYTES} bytes, {rest_bytes} are left")
+    if count * _MIN_ENTRY_BYTES > rest_bytes:  # check the count before allocating
+        raise JuteError(f"{count} entries need at least {count * _MIN_ENTRY_BYTES} bytes, {rest_bytes} are left")
     columns = columns_layout(count)
     heads = columns.unpack_from(payload, _APPEND_END)
     try:
@@ -285,10 +285,10 @@ def _slices(payload: bytes, start: int, lengths: Sequence[int]) -> list[bytes]:
     return list(map(stream.read, lengths))
 
 
-def _check_count(reader: Reader, count: int, least_item_bytes: int) -> None:
+def _check_count(reader: Reader, count: int, min_item_bytes: int) -> None:
     """Raise JuteError if `count` items cannot fit into the remaining bytes. Call this before allocating them."""
-    if count * least_item_bytes > reader.remaining:
-        raise JuteError(f"{count} items need at least {count * least_item_bytes} bytes, {reader.remaining} are left")
+    if count * min_item_bytes > reader.remaining:
+        raise JuteError(f"{count} items need at least {count * min_item_bytes} bytes, {reader.remaining} are left")
 
 
 @lru_cache(16)

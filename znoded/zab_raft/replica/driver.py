@@ -24,28 +24,28 @@ class Driver:
         self.reactor = reactor
         self.call_soon = call_soon_of(reactor)
         self._on_failed = on_failed
-        self._take_turn: Callable[[], None] = lambda: None
-        self._turn_is_due = False
+        self._iterate: Callable[[], None] = lambda: None
+        self._is_scheduled = False
 
-    def start(self, take_turn: Callable[[], None]) -> None:
+    def start(self, iterate: Callable[[], None]) -> None:
         """Set the function that runs one loop iteration. Until then, iterations do nothing."""
-        self._take_turn = take_turn
+        self._iterate = iterate
 
-    def turn(self) -> None:
+    def run_once(self) -> None:
         """Run one loop iteration now. A scheduled one stays marked as due, or wake-ups would pile up."""
         if not self.failed:
-            self.guarded(self._take_turn)
+            self.guarded(self._iterate)
             self.waiters.poke()
 
     def wake(self) -> None:
         """Schedule one loop iteration, which handles everything that arrives until it runs."""
-        if not self._turn_is_due:
-            self._turn_is_due = True
-            self.call_soon(self._woken)
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self.call_soon(self._run_scheduled)
 
-    def _woken(self) -> None:
-        self._turn_is_due = False
-        self.turn()
+    def _run_scheduled(self) -> None:
+        self._is_scheduled = False
+        self.run_once()
 
     def halt(self) -> None:
         """Stop the loop without an error, once an orderly stop has closed the log. A last checkpoint follows."""

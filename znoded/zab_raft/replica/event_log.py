@@ -44,29 +44,29 @@ class EventLog:
         """Record that the leader closed its connection, as the cause for the next "lost the leader" line."""
         self._is_disconnected = True
 
-    def look(self, node: Node) -> None:
+    def log_changes(self, node: Node) -> None:
         """Log any change of leader, term or role since the last call."""
         if self._standalone:
             return
         leader, term, role = node.leader, node.term, node.role
         if (leader, term) != (self._leader, self._term):
             if self._leader == node.id:
-                self._stepped_down(node)
+                self._log_step_down(node)
             elif self._leader != NOBODY:
-                self._lost_leader(node)
+                self._log_leader_lost(node)
             if leader != NOBODY:
-                self._found_leader(node)
+                self._log_leader_elected(node)
         if (role, term) != (self._role, self._term) and role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
-            self._campaigns(term + (role is Role.PRE_CANDIDATE))
+            self._log_campaign(term + (role is Role.PRE_CANDIDATE))
         self._leader, self._term, self._role = leader, term, role
         self._is_disconnected = False
         transferee = node.raft.leadership.transferee if node.raft.leadership else NOBODY
         self._transfer_to = None if transferee == NOBODY else self._number_of(transferee)
 
-    def _stepped_down(self, node: Node) -> None:
+    def _log_step_down(self, node: Node) -> None:
         self._leaderless_since_s = self._seconds()
         write = self._elections.info
-        if node.id not in node.configuration.deciders:
+        if node.id not in node.configuration.all_voters:
             cause = "this member is no longer a voter"
         elif node.term == self._term:
             cause, write = "quorum lost (network partition, or a majority is down)", self._elections.warn
@@ -76,10 +76,10 @@ class EventLog:
             cause, write = f"another member started term {node.term}", self._elections.warn
         write("stepped down as leader of term {term}: {cause}", event="stepped_down", term=self._term, cause=cause)
 
-    def _lost_leader(self, node: Node) -> None:
+    def _log_leader_lost(self, node: Node) -> None:
         self._leaderless_since_s = self._seconds()
         write = self._elections.info
-        if self._leader not in node.configuration.deciders:
+        if self._leader not in node.configuration.all_voters:
             cause = "it is no longer a voter"
         elif self._is_disconnected:
             cause, write = "it closed its connection (stopped or crashed)", self._elections.warn
@@ -92,7 +92,7 @@ class EventLog:
         text = "lost the leader of term {term}, member {leader}: {cause}"
         write(text, event="leader_lost", term=self._term, leader=self._leader_number, cause=cause)
 
-    def _found_leader(self, node: Node) -> None:
+    def _log_leader_elected(self, node: Node) -> None:
         self._leader_number, self._campaign = self._number_of(node.leader), None
         self._elections.info(
             "member {leader} was elected leader in term {term}; no leader for {leaderless_ms} ms before",
@@ -102,7 +102,7 @@ class EventLog:
             leaderless_ms=self._leaderless_ms,
         )
 
-    def _campaigns(self, term: int) -> None:
+    def _log_campaign(self, term: int) -> None:
         now_s = self._seconds()
         if self._campaign is None or self._campaign[0] != term or now_s - self._campaign[1] >= REPEAT_S:
             self._campaign = term, now_s

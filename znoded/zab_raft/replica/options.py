@@ -32,7 +32,7 @@ LOG_BACKLOG_BYTES = 32 << 20
 WAITING_BYTES = 256 << 20
 
 
-def founding_table(membership: Membership) -> Table:
+def bootstrap_table(membership: Membership) -> Table:
     """Return the summary of the configured members that empty members compare before they bootstrap a cluster."""
     return Table(
         digest=sha256(membership.encode()).digest(),
@@ -98,9 +98,9 @@ class ReplicaOptions:
         for named in parse_members(line):
             own = members[self.storage.member]
             members[own.number] = replace(own, peer=named.peer, client=named.client)
-        membership = Membership.founding(members.values())
+        membership = Membership.initial(members.values())
         return replace(
-            self, membership=membership, table=founding_table(membership)._replace(migrates=self.table.migrates)
+            self, membership=membership, table=bootstrap_table(membership)._replace(migrates=self.table.migrates)
         )
 
     @property

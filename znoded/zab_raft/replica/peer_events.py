@@ -27,83 +27,83 @@ class PeerEvents:
         self.running: RunningReplica | None = None
 
     def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
-        to = self.running
-        if to is None or self._driver.failed:
+        running = self.running
+        if running is None or self._driver.failed:
             return
-        node = to.node
+        node = running.node
         if kind is RAFT:
-            if type(record) is AppendRequest and record.term == node.term and to.backpressure.refuses_entries:
+            if type(record) is AppendRequest and record.term == node.term and running.backpressure.refuses_entries:
                 return  # drop it; the leader retries with each heartbeat
             self._driver.guarded(node.step, record)
         elif kind is FrameKind.LINEAGE and isinstance(record, bytes):
-            to.rollbacks.received(raft_id, record)
+            running.rollbacks.received(raft_id, record)
         elif raft_id in node.raft.conflicts:
             return
         elif isinstance(record, (Forward, Change)):
-            to.proposals.forwarded(node, raft_id, record)
+            running.proposals.forwarded(node, raft_id, record)
         elif isinstance(record, bytes):
             if kind is not FrameKind.TELL:
                 self._bus.deliver(raft_id, kind, record)
             elif node.role is Role.LEADER and len(record) <= 2 and record.startswith(TRANSFER_REQUEST):
-                to.handover.requested(record[1] if len(record) > 1 else None)
+                running.handover.handle_request(record[1] if len(record) > 1 else None)
             elif node.role is Role.LEADER:
                 self._bus.deliver(raft_id, kind, record)
             return  # the Raft core is not involved
         else:
-            self._driver.guarded(to.digests.received, node, raft_id, record)
+            self._driver.guarded(running.digests.received, node, raft_id, record)
         self._driver.wake()
 
     def opened(self, raft_id: int) -> None:
-        if (to := self.running) is None:
+        if (running := self.running) is None:
             return
-        to.rollbacks.opened(raft_id)
-        to.members.forget_file_report(raft_id)
-        to.fitness.reconnected(raft_id)
-        to.snapshots.counts.connected(raft_id)
-        if raft_id == to.node.leader:
-            to.elections.leader_reached()
+        running.rollbacks.opened(raft_id)
+        running.members.forget_file_report(raft_id)
+        running.fitness.reconnected(raft_id)
+        running.snapshots.counts.connected(raft_id)
+        if raft_id == running.node.leader:
+            running.elections.leader_reached()
 
     def closed(self, raft_id: int) -> None:
-        if (to := self.running) and not self._driver.failed:
-            to.fitness.alert()
-            if raft_id == to.node.leader:
-                to.elections.leader_closed()
+        if (running := self.running) and not self._driver.failed:
+            running.fitness.alert()
+            if raft_id == running.node.leader:
+                running.elections.leader_closed()
 
     def unreachable(self, raft_id: int) -> None:
-        if (to := self.running) and not self._driver.failed:
-            to.node.unreachable(raft_id)
-            to.fitness.alert()
+        if (running := self.running) and not self._driver.failed:
+            running.node.unreachable(raft_id)
+            running.fitness.alert()
 
     def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
-        return to.members.welcome(other, seed, address) if (to := self.running) else None
+        return running.members.welcome(other, seed, address) if (running := self.running) else None
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
-        return (to := self.running) is not None and to.snapshots.wants(message)
+        return (running := self.running) is not None and running.snapshots.wants(message)
 
     def snapshot_arrived(self, message: InstallSnapshot, path: str) -> None:
-        if to := self.running:
-            to.snapshots.arrived(message, path)
+        if running := self.running:
+            running.snapshots.arrived(message, path)
 
     def snapshot_progressed(self, raft_id: int) -> None:
-        if to := self.running:
-            to.snapshots.progressed(raft_id)
+        if running := self.running:
+            running.snapshots.progressed(raft_id)
 
     def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
-        if to := self.running:
-            to.snapshots.finished(raft_id, delivered)
+        if running := self.running:
+            running.snapshots.finished(raft_id, delivered)
 
     def refused(self, cause: Cause | None) -> None:
-        if (to := self.running) is None or self._driver.closed:
+        if (running := self.running) is None or self._driver.closed:
             return
         if cause is Cause.ADDED_AGAIN:
             self._driver.fail(Excluded("this member was replaced, or removed from the cluster and added again"))
         elif cause in (None, Cause.HELD, Cause.HELD_ELSEWHERE, Cause.REMOVED):
-            to.rollbacks.refused(cause)
-            to.copy_check.refused(cause)
+            running.rollbacks.refused(cause)
+            running.copy_check.refused(cause)
 
     def original_answers(self, address: str) -> None:
-        if to := self.running:
-            to.copy_check.original_answers(address)
+        if running := self.running:
+            running.copy_check.original_answers(address)
 
     def abandoned(self, reason: str) -> None:
         """Fail the replica because its cluster was abandoned: any further write it acknowledged would be lost."""

@@ -131,14 +131,14 @@ class Replica:
         return self._startup.peers.placement
 
     @property
-    def has_entered(self) -> bool:
+    def has_joined(self) -> bool:
         """Whether the member has joined its cluster, so that `start` no longer waits for other members."""
         return self._running is not None
 
     @property
     def waits_for_peers(self) -> bool:
         """Whether `start` has opened the directory and the peer port, and is waiting for other members."""
-        return self._is_open and not self.has_entered
+        return self._is_open and not self.has_joined
 
     @property
     def lacks_role(self) -> str:
@@ -197,7 +197,7 @@ class Replica:
             return conflict
         if running is None or not running.meter.is_stalled:
             return self.digests.doubt
-        cause = self.disk_fault or ("" if running.log.has_room else "the disk is full")
+        cause = self.disk_fault or ("" if running.log.has_space else "the disk is full")
         if not cause and running.backpressure.refuses_entries:
             cause = "its checkpoint is too far behind"
         if not cause and (fault := self._startup.peers.fault(running.node.leader)):
@@ -280,13 +280,13 @@ class Replica:
         return self._joined.members.cluster.configuration
 
     @property
-    def founding_membership(self) -> Membership:
+    def initial_membership(self) -> Membership:
         """The members that the cluster began with."""
-        return self._joined.members.cluster.founding_membership
+        return self._joined.members.cluster.initial_membership
 
     def members(self) -> list[MemberStatus]:
         """Return every member's status for the operator. At the leader, this includes replication progress."""
-        return list(map(self._joined.fitness.described, self._joined.members.statuses()))
+        return list(map(self._joined.fitness.with_fitness, self._joined.members.statuses()))
 
     def level_of(self, raft_id: int) -> int:
         """Return the feature level that another member supports; 0 while it is not connected."""
@@ -366,7 +366,7 @@ class Replica:
     def _on_failed(self, error: BaseException) -> None:
         self.writable = False
         if self._running:
-            self._running.elections.withdraw()
+            self._running.elections.cancel_campaigns()
         restart = self._application.restart
         if restart is None or not isinstance(error, REJOINS | FilesChanged):
             self._application.on_fatal(error)  # first: it sets a deadline, and the disk may hang
@@ -468,11 +468,11 @@ class Replica:
         self._reads.add(then, can_wait and not self._startup.peers.has_any_loss())
         self._driver.wake()
 
-    def tell_leader(self, payload: bytes) -> None:
+    def send_to_leader(self, payload: bytes) -> None:
         """Send the leader, if there is one, a report of the sessions that were active at this member."""
         self.bus.send(FrameKind.TELL, payload)
 
-    def tell_members(self, payload: bytes) -> None:
+    def send_to_members(self, payload: bytes) -> None:
         """Send all other members a report of the tenants' usage at this member."""
         self.bus.send(FrameKind.USAGE, payload)
 
@@ -483,9 +483,9 @@ class Replica:
     def transfer_leadership(self, number: int | None) -> None:
         """Ask the leader to hand over to this voter, by default to the best other one. The request may be lost."""
         if self._joined.node.role is Role.LEADER:
-            self._joined.handover.requested(number)
+            self._joined.handover.handle_request(number)
         else:
-            self.tell_leader(TRANSFER_REQUEST + bytes([] if number is None else [number]))
+            self.send_to_leader(TRANSFER_REQUEST + bytes([] if number is None else [number]))
 
     # ---- the bus
 

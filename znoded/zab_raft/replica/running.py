@@ -40,7 +40,7 @@ from znoded.zab_raft.replica.startup.startup import Recovered
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 from znoded.zab_raft.storage.log import Batch
-from znoded.zab_raft.storage.log_thread import tell_room
+from znoded.zab_raft.storage.log_thread import log_disk_space
 
 #: How long `keep_alive` covers for a blocked reactor. After that, heartbeats stop so that the cluster can fail over.
 BUSY_LIMIT_S = 30.0
@@ -83,7 +83,7 @@ class RunningReplica:
         self._reads = reads
         self._on_writable = on_writable
         self._had_synced = False  # at the last tick
-        self._tick_timer = Periodic(reactor, self._tick, rests=True)
+        self._tick_timer = Periodic(reactor, self._tick, fixed_delay=True)
         self._keep_alive_at_s = 0.0  # no heartbeat is missed before then
         timings.syncs = recovered.log.syncs
 
@@ -111,8 +111,8 @@ class RunningReplica:
             events=events,
             timings=timings,
         )
-        stand = partial(elections.replace_leader, node)
-        self.rollbacks = RollbackGuard(node, members, peers, options, stand, application.on_diverged)
+        campaign = partial(elections.replace_leader, node)
+        self.rollbacks = RollbackGuard(node, members, peers, options, campaign, application.on_diverged)
         self.copy_check = CopyCheck(peers, options, on_copy)
         self.handover = Handover(node, driver, members, fitness, events, application.leader.probe)
         self.log = log = LogWriter(recovered, driver, environment.make_log_thread, self)
@@ -138,7 +138,7 @@ class RunningReplica:
             node,
             driver,
             options,
-            is_writable=lambda: log.has_room and not driver.closed,
+            is_writable=lambda: log.has_space and not driver.closed,
             throttle=proposals.throttle,
             checkpointer=checkpointer,
             peers=peers,
@@ -169,23 +169,23 @@ class RunningReplica:
             applier=applier,
             timings=timings,
         )
-        bus.on(FrameKind.REPORT, fitness.reported)
+        bus.on(FrameKind.REPORT, fitness.report_received)
         bus.on(FrameKind.CONFIGURED, members.file_reported)
         bus.on(FrameKind.APPLICANT, members.take_applicant)
 
     def start(self) -> None:
-        self._driver.start(self._loop.turn)
+        self._driver.start(self._loop.run_once)
         self.log.thread.start()
         self.checkpointer.start(self.checkpoints)
         self._log_reads.pool.start()
-        self.members.changed()
+        self.members.configuration_changed()
         if not self._options.standalone:
             self.meter.start()
         self._tick_timer.start(self._options.heartbeat_ms / 1000, now=False)
         self._on_writable(not self._driver.closed)
         if self.node.configuration.voters == {self.node.id}:
             self.node.campaign()  # a sole voter need not wait for an election timeout
-        self._driver.turn()
+        self._driver.run_once()
 
     @property
     def reaches_leader(self) -> bool:
@@ -213,7 +213,7 @@ class RunningReplica:
         """
         own = self.proposals.own
         if self._options.standalone:
-            return self._driver.wait_until(lambda: not own or not self.log.has_room, timeout_s=None)
+            return self._driver.wait_until(lambda: not own or not self.log.has_space, timeout_s=None)
         return self._driver.wait_until(lambda: not own, STOP_TIMEOUT_S)
 
     @inlineCallbacks
@@ -222,7 +222,7 @@ class RunningReplica:
         yield self.drained()
         self.handover.resign()
         yield self._driver.wait_until(lambda: not self.handover.is_handing_over, STOP_TIMEOUT_S)
-        self.elections.withdraw()
+        self.elections.cancel_campaigns()
         self.meter.stop()
         self.backpressure.stop()
         self._tick_timer.stop()
@@ -268,7 +268,7 @@ class RunningReplica:
         if self.is_being_repaired and node.applied_index and not node.raft.is_below_floor:
             self.is_being_repaired = False
             self.checkpointer.in_thread(finish_repair, self._directory)
-        self._driver.turn()
+        self._driver.run_once()
 
     def keep_alive(self) -> None:
         """Send heartbeats if the regular tick is overdue. Called often during long work on the reactor."""
@@ -283,7 +283,7 @@ class RunningReplica:
         if now_s < due_s + grace_s or now_s - due_s > BUSY_LIMIT_S or self._driver.failed:
             return
         self._keep_alive_at_s = now_s + grace_s
-        for message in signs_of_life(self.node):
+        for message in keep_alive_messages(self.node):
             self._peers.send(message.to, FrameKind.RAFT, message)
         self._peers.push()
 
@@ -295,14 +295,14 @@ class RunningReplica:
     def install(self, ready: Ready) -> None:
         self.snapshots.install(ready)
 
-    def room_changed(self, has_room: bool) -> None:
-        self.log.has_room = self.node.applies_ahead = has_room
-        self._on_writable(has_room and not self._driver.closed)
-        tell_room(has_room, self._directory.log_path)
+    def space_changed(self, has_space: bool) -> None:
+        self.log.has_space = self.node.applies_ahead = has_space
+        self._on_writable(has_space and not self._driver.closed)
+        log_disk_space(has_space, self._directory.log_path)
         self._driver.waiters.poke()
 
 
-def signs_of_life(node: Node) -> list[Heartbeat | HeartbeatResponse]:
+def keep_alive_messages(node: Node) -> list[Heartbeat | HeartbeatResponse]:
     """Return keep-alive messages: a leader's heartbeats, or a follower's response, which counts for check-quorum.
 
     They are sent in the middle of a command. Therefore the Raft core is only read here, and the messages carry no

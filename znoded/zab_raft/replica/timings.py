@@ -37,7 +37,7 @@ class Timings:
         self._leader_term = 0
         self._checkpoint_began_s = 0.0
 
-    def took(self, ready: Ready) -> None:
+    def observe_ready(self, ready: Ready) -> None:
         """Record a Ready's appended and committed entries, to measure commit latency."""
         if ready.snapshot:
             self._appended.clear()

@@ -27,12 +27,12 @@ from znoded.zab_raft.errors import CheckpointDamaged, CheckpointFailed
 from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE, UNFINISHED, Files
 from znoded.zab_raft.storage.increment import (
     Changes,
+    Chunk,
     IncrementReader,
     Item,
-    Portion,
-    Portions,
-    give_way,
+    SortedChunks,
     write_increment,
+    yield_gil,
 )
 from znoded.zab_raft.storage.lmdb_engines import DAMAGE_ERRORS, open_environment, table_names
 from znoded.zab_raft.storage.table_digests import (
@@ -43,7 +43,7 @@ from znoded.zab_raft.storage.table_digests import (
     DigestDiffers,
     Position,
     TableDigests,
-    checked,
+    checked_chunks,
     digest_change,
     digest_of,
     verify_tables,
@@ -58,7 +58,7 @@ KEY_BYTES_LIMIT = 500
 TRANSACTION_ITEMS = 4096
 TRANSACTION_BYTES = 1 << 21
 #: A larger increment is split into about this many transactions, so that each delays the log's syncs only briefly.
-SPREAD = 32
+INCREMENT_TRANSACTIONS = 32
 #: The initial size of LMDB's map, which takes only address space. It is doubled whenever it is full.
 FIRST_MAP_BYTES = 1 << 30
 #: The file that LMDB keeps everything in.
@@ -117,7 +117,7 @@ class Checkpoint:
         self._sources: WeakSet[CheckpointSource] = WeakSet()
         self._lock = threading.Lock()
         #: Held by `get`, and briefly while the environment is closed or resized.
-        self._looking = threading.RLock()
+        self._map_lock = threading.RLock()
         self._is_name_durable = False
         try:
             self._open()
@@ -125,7 +125,7 @@ class Checkpoint:
                 self.files.remove(self._increment_path + UNFINISHED)  # left by a crash; the log may need the space
             shutil.rmtree(os.path.join(path, SCRATCH), ignore_errors=True)
             self._sync_name()  # LMDB syncs a new file, but not its directory entry
-            self._take_position()
+            self._load_position()
             self._finish_increment()
         except (lmdb.Error, OSError) as error:
             self._close()
@@ -178,7 +178,7 @@ class Checkpoint:
                 with self._environment.begin(buffers=True) as transaction:
                     stored = self._sealed_digests(transaction)
                     total = sum(stored.get(table, 0) + stored.get(_LONG_KEYS + table, 0) for table in changes)
-                    for table, items, _ in _stored(Portions(changes)):
+                    for table, items, _ in _as_stored(SortedChunks(changes)):
                         total += digest_change(transaction, self._tables.get(table), items)
             except (lmdb.Error, CheckpointDamaged):
                 return None  # the next write hits the same error, and reports it
@@ -190,7 +190,7 @@ class Checkpoint:
         Keys over KEY_BYTES_LIMIT are not found. Nor is any key while the checkpoint is closed, as it is between a
         failed write and the next one.
         """
-        with self._looking:
+        with self._map_lock:
             if self._environment is None or table not in self._tables:
                 return None
             with self._environment.begin(buffers=True) as transaction:
@@ -237,10 +237,10 @@ class Checkpoint:
             try:
                 self._open()
                 with self._environment.begin() as transaction:
-                    figures = [transaction.stat(table) for table in self._tables.values()]
+                    stats = [transaction.stat(table) for table in self._tables.values()]
             except lmdb.Error as error:
                 raise self._failure("cannot be read", error) from error
-        return sum(map(_used_bytes, figures))
+        return sum(map(_used_bytes, stats))
 
     def install(self, path: str) -> None:
         """Replace this checkpoint, atomically and durably, with the one in the directory `path`.
@@ -252,11 +252,11 @@ class Checkpoint:
             try:
                 self._move_in(os.path.join(path, DATA_FILE))
                 self._is_name_durable = False
-                with self._looking:  # so that `get` never finds the environment closed
+                with self._map_lock:  # so that `get` never finds the environment closed
                     self._close()
                     self._open()
                 self._sync_name()
-                self._take_position()
+                self._load_position()
                 self.damage = None
                 if os.path.exists(self._increment_path):
                     self._remove_increment()  # it belonged to the replaced checkpoint
@@ -318,23 +318,25 @@ class Checkpoint:
         if isinstance(error, lmdb.MemoryError):
             raise MemoryError(f"the checkpoint in {self.path} {what}: {error}") from error
         if isinstance(error, _DAMAGE):
-            return self._found_damaged(error)
+            return self._record_damage(error)
         return CheckpointFailed(f"the checkpoint in {self.path} {what}: {error}")
 
-    def _found_damaged(self, how: object) -> CheckpointDamaged:
+    def _record_damage(self, how: object) -> CheckpointDamaged:
         self.damage = CheckpointDamaged(f"{os.path.join(self.path, DATA_FILE)} is damaged, {how}")
         return self.damage
 
     def _write(self, changes: Changes, index: int, term: int) -> None:
         changes = self._store_ahead(changes)
-        parts = Portions(changes)
+        parts = SortedChunks(changes)
         # Startup replays only an increment with a higher index, so one with the same index must be one transaction.
-        groups = iter([list(_stored(parts))]) if 0 < index == self.index else _transactions(_stored(parts))
+        groups = iter([list(_as_stored(parts))]) if 0 < index == self.index else _transactions(_as_stored(parts))
         first, second = next(groups, []), next(groups, [])
         if second or os.path.exists(self._increment_path):
             everything = itertools.chain(first, second, itertools.chain.from_iterable(groups))
             write_increment(self.files, self._increment_path, everything, index, term)
-            self._apply_increment(_transactions(_stored(parts), parts.item_count // SPREAD), index, term)
+            self._apply_increment(
+                _transactions(_as_stored(parts), parts.item_count // INCREMENT_TRANSACTIONS), index, term
+            )
         else:
             self._commit(first, index, term)
 
@@ -344,42 +346,42 @@ class Checkpoint:
         Such items may be most of an increment, and a large atomic update is written twice. If a crash comes before the
         rest is stored, the next increment deletes the items that it does not contain itself.
         """
-        noted = self._noted()
-        deleted: dict[bytes, dict[bytes, bytes | None]] = {table: {} for table, _ in noted}
+        marked = self._written_ahead()
+        deleted: dict[bytes, dict[bytes, bytes | None]] = {table: {} for table, _ in marked}
         ahead: set[tuple[bytes, bytes]] = set()
 
-        def new_items() -> Iterator[Portion]:
+        def new_items() -> Iterator[Chunk]:
             """Yield the new items one by one, reading each value once: the state machine may build it on access."""
             for table in self._loose_tables:
                 for key, value in changes.get(table, {}).items():
                     if value is None:
                         deleted.setdefault(table, {})[key] = None
                     else:
-                        yield Portion(table, [(key, value)], len(key) + len(value))
+                        yield Chunk(table, [(key, value)], len(key) + len(value))
 
         # A failed increment may have been stored anyway: keep its position, and do not list its items in _AHEAD again.
         with self._environment.begin() as transaction:
             position = self._position(transaction)
         for group in _transactions(new_items()):
             keys = [(table, key) for table, items, _ in group for key, _ in items]
-            notes = [(table, key) for table, key in keys if self.get(table, key, slice(0)) is None]
-            self._commit([*group, _notes(notes, b"")], position.index, position.term)
-            noted += notes
+            markers = [(table, key) for table, key in keys if self.get(table, key, slice(0)) is None]
+            self._commit([*group, _ahead_markers(markers, b"")], position.index, position.term)
+            marked += markers
             ahead.update(keys)
-        for table, key in noted:
+        for table, key in marked:
             if (table, key) not in ahead:
                 deleted[table][key] = None
         rest = {table: items for table, items in changes.items() if table not in self._loose_tables}
-        return {**rest, **deleted, _AHEAD: dict(_notes(noted, None).items)}
+        return {**rest, **deleted, _AHEAD: dict(_ahead_markers(marked, None).items)}
 
-    def _noted(self) -> list[tuple[bytes, bytes]]:
+    def _written_ahead(self) -> list[tuple[bytes, bytes]]:
         """Return (table, key) for each item that was written ahead of an update that may never have completed."""
         with self._environment.begin() as transaction:
-            handle = self._existing(transaction, _AHEAD)
-            notes = [] if handle is None else list(transaction.cursor(handle).iternext(values=False))
-        return [(table, key) for table, _, key in (note.partition(_SEPARATOR) for note in notes)]
+            handle = self._existing_table(transaction, _AHEAD)
+            markers = [] if handle is None else list(transaction.cursor(handle).iternext(values=False))
+        return [(table, key) for table, _, key in (marker.partition(_SEPARATOR) for marker in markers)]
 
-    def _apply_increment(self, groups: Iterable[list[Portion]], index: int, term: int) -> None:
+    def _apply_increment(self, groups: Iterable[list[Chunk]], index: int, term: int) -> None:
         """Commit each group of changes, then the new position, and remove the increment file. Safe to repeat."""
         for group in groups:
             self._commit(group, self.index, self.term)
@@ -395,29 +397,29 @@ class Checkpoint:
             return
         increment = IncrementReader(self._increment_path)
         if increment.index > self.index:
-            self._apply_increment(_transactions(increment.portions()), increment.index, increment.term)
+            self._apply_increment(_transactions(increment.chunks()), increment.index, increment.term)
             self.index, self.term = increment.index, increment.term
         else:  # a newer checkpoint was installed since
             self._remove_increment()
         increment.close()
 
-    def _commit(self, group: list[Portion], index: int, term: int) -> None:
+    def _commit(self, group: list[Chunk], index: int, term: int) -> None:
         """Store the changes in `group`, and the checkpoint's log index and term, in one durable transaction."""
         for source in list(self._sources):
             if (
                 source.is_open
                 and (grown_bytes := _file_bytes(self._environment) - source.file_bytes) > READER_GROWTH_BYTES
             ):
-                source.ask_to_release(grown_bytes)
+                source.request_release(grown_bytes)
         while True:
             try:
-                puts = [(portion.table, self._table(portion.table), portion.items) for portion in group]
+                puts = [(chunk.table, self._table(chunk.table), chunk.items) for chunk in group]
                 position_table, digests_table = self._table(POSITION_TABLE), self._table(DIGESTS_TABLE)
                 with self._environment.begin(write=True, buffers=True) as transaction:
                     digests = TableDigests(transaction, digests_table)
                     for name, table, items in puts:
                         if name not in self._loose_tables and name != _AHEAD:
-                            digests.carry_on(name, table, items)
+                            digests.update(name, table, items)
                         _put(transaction, table, items)
                     position = Position(index, term, digests.seal)
                     transaction.put(POSITION_KEY, position.encode(), db=position_table)
@@ -429,62 +431,64 @@ class Checkpoint:
     def _grow(self) -> None:
         """Double LMDB's memory map. That unmaps the old one, so all read views are closed first."""
         self._release_sources()
-        self._end_sources()
-        with self._looking:
+        self._close_sources()
+        with self._map_lock:
             self._environment.set_mapsize(2 * self._environment.info()["map_size"])
 
     def _release_sources(self) -> None:
         for source in list(self._sources):
-            source.ask_to_release(0)
+            source.request_release(0)
 
-    def _end_sources(self) -> None:
+    def _close_sources(self) -> None:
         for source in list(self._sources):
             source.close()
 
     def _read(self, transaction: Any, digests: Mapping[bytes, int], table: bytes) -> Iterable[tuple[bytes, bytes]]:
-        long = (_unhashed(value) for _, value in self._checked(transaction, digests, _LONG_KEYS + table))
-        return itertools.chain(self._checked(transaction, digests, table), long)
+        long = (_restore_long_key(value) for _, value in self._checked_items(transaction, digests, _LONG_KEYS + table))
+        return itertools.chain(self._checked_items(transaction, digests, table), long)
 
-    def _checked(self, transaction: Any, digests: Mapping[bytes, int], table: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def _checked_items(
+        self, transaction: Any, digests: Mapping[bytes, int], table: bytes
+    ) -> Iterator[tuple[bytes, bytes]]:
         """Iterate over a table's items. Raises `CheckpointDamaged` before the last item if the digest is wrong."""
         return itertools.chain.from_iterable(self._checked_chunks(transaction, digests.get(table, 0), table))
 
     def _checked_chunks(self, transaction: Any, digest: int, table: bytes) -> Iterator[Sequence[tuple[bytes, bytes]]]:
         try:
-            handle = self._existing(transaction, table)
+            handle = self._existing_table(transaction, table)
             chunk_items = _LONG_CHUNK_ITEMS if table.startswith(_LONG_KEYS) else _CHUNK_ITEMS
-            yield from checked(() if handle is None else transaction.cursor(handle), digest, chunk_items)
+            yield from checked_chunks(() if handle is None else transaction.cursor(handle), digest, chunk_items)
         except (DigestDiffers, lmdb.Error) as error:
-            raise self._damaged(table, error) from error
+            raise self._table_damaged(table, error) from error
 
-    def _damaged(self, table: bytes, error: object) -> CheckpointDamaged:
-        return self._found_damaged(f"table {table.decode()!r} is corrupt: {error}")
+    def _table_damaged(self, table: bytes, error: object) -> CheckpointDamaged:
+        return self._record_damage(f"table {table.decode()!r} is corrupt: {error}")
 
-    def _existing(self, transaction: Any, table: bytes) -> Any | None:
+    def _existing_table(self, transaction: Any, table: bytes) -> Any | None:
         try:
             return self._environment.open_db(table, txn=transaction, create=False)
         except lmdb.NotFoundError:
             return None
 
     def _position(self, transaction: Any) -> Position:
-        handle = self._existing(transaction, POSITION_TABLE)
+        handle = self._existing_table(transaction, POSITION_TABLE)
         stored = None if handle is None else transaction.get(POSITION_KEY, db=handle)
         try:
             return Position.decode(None if stored is None else bytes(stored))
         except DigestDiffers as error:
-            raise self._damaged(POSITION_TABLE, error) from error
+            raise self._table_damaged(POSITION_TABLE, error) from error
 
     def _sealed_digests(self, transaction: Any) -> Mapping[bytes, int]:
         try:
-            digests = TableDigests(transaction, self._existing(transaction, DIGESTS_TABLE))
+            digests = TableDigests(transaction, self._existing_table(transaction, DIGESTS_TABLE))
             seal = self._position(transaction).seal
         except (lmdb.Error, StructError) as error:
-            raise self._damaged(DIGESTS_TABLE, error) from error
+            raise self._table_damaged(DIGESTS_TABLE, error) from error
         if digests.seal != seal:
-            raise self._damaged(DIGESTS_TABLE, "its digest does not match")
+            raise self._table_damaged(DIGESTS_TABLE, "its digest does not match")
         return digests.by_table
 
-    def _take_position(self) -> None:
+    def _load_position(self) -> None:
         with self._environment.begin() as transaction:
             position = self._position(transaction)
         self.index, self.term = position.index, position.term
@@ -509,8 +513,8 @@ class Checkpoint:
             self._table(name)
 
     def _close(self) -> None:
-        self._end_sources()  # LMDB must not be in use elsewhere when it is closed
-        with self._looking:
+        self._close_sources()  # LMDB must not be in use elsewhere when it is closed
+        with self._map_lock:
             if self._environment is not None:
                 self._environment.close()
                 self._environment = None
@@ -530,7 +534,7 @@ class CheckpointSource:
         self._on_read = on_read
         self._environment = environment
         self._transaction = environment.begin()
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
         self._release: Callable[[int], None] | None = None
         self.path: str = environment.path()
         self.file_bytes = _file_bytes(environment)
@@ -549,19 +553,19 @@ class CheckpointSource:
         """
         self._release = release
 
-    def ask_to_release(self, grown_bytes: int) -> None:
+    def request_release(self, grown_bytes: int) -> None:
         if release := self._release:
             release(grown_bytes)
 
     def tables(self) -> list[bytes]:
         """The names of all tables."""
-        with self._turn:
+        with self._lock:
             return table_names(self._open())
 
     def used_bytes(self) -> int:
         """Return the total size of the pages that the tables use in this view."""
         tables = self.tables()
-        with self._turn:
+        with self._lock:
             transaction = self._open()
             handles = [self._environment.open_db(table, txn=transaction, create=False) for table in tables]
             return sum(_used_bytes(transaction.stat(handle)) for handle in handles)
@@ -570,13 +574,13 @@ class CheckpointSource:
         """All items of a small table."""
         return self.items(table, b"", sys.maxsize)
 
-    def items(self, table: bytes, after: bytes, count: int, bytes_most: int = sys.maxsize) -> list[tuple[bytes, bytes]]:
+    def items(self, table: bytes, after: bytes, count: int, max_bytes: int = sys.maxsize) -> list[tuple[bytes, bytes]]:
         """Return up to `count` items in key order, starting after the key `after`, or at the beginning if it is empty.
 
         Stop early once the items reach `max_bytes`.
         """
         self._on_read()
-        with self._turn:
+        with self._lock:
             transaction = self._open()
             try:
                 handle = self._environment.open_db(table, txn=transaction, create=False)
@@ -592,20 +596,20 @@ class CheckpointSource:
                 for key, value in itertools.islice(cursor.iternext(), count):
                     found.append((key, value))
                     size_bytes += len(key) + len(value)
-                    if size_bytes >= bytes_most:
+                    if size_bytes >= max_bytes:
                         break
                 return found
 
     def look_up(self, table: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, bytes]]:
         """Return the (key, value) pairs that are stored under `keys`. The table must exist."""
-        with self._turn:
+        with self._lock:
             transaction = self._open()
             with transaction.cursor(self._environment.open_db(table, txn=transaction, create=False)) as cursor:
                 return list(cursor.getmulti(keys))
 
     def close(self) -> None:
         """End the read transaction. Safe to call twice."""
-        with self._turn:
+        with self._lock:
             self._release = None
             if self._transaction is not None:
                 self._transaction.abort()
@@ -626,25 +630,25 @@ def _file_bytes(environment: Any) -> int:
     return size_bytes
 
 
-def _transactions(parts: Iterable[Portion], most_items: int = sys.maxsize) -> Iterator[list[Portion]]:
+def _transactions(parts: Iterable[Chunk], max_items: int = sys.maxsize) -> Iterator[list[Chunk]]:
     """Group chunks of changes into lists that are each small enough for one LMDB transaction."""
-    group: list[Portion] = []
+    group: list[Chunk] = []
     items = size_bytes = 0
-    for portion in parts:
-        items += len(portion.items)
-        size_bytes += portion.size_bytes
-        if group and (items > min(most_items, TRANSACTION_ITEMS) or size_bytes > TRANSACTION_BYTES):
+    for chunk in parts:
+        items += len(chunk.items)
+        size_bytes += chunk.size_bytes
+        if group and (items > min(max_items, TRANSACTION_ITEMS) or size_bytes > TRANSACTION_BYTES):
             yield group
-            group, items, size_bytes = [], len(portion.items), portion.size_bytes
-        group.append(portion)
+            group, items, size_bytes = [], len(chunk.items), chunk.size_bytes
+        group.append(chunk)
     if group:
         yield group
 
 
-def _notes(keys: Iterable[tuple[bytes, bytes]], value: bytes | None) -> Portion:
+def _ahead_markers(keys: Iterable[tuple[bytes, bytes]], value: bytes | None) -> Chunk:
     """Return changes that mark these (table, key) pairs as written ahead, or unmark them if `value` is None."""
     items = [(table + _SEPARATOR + key, value) for table, key in keys]
-    return Portion(_AHEAD, items, 0)
+    return Chunk(_AHEAD, items, 0)
 
 
 def _put(transaction: lmdb.Transaction, table: Any, items: list[Item]) -> None:
@@ -653,16 +657,16 @@ def _put(transaction: lmdb.Transaction, table: Any, items: list[Item]) -> None:
     for key, value in items:
         if value is None:
             transaction.delete(key, db=table)
-    give_way(len(items))
+    yield_gil(len(items))
 
 
-def _stored(parts: Iterable[Portion]) -> Iterator[Portion]:
+def _as_stored(parts: Iterable[Chunk]) -> Iterator[Chunk]:
     """Convert chunks of changes to their stored form: long keys move to a companion table, under their hash."""
     for part in parts:
         if long := [item for item in part.items if len(item[0]) > KEY_BYTES_LIMIT]:
             short = [item for item in part.items if len(item[0]) <= KEY_BYTES_LIMIT]
-            yield Portion(_LONG_KEYS + part.table, [_hashed(item) for item in long], part.size_bytes)
-            yield Portion(part.table, short, 0)
+            yield Chunk(_LONG_KEYS + part.table, [_hash_long_key(item) for item in long], part.size_bytes)
+            yield Chunk(part.table, short, 0)
         else:
             yield part
 
@@ -672,7 +676,7 @@ def digest_as_stored(items: Iterable[tuple[bytes, bytes]]) -> int:
     return digest_of(item if len(item[0]) <= KEY_BYTES_LIMIT else _long_item(*item) for item in items)
 
 
-def _hashed(item: Item) -> Item:
+def _hash_long_key(item: Item) -> Item:
     key, value = item
     stored_key, stored = _long_item(key, value or b"")
     return stored_key, None if value is None else stored
@@ -682,7 +686,7 @@ def _long_item(key: bytes, value: bytes) -> tuple[bytes, bytes]:
     return hashlib.sha256(key).digest(), _KEY_LENGTH.pack(len(key)) + key + value
 
 
-def _unhashed(stored: bytes) -> tuple[bytes, bytes]:
+def _restore_long_key(stored: bytes) -> tuple[bytes, bytes]:
     (key_bytes,) = _KEY_LENGTH.unpack_from(stored)
     end = _KEY_LENGTH.size + key_bytes
     return stored[_KEY_LENGTH.size : end], stored[end:]

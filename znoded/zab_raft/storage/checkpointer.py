@@ -32,7 +32,7 @@ SLACK_BYTES = 16 << 20
 T = TypeVar("T")
 _log = Logger()
 #: Call malloc_trim after storing this many changes: they leave gaps in the heap that later changes will not all fill.
-TRIMMED_ITEMS = 50_000
+TRIM_AFTER_ITEMS = 50_000
 #: How often the checkpoint is verified. A running member can repair damage from memory; after a restart it cannot.
 SCRUB_INTERVAL_S = 3600.0
 
@@ -193,7 +193,7 @@ class Checkpointer:
             yield self.begin()
         return False
 
-    def grown(self) -> None:
+    def on_applied(self) -> None:
         """Account for newly applied commands, and start a checkpoint if enough changes are pending."""
         before_bytes, self._waiting_bytes = self._waiting_bytes, self._machine.unstored_bytes
         if not self._burst_bytes and 2 * (self._waiting_bytes - before_bytes) > self._options.unstored_limit_bytes:
@@ -236,7 +236,7 @@ class Checkpointer:
         return 2 * (self._storing_bytes + self._waiting_bytes) >= self._options.unstored_limit_bytes
 
     @property
-    def room_bytes(self) -> int | None:
+    def free_bytes(self) -> int | None:
         """The bytes still allowed for new changes while the running checkpoint alone exceeds the limit; else None."""
         limit_bytes = self._options.unstored_limit_bytes
         return limit_bytes - self._machine.unstored_bytes if self._storing_bytes > limit_bytes else None
@@ -255,7 +255,7 @@ class Checkpointer:
             self._busy = Deferred()
             self._submitted = increment.logged.addCallback(self._submit, increment, changes, damage)
             self._untrimmed_items += sum(map(len, changes.values()))
-            if self._untrimmed_items >= TRIMMED_ITEMS:
+            if self._untrimmed_items >= TRIM_AFTER_ITEMS:
                 self._untrimmed_items = 0
                 self._busy.addCallback(lambda _none: self.in_thread(malloc_trim))
         return self.idle
@@ -267,7 +267,7 @@ class Checkpointer:
             writing.addCallbacks(lambda _none: self._stored(snapshot), lambda failure: self._failed(failure, changes))
             writing.chainDeferred(busy)
         else:
-            self._give_back(changes)
+            self._restore_changes(changes)
             busy.callback(None)
 
     def _write(self, changes: Changes, snapshot: Snapshot, damage: CheckpointFailed | None) -> None:
@@ -301,20 +301,20 @@ class Checkpointer:
         if self._is_due and self._timer.active():
             self._timer.reset(0)  # the next checkpoint is already due, and no further command may come to start it
 
-    def _give_back(self, changes: Changes) -> None:
+    def _restore_changes(self, changes: Changes) -> None:
         self._storing_bytes = 0
         self._machine.restore_changes(changes)
         self._waiting_bytes = self._machine.unstored_bytes
 
     def _failed(self, failure: Failure, changes: Changes) -> None:
-        self._give_back(changes)
+        self._restore_changes(changes)
         self.is_stuck = self.has_failed = True
         if failure.check(CheckpointFailed):
             _log.error("{error}; retrying", error=failure.getErrorMessage())
         else:
             self._listener.checkpoint_crashed(cast(BaseException, failure.value))
 
-    def _in_turn(self) -> None:
+    def _on_timer(self) -> None:
         self._schedule()
         self.is_stuck = False
         self._waiting_bytes = self._machine.unstored_bytes  # a snapshot may have replaced the state
@@ -325,7 +325,7 @@ class Checkpointer:
             self.in_thread(self._scrub)
 
     def _schedule(self) -> None:
-        self._timer = self._reactor.callLater(self._options.checkpoint_interval_ms / 1000, self._in_turn)
+        self._timer = self._reactor.callLater(self._options.checkpoint_interval_ms / 1000, self._on_timer)
 
 
 def _after(deferred: Deferred[Any]) -> Deferred[None]:

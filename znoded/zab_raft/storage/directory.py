@@ -31,7 +31,7 @@ FORMAT = 2
 #: releases accept until the cluster's feature level rises.
 CLUSTER_FORMAT = 1
 STANDALONE_RAFT_ID = 1
-PID_DIGITS_MOST = 20
+MAX_PID_DIGITS = 20
 #: An empty marker file that exists while a seed (a new cluster's initial data, see `seed.py`) is being written.
 UNFINISHED_SEED = "unfinished-seed"
 #: An empty file, created when a member starts on a seed. Its inode and ctime distinguish the directory from any copy.
@@ -225,7 +225,7 @@ class DataDirectory:
     def open(self, standalone: bool) -> None:
         """Read or create the `meta` file, and locate the log. Raises DirectoryError or OSError."""
         self.has_old_files = False
-        self.meta = find_meta(self.path) or self._found(self.meta.member, standalone)
+        self.meta = find_meta(self.path) or self._create_meta(self.meta.member, standalone)
         self._find_log()
 
     def begin_empty(self) -> None:
@@ -267,7 +267,7 @@ class DataDirectory:
         if meta != self.meta:
             self.set_meta(meta)
 
-    def found_copy(self, path: str) -> None:
+    def write_backup_meta(self, path: str) -> None:
         """Write the `meta` file of the backup in `path`, as a seed that cannot be mistaken for this member."""
         self.files.make_directory(path)
         meta = replace(self.meta, cell="", initialised=False, raft_id=0, incarnation="", format=FORMAT, stamp="")
@@ -315,7 +315,7 @@ class DataDirectory:
             self._descriptors.append(take_lock(directory))
             self._has_log_lock = True
 
-    def _found(self, member: int, standalone: bool) -> Meta:
+    def _create_meta(self, member: int, standalone: bool) -> Meta:
         for path in (self.log_path, self.state_path):
             if names := contents_of(path):
                 raise FileDamaged(f"{self.meta_path} is missing, but {path} is not empty: it has {min(names)}")
@@ -347,7 +347,7 @@ def take_lock(directory: str) -> int:
     try:
         lock_file(lock)
     except OSError as error:
-        holder = os.read(lock, PID_DIGITS_MOST).decode(errors="replace").strip() or "unknown"
+        holder = os.read(lock, MAX_PID_DIGITS).decode(errors="replace").strip() or "unknown"
         os.close(lock)
         raise DirectoryLocked(
             f"{path} is locked by another process (pid {holder}); stop it or use another data directory"

@@ -34,9 +34,9 @@ MAGIC = b"zincrmnt"
 FORMAT = 1
 #: The number of changes per chunk; transactions are made of whole chunks. With fewer, reacquiring the GIL for each
 #: chunk and step would take longer than the work.
-PORTION_ITEMS = 256
-PORTION_BYTES = 1 << 19
-GIVE_WAY_S = 0.0001
+CHUNK_ITEMS = 256
+CHUNK_BYTES = 1 << 19
+YIELD_GIL_S = 0.0001
 #: Up to this many items need no pause: they take almost no time, and large values are copied without the GIL.
 FEW_ITEMS = 64
 #: How much of the file is synced at a time. Each sync delays the log's syncs, which clients wait for.
@@ -44,14 +44,14 @@ SYNC_BYTES = 1 << 18
 
 _START = Struct(">8sII")
 _POSITION = Struct(">QQ")
-_PORTION = Struct(">II")
+_CHUNK = Struct(">II")
 _ITEM = Struct(">Ii")
 _SORTED_RUN_KEYS = 2048
 #: `_sorted_keys` samples one key in this many.
-_SAMPLED = 32
+_SAMPLE_STEP = 32
 
 
-class Portion(NamedTuple):
+class Chunk(NamedTuple):
     """A small batch of changes to one table, sorted by key."""
 
     table: bytes
@@ -59,17 +59,17 @@ class Portion(NamedTuple):
     size_bytes: int
 
 
-def give_way(items: int = PORTION_ITEMS) -> None:
+def yield_gil(items: int = CHUNK_ITEMS) -> None:
     """Sleep briefly so that the reactor thread gets the GIL. Call this after at most 0.5 ms of work, on `items` items.
 
     Without a real sleep, this thread would retake the GIL before the reactor wakes up. After only a few items the sleep
     is skipped, because waking up takes the GIL from the reactor once more.
     """
     if items > FEW_ITEMS:
-        time.sleep(GIVE_WAY_S)
+        time.sleep(YIELD_GIL_S)
 
 
-class Portions:
+class SortedChunks:
     """A reusable iterable of changes, in chunks sorted by key, so that neighbouring keys share LMDB page writes.
 
     To save memory, only the keys are sorted in advance. The items are built during the iteration.
@@ -80,27 +80,27 @@ class Portions:
         self._keys = {table: _sorted_keys(values) for table, values in changes.items()}
         self.item_count = sum(map(len, self._keys.values()))
 
-    def __iter__(self) -> Iterator[Portion]:
+    def __iter__(self) -> Iterator[Chunk]:
         for table, keys in self._keys.items():
             value_of = self._changes[table].__getitem__
-            for start in range(0, len(keys), PORTION_ITEMS):
-                some_keys = keys[start : start + PORTION_ITEMS]
+            for start in range(0, len(keys), CHUNK_ITEMS):
+                some_keys = keys[start : start + CHUNK_ITEMS]
                 values = list(map(value_of, some_keys))
                 items = list(zip(some_keys, values, strict=True))
                 size_bytes = sum(map(len, some_keys)) + sum(map(len, filter(None, values)))
-                if size_bytes < PORTION_BYTES:
-                    yield Portion(table, items, size_bytes)
+                if size_bytes < CHUNK_BYTES:
+                    yield Chunk(table, items, size_bytes)
                 else:
                     yield from _cut_by_size(table, items)
-                give_way(len(items))
+                yield_gil(len(items))
 
 
-def _cut_by_size(table: bytes, items: list[Item]) -> Iterator[Portion]:
+def _cut_by_size(table: bytes, items: list[Item]) -> Iterator[Chunk]:
     start = size_bytes = 0
     for end, (key, value) in enumerate(items, 1):
         size_bytes += len(key) + len(value or b"")
-        if size_bytes >= PORTION_BYTES or end == len(items):
-            yield Portion(table, items[start:end], size_bytes)
+        if size_bytes >= CHUNK_BYTES or end == len(items):
+            yield Chunk(table, items[start:end], size_bytes)
             start, size_bytes = end, 0
 
 
@@ -113,12 +113,12 @@ def _sorted_keys(keys: Iterable[bytes]) -> list[bytes]:
     rest, runs = iter(keys), []
     while run := sorted(islice(rest, _SORTED_RUN_KEYS)):
         runs.append(run)
-        give_way(len(run))
+        yield_gil(len(run))
     if len(runs) < 2:
         return runs[0] if runs else []
     # Sample each run from a different offset, or the samples of similar runs would lie close together.
-    sample = _sorted_keys(key for place, run in enumerate(runs) for key in run[place % _SAMPLED :: _SAMPLED])
-    step = _SORTED_RUN_KEYS // _SAMPLED
+    sample = _sorted_keys(key for i, run in enumerate(runs) for key in run[i % _SAMPLE_STEP :: _SAMPLE_STEP])
+    step = _SORTED_RUN_KEYS // _SAMPLE_STEP
     merged: list[bytes] = []
     for bound in sample[step::step]:
         in_range: list[bytes] = []
@@ -128,20 +128,20 @@ def _sorted_keys(keys: Iterable[bytes]) -> list[bytes]:
                 in_range += run[:end]
                 del run[:end]
         merged += sorted(in_range)
-        give_way(len(in_range))
+        yield_gil(len(in_range))
     merged += sorted(chain.from_iterable(runs))
     return merged
 
 
-def write_increment(files: Files, path: str, parts: Iterable[Portion], index: int, term: int) -> None:
+def write_increment(files: Files, path: str, parts: Iterable[Chunk], index: int, term: int) -> None:
     """Write a checkpoint update to the increment file, durably. A crash or `OSError` leaves the whole file or none."""
     with replacing(files, path, path + UNFINISHED) as descriptor:
         position = _POSITION.pack(index, term)
         checksum = crc32c(position)
         offset = _START.size + len(position)
         unsynced_bytes = 0
-        for portion in parts:
-            content = _encode(portion)
+        for chunk in parts:
+            content = _encode(chunk)
             checksum = crc32c(content, checksum)
             files.write(descriptor, offset, [content])
             offset += len(content)
@@ -149,7 +149,7 @@ def write_increment(files: Files, path: str, parts: Iterable[Portion], index: in
             if unsynced_bytes >= SYNC_BYTES:
                 files.sync(descriptor)
                 unsynced_bytes = 0
-            give_way()
+            yield_gil()
         files.write(descriptor, 0, [_START.pack(MAGIC, FORMAT, checksum), position])
 
 
@@ -170,22 +170,22 @@ class IncrementReader:
             raise self._damaged
         self.index, self.term = _POSITION.unpack_from(self._data, _START.size)
 
-    def portions(self) -> Iterator[Portion]:
+    def chunks(self) -> Iterator[Chunk]:
         """Yield the file's chunks of changes in the order in which they were written. Raises `CheckpointDamaged`."""
         offset = _START.size + _POSITION.size
         while offset < len(self._data):
             try:
-                portion, offset = self._portion_at(offset)
+                chunk, offset = self._chunk_at(offset)
             except StructError as error:
                 raise self._damaged from error
-            yield portion
+            yield chunk
 
     def close(self) -> None:
         self._data.close()
 
-    def _portion_at(self, offset: int) -> tuple[Portion, int]:
-        table_bytes, count = _PORTION.unpack_from(self._data, offset)
-        offset += _PORTION.size + table_bytes
+    def _chunk_at(self, offset: int) -> tuple[Chunk, int]:
+        table_bytes, count = _CHUNK.unpack_from(self._data, offset)
+        offset += _CHUNK.size + table_bytes
         table = self._data[offset - table_bytes : offset]
         start, items = offset, []
         for _ in range(count):
@@ -197,12 +197,12 @@ class IncrementReader:
                 offset += value_bytes
                 value = self._data[offset - value_bytes : offset]
             items.append((key, value))
-        return Portion(table, items, offset - start), offset
+        return Chunk(table, items, offset - start), offset
 
 
-def _encode(portion: Portion) -> bytes:
-    pieces = [_PORTION.pack(len(portion.table), len(portion.items)), portion.table]
-    for key, value in portion.items:
+def _encode(chunk: Chunk) -> bytes:
+    pieces = [_CHUNK.pack(len(chunk.table), len(chunk.items)), chunk.table]
+    for key, value in chunk.items:
         pieces.append(_ITEM.pack(len(key), -1 if value is None else len(value)))
         pieces.append(key)
         if value:

@@ -36,7 +36,7 @@ FILL_BYTES = 1 << 19
 #: Records that are copied into a new segment are written in pieces of about this size.
 COPY_BYTES = 4 << 20
 #: If a whole segment does not fit on the disk at startup, the segment size is divided by each of these in turn.
-ROOM_PARTS = (2, 4, 8, 16)
+SEGMENT_DIVISORS = (2, 4, 8, 16)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ class Restart(Batch):
     ready: Ready
 
     @classmethod
-    def behind(cls, ready: Ready) -> Restart:
+    def after_snapshot(cls, ready: Ready) -> Restart:
         index, term = ready.log_end
         return cls(index + 1, index, ready.hard_state, b"", ready, last_term=term)
 
@@ -164,7 +164,7 @@ class Log:
         """
         base_bytes = HEADER_BYTES + sum(PREFIX_BYTES + len(payload) for payload in tail)
         try:
-            with self._needing_room():
+            with self._detect_disk_full():
                 if not self._has_next_spare:
                     with suppress(FileNotFoundError):  # left by an earlier process, perhaps with another size
                         self._files.remove(self._next_spare_path)
@@ -175,32 +175,32 @@ class Log:
         except DiskFull:
             if not segments or self._needs_copy:
                 raise
-            with self._needing_room():
-                self._go_on(segments)
+            with self._detect_disk_full():
+                self._resume_in_copy(segments)
         else:
             self._remove_before(sequence)
-        self._reached(hard_state, last_term, last_index)
+        self._set_durable(hard_state, last_term, last_index)
 
     def resume(self, segments: Sequence[Sealed], hard_state: HardState, last_index: int, last_term: int) -> None:
         """Continue in the existing segments, when the log is too long for `begin` to rewrite. Raises `DiskFull`."""
-        with self._needing_room():
-            self._go_on(segments)
-        self._reached(hard_state, last_term, last_index)
+        with self._detect_disk_full():
+            self._resume_in_copy(segments)
+        self._set_durable(hard_state, last_term, last_index)
 
-    def _reached(self, hard_state: HardState, last_term: int, last_index: int) -> None:
+    def _set_durable(self, hard_state: HardState, last_term: int, last_index: int) -> None:
         header, log_end = self._header, LogEnd(last_term, last_index)
         self.durable = SyncNote(header.sequence, header.salt, self._offset, hard_state, log_end, self._salts[:-1])
 
     def _remove_before(self, sequence: int) -> None:
         self._sealed.clear()
-        with suppress(DiskFull), self._needing_room():  # leftovers are ignored, and removed at the next start
+        with suppress(DiskFull), self._detect_disk_full():  # leftovers are ignored, and removed at the next start
             for name in sorted(os.listdir(self._path)):
                 number = sequence_of(name)
                 if number is not None and number < sequence:
                     self._files.remove(os.path.join(self._path, name))
             self._files.sync_directory(self._path)
 
-    def _go_on(self, segments: Sequence[Sealed]) -> None:
+    def _resume_in_copy(self, segments: Sequence[Sealed]) -> None:
         """Replace the last segment with a synced copy, and continue appending to that copy. Raises `DiskFull`.
 
         Only the last segment can be torn or unsynced: every other was durable before its successor began. The copy
@@ -222,12 +222,12 @@ class Log:
             self._install(replace(reader.header, salt=self._new_salt()), (each.payload for each in reader.records()))
 
     def _make_small_spare(self, copied_bytes: int) -> None:
-        *parts, last_part = ROOM_PARTS
-        for part in parts:
+        *divisors, last_divisor = SEGMENT_DIVISORS
+        for divisor in divisors:
             with suppress(DiskFull):
-                self._make_spare(copied_bytes + self._segment_bytes // part)
+                self._make_spare(copied_bytes + self._segment_bytes // divisor)
                 return
-        self._make_spare(copied_bytes + self._segment_bytes // last_part)
+        self._make_spare(copied_bytes + self._segment_bytes // last_divisor)
 
     def append(self, batch: Batch) -> None:
         """Write and sync a batch. Raises `DiskFull`; the next call must then retry the same batch."""
@@ -236,11 +236,11 @@ class Log:
             self.begin(sequence, batch.hard_state, batch.first_index, batch.last_index, (), last_term=batch.last_term)
             return
         if self._needs_copy:
-            with self._needing_room():
+            with self._detect_disk_full():
                 self._copy_segment()
         payload = batch.payload
         if self._offset + PREFIX_BYTES + len(payload) > self._size_bytes:
-            with self._needing_room():
+            with self._detect_disk_full():
                 self._rotate(batch)
         prefix = record_prefix(self._header.salt, payload)
         try:
@@ -252,7 +252,7 @@ class Log:
             self._raise_if_full(error)
             raise
         self._offset += len(prefix) + len(payload)
-        self._reached(batch.hard_state, batch.last_term, batch.last_index)
+        self._set_durable(batch.hard_state, batch.last_term, batch.last_index)
 
     def _copy_segment(self) -> None:
         """Replace the current segment, after a failed write or sync, with a new file that holds its durable records."""
@@ -266,7 +266,7 @@ class Log:
 
     def prepare(self) -> None:
         """Preallocate the next segment. Raises `DiskFull` if there is no space for it."""
-        with self._needing_room():
+        with self._detect_disk_full():
             self._make_spare(self._segment_bytes)
 
     def fill_spare(self) -> None:
@@ -276,7 +276,7 @@ class Log:
         has committed that, too. Blocks that were written before are synced in about half the time. Raises `DiskFull`.
         """
         assert self._spare is not None
-        with self._needing_room():
+        with self._detect_disk_full():
             self._fill_part()
             self._files.sync(self._spare)
 
@@ -292,7 +292,7 @@ class Log:
         One is kept as a second spare, because a checkpoint frees several at once, and often more than half a segment
         later than a spare is needed. Recycling avoids zero-filling, which would double the bytes written.
         """
-        with suppress(DiskFull), self._needing_room():  # the next call continues the work
+        with suppress(DiskFull), self._detect_disk_full():  # the next call continues the work
             self._forget(index)
 
     def _forget(self, index: int) -> None:
@@ -364,13 +364,13 @@ class Log:
                 return
             self._files.close(self._spare)
             self._spare = None
-        with self._needing_room(size_bytes):
+        with self._detect_disk_full(size_bytes):
             self._spare, self._spare_bytes, self._filled_bytes = self._files.create(self._spare_path), size_bytes, 0
             self._files.allocate(self._spare, size_bytes)
             self._files.sync(self._spare)
 
     @contextmanager
-    def _needing_room(self, size_bytes: int = 0) -> Iterator[None]:
+    def _detect_disk_full(self, size_bytes: int = 0) -> Iterator[None]:
         """Convert an out-of-space `OSError` in the `with` block to `DiskFull`."""
         try:
             yield

@@ -10,7 +10,7 @@ from znoded.zab_raft.core.messages import NOBODY, Entry, HardState
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Log
-from znoded.zab_raft.storage.recovery import in_portions
+from znoded.zab_raft.storage.recovery import in_chunks
 from znoded.zab_raft.storage.segment import HEADER_BYTES, Record, SegmentReader, encode_entries, sequence_of
 from znoded.zab_raft.storage.sync_note import SyncNote, read_note
 
@@ -31,7 +31,7 @@ def cut_log(path: str, checkpoint_index: int, checkpoint_term: int) -> int:
     for name in os.listdir(path):
         os.unlink(os.path.join(path, name))
     state = HardState(term, NOBODY, tail.commit)
-    payloads = [encode_entries(portion[0].index, state, portion) for portion in in_portions(tail.entries)]
+    payloads = [encode_entries(chunk[0].index, state, chunk) for chunk in in_chunks(tail.entries)]
     with closing(Log(path, _SEGMENT_BYTES, Files())) as log:
         log.begin(1, state, checkpoint_index + 1, checkpoint_index + len(tail.entries), payloads)
     return max(last_index, note.log_end.index if note else 0)
@@ -45,22 +45,22 @@ class _Tail:
         self.entries: list[Entry] = []
         self.commit = checkpoint_index
         self._has_last_record = False
-        self._leads_elsewhere = False  # the checkpoint is a snapshot from the leader that superseded these entries
+        self._is_superseded = False  # the checkpoint is a snapshot from the leader that superseded these entries
 
     def add(self, record: Record, is_adjacent: bool) -> None:
         """Add the entries of the next valid record, if they continue the entries collected so far."""
         entries, commit = record.entries(), record.hard_state.commit
         if record.first_index <= self._index < record.first_index + len(entries):
-            self._leads_elsewhere = entries[self._index - record.first_index].term != self._term
+            self._is_superseded = entries[self._index - record.first_index].term != self._term
         elif commit >= self._index:
-            self._leads_elsewhere = False
-        self._has_last_record = not self._leads_elsewhere and self._continues(record, is_adjacent)
+            self._is_superseded = False
+        self._has_last_record = not self._is_superseded and self._continues(record, is_adjacent)
         if not self._has_last_record:
             return
         for entry in entries:
-            place = entry.index - self._index - 1
-            if entry.index > self.commit and self.entries[place : place + 1] != [entry]:
-                self.entries[place:] = [entry]
+            position = entry.index - self._index - 1
+            if entry.index > self.commit and self.entries[position : position + 1] != [entry]:
+                self.entries[position:] = [entry]
         self.commit = max(self.commit, min(commit, record.first_index + len(entries) - 1))
 
     def _continues(self, record: Record, is_adjacent: bool) -> bool:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.increment import give_way
+from znoded.zab_raft.storage.increment import yield_gil
 from znoded.zab_raft.storage.segment import (
     HEADER_BYTES,
     RECORD_BYTES,
@@ -28,7 +28,7 @@ from znoded.zab_raft.storage.segment import (
 
 BUFFER_BYTES = 1 << 20
 #: How many records to read before yielding the GIL: about a millisecond of work.
-RECORDS_PER_TURN = 256
+RECORDS_PER_YIELD = 256
 
 
 class LogReader:
@@ -42,11 +42,11 @@ class LogReader:
         #: The index of the next entry to return.
         self.next_index = first_index
         self._path = path
-        self._place: tuple[int, int] | None = None  # the segment and the offset of the next record
+        self._position: tuple[int, int] | None = None  # the segment and the offset of the next record
         self._log_end = first_index  # the index after the last record read, whose entries may have been replaced
         self._unread: deque[Entry] = deque()  # the remaining entries of the last record read
 
-    def read(self, end_index: int, most_bytes: int, term_runs: list[tuple[int, int]]) -> list[Entry]:
+    def read(self, end_index: int, max_bytes: int, term_runs: list[tuple[int, int]]) -> list[Entry]:
         """Return the next entries before `end_index`: as many as fit in `max_bytes`, but at least one.
 
         Raises `LogDamaged` or `OSError`; `next_index` is then the entry that cannot be read.
@@ -61,8 +61,8 @@ class LogReader:
                 continue
             entry = self._unread[0]
             if (entry.index, entry.term) == (self.next_index, runs[0][1]):
-                most_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
-                if entries and most_bytes < 0:
+                max_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
+                if entries and max_bytes < 0:
                     break
                 entries.append(entry)
                 self.next_index += 1
@@ -71,20 +71,20 @@ class LogReader:
 
     def _records(self) -> Iterator[Record]:
         """Yield the next records. Reaching the end raises `LogDamaged`, since only durable entries are requested."""
-        if self._place:
+        if self._position:
             with suppress(LogDamaged, OSError):  # a checkpoint may have removed the segment of the last call
-                yield from self._records_from(*self._place)
+                yield from self._records_from(*self._position)
         yield from self._records_from(self._first_segment(), HEADER_BYTES)
 
     def _records_from(self, sequence: int, offset: int) -> Iterator[Record]:
         while True:
             for count, record in enumerate(_records_of(_path_of(self._path, sequence), offset), 1):
                 offset += record.end - record.offset
-                self._place = sequence, offset
+                self._position = sequence, offset
                 self._log_end = record.first_index + len(record.commands)
                 yield record
-                if count % RECORDS_PER_TURN == 0:
-                    give_way()
+                if count % RECORDS_PER_YIELD == 0:
+                    yield_gil()
             following = _path_of(self._path, sequence + 1)
             if not os.path.exists(following) or _header_of(following).first_index > self._log_end:
                 raise LogDamaged(f"{_path_of(self._path, sequence)} is damaged at offset {offset}")

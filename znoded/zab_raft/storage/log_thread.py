@@ -155,9 +155,9 @@ class LogThread:
             self._call_in_reactor(self._on_writable, writable)
 
 
-def tell_room(has_room: bool, path: str) -> None:
+def log_disk_space(has_space: bool, path: str) -> None:
     """Log that the disk that holds the log directory `path` is full, or that it has space again."""
-    if has_room:
+    if has_space:
         _log.info("disk space is available again; accepting writes")
     else:
         _log.error("disk full: no space for the log in {path}; refusing writes until space is freed", path=path)

@@ -117,7 +117,7 @@ class Recovery:
         stored.unsaved_bytes = 0
         return stored
 
-    def portions(self) -> Iterator[Sequence[Entry]]:
+    def chunks(self) -> Iterator[Sequence[Entry]]:
         """Yield the log's entries in chunks: those left on disk, then `entries`. Raises `LogDamaged` or `OSError`."""
         reader = LogReader(self._path, self.unread.first_index)
         while reader.next_index < self.unread.end_index:
@@ -130,16 +130,16 @@ class Recovery:
         Only lagging followers need them. Otherwise the log would keep growing if each run writes less than a segment.
         """
         left_bytes = size_bytes(self.entries)
-        place = 0
-        while left_bytes > limit_bytes and self.entries[place].index < self._checkpoint_index:
-            left_bytes -= size_bytes([self.entries[place]])
-            place += 1
-        del self.entries[:place]
-        self.first_index += place
+        position = 0
+        while left_bytes > limit_bytes and self.entries[position].index < self._checkpoint_index:
+            left_bytes -= size_bytes([self.entries[position]])
+            position += 1
+        del self.entries[:position]
+        self.first_index += position
 
     def tail(self) -> Iterator[tuple[int, bytes]]:
         """Encode `entries` as log records for a new segment, and yield (last index, payload) for each record."""
-        for entries in in_portions(self.entries):
+        for entries in in_chunks(self.entries):
             yield entries[-1].index, encode_entries(entries[0].index, self.hard_state, entries)
 
     @property
@@ -190,12 +190,12 @@ class Recovery:
     def _read_segment(self, reader: SegmentReader) -> None:
         self.hard_state = reader.header.hard_state
         for record in reader.records():
-            is_repetition = record.offset < reader.header.base_bytes
-            self._check_place(reader, record, is_repetition)
+            is_rewritten = record.offset < reader.header.base_bytes
+            self._check_index(reader, record, is_rewritten)
             if record.commands:
                 self._replace_from(record.first_index)
                 self._add(record.entries())
-            if not is_repetition:  # for a rewritten record, the header's hard state is newer
+            if not is_rewritten:  # for a rewritten record, the header's hard state is newer
                 self.hard_state = record.hard_state
         if reader.torn_offset is not None and reader.header.sequence != self.sequence:
             raise LogDamaged(  # a segment is started only when all earlier ones are durable
@@ -213,8 +213,8 @@ class Recovery:
         """Evict the oldest `count` entries from memory, keeping only their terms, size and configuration changes."""
         dropped, runs = self.entries[:count], self._dropped_runs
         del self.entries[:count]
-        while (place := bisect_right(dropped, runs[-1][1] if runs else -1, key=attrgetter("term"))) < count:
-            runs.append((dropped[place].index, dropped[place].term))
+        while (position := bisect_right(dropped, runs[-1][1] if runs else -1, key=attrgetter("term"))) < count:
+            runs.append((dropped[position].index, dropped[position].term))
         unread = dropped[max(0, self.unread.first_index - self.first_index) :]
         self.unread.size_bytes += size_bytes(unread)
         self.unread.changes += changes_among(unread)
@@ -254,13 +254,13 @@ class Recovery:
         self._entries_bytes -= size_bytes(self.entries[index - self.first_index :])
         del self.entries[index - self.first_index :]
 
-    def _check_place(self, reader: SegmentReader, record: Record, is_repetition: bool) -> None:
+    def _check_index(self, reader: SegmentReader, record: Record, is_rewritten: bool) -> None:
         """Raise `LogDamaged` if the record would leave a gap in the log or replace a committed entry."""
-        least = self._next_index if is_repetition or not record.commands else self.hard_state.commit + 1
-        if not least <= record.first_index <= self._next_index:
+        min_index = self._next_index if is_rewritten or not record.commands else self.hard_state.commit + 1
+        if not min_index <= record.first_index <= self._next_index:
             raise LogDamaged(
                 f"{reader.path} is damaged at offset {record.offset}: the record has index {record.first_index}, "
-                f"expected {least} to {self._next_index}"
+                f"expected {min_index} to {self._next_index}"
             )
 
     def _fit_checkpoint(self) -> None:
@@ -286,14 +286,14 @@ class Recovery:
         return terms[-1] == term if terms else index + 1 == (runs[0][0] if runs else self.first_index)
 
 
-def in_portions(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
+def in_chunks(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
     """Split the entries into chunks of about `TAIL_RECORD_BYTES`."""
-    begin = portion_bytes = 0
-    for place, entry in enumerate(entries):
-        portion_bytes += size_bytes([entry])
-        if portion_bytes >= TAIL_RECORD_BYTES:
-            yield entries[begin : place + 1]
-            begin, portion_bytes = place + 1, 0
+    begin = chunk_bytes = 0
+    for position, entry in enumerate(entries):
+        chunk_bytes += size_bytes([entry])
+        if chunk_bytes >= TAIL_RECORD_BYTES:
+            yield entries[begin : position + 1]
+            begin, chunk_bytes = position + 1, 0
     if begin < len(entries):
         yield entries[begin:]
 

@@ -52,7 +52,7 @@ def new_seed(path: str, origin: Origin, member: int | None = None, beside: Colle
         meta = Meta("", 1 if member is None else member, initialised=has_log, seed=origin)
         files.sync_directory(path)
         files.replace(os.path.join(path, "meta"), meta.encode())
-        _hand_over(path, names_before)
+        _chown_new_files(path, names_before)
         files.remove(marker)
         on_error.pop_all()
 
@@ -137,7 +137,7 @@ def _undo(path: str, names_before: Collection[str]) -> None:
             os.unlink(os.path.join(path, name))
 
 
-def _hand_over(path: str, names_before: Collection[str]) -> None:
+def _chown_new_files(path: str, names_before: Collection[str]) -> None:
     """When running as root, chown the new files to the directory's owner, who will run the member."""
     owner = os.stat(path)
     if os.geteuid() != 0 or owner.st_uid == 0:
@@ -157,7 +157,7 @@ def copy_checkpoint(directory: DataDirectory, store: Checkpoint, path: str) -> N
         raise BackupExists(f"{path} already exists: move it away to make a new backup") from None
     try:
         store.backup(os.path.join(path, "state"))
-        directory.found_copy(path)  # last, because `meta` makes the directory usable
+        directory.write_backup_meta(path)  # last, because `meta` makes the directory usable
         directory.files.sync_directory(os.path.dirname(os.path.abspath(path)))
     except BaseException:
         shutil.rmtree(path, ignore_errors=True)  # safe: this call created the directory

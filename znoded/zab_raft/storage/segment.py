@@ -183,7 +183,7 @@ class SegmentReader:
             if record.end // _RESIDENT_BYTES > offset // _RESIDENT_BYTES:
                 self._data.madvise(mmap.MADV_DONTNEED)
             offset = record.end
-        if offset < self.header.base_bytes or self._has_record_behind(offset):
+        if offset < self.header.base_bytes or self._has_record_after(offset):
             raise LogDamaged(f"{self.path} is damaged at offset {offset}: an invalid record is followed by valid ones")
         self.end = offset
         if self._data[offset : offset + len(self._mark)] == self._mark:
@@ -209,7 +209,7 @@ class SegmentReader:
     def _record_at(self, offset: int) -> Record | None:
         return decode_record(self._data, offset, self.header.salt, self.path)
 
-    def _has_record_behind(self, offset: int) -> bool:
+    def _has_record_after(self, offset: int) -> bool:
         return next(self.valid_records(offset + 1), None) is not None
 
 

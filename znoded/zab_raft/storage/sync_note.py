@@ -78,7 +78,7 @@ class NoteFile:
         self._log_path = log_path
         self._path = os.path.join(log_path, NOTE_FILE)
         self._files = files
-        self._is_named = False  # whether the file's directory entry is synced
+        self._is_name_durable = False  # whether the file's directory entry is synced
         self._has_failed = False
 
     def write(self, note: SyncNote) -> None:
@@ -91,9 +91,9 @@ class NoteFile:
             finally:
                 with suppress(OSError):
                     files.close(descriptor)
-            if not self._is_named:
+            if not self._is_name_durable:
                 files.sync_directory(self._log_path)
-                self._is_named = True
+                self._is_name_durable = True
         except OSError as error:
             if not self._has_failed:
                 _log.warn(

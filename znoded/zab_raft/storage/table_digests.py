@@ -15,7 +15,7 @@ from struct import Struct
 from typing import Any, Protocol
 
 from znoded.jute.checksum import crc32c
-from znoded.zab_raft.storage.increment import PORTION_BYTES, PORTION_ITEMS, Item, give_way
+from znoded.zab_raft.storage.increment import CHUNK_BYTES, CHUNK_ITEMS, Item, yield_gil
 
 #: The signature of `CheckpointedMachine.check_loose`: (read a table, read part of a value) -> an error message or "".
 CheckLoose = Callable[
@@ -78,7 +78,7 @@ class TableDigests:
         """The digest of the table of digests itself."""
         return digest_of([(table, _DIGEST.pack(digest)) for table, digest in self.by_table.items()]) % _WRAP
 
-    def carry_on(self, table: bytes, handle: Any, items: Sequence[Item]) -> None:
+    def update(self, table: bytes, handle: Any, items: Sequence[Item]) -> None:
         """Update a table's stored digest for the changes in `items`. Call this before writing them.
 
         Deletes alone never create a digest, so replaying an increment file need not know which tables have none.
@@ -90,7 +90,7 @@ class TableDigests:
         self._transaction.put(table, _DIGEST.pack(digest), db=self._handle)
 
 
-def checked(
+def checked_chunks(
     items: Iterable[tuple[bytes, bytes]], digest: int, chunk_items: int
 ) -> Iterator[Sequence[tuple[bytes, bytes]]]:
     """Yield a table's items in chunks, and raise DigestDiffers before the last chunk if they do not match `digest`.
@@ -116,7 +116,7 @@ class Tables(Protocol):
 
     def read(self, table: bytes) -> list[tuple[bytes, bytes]]: ...
 
-    def items(self, table: bytes, after: bytes, count: int, bytes_most: int) -> list[tuple[bytes, bytes]]: ...
+    def items(self, table: bytes, after: bytes, count: int, max_bytes: int) -> list[tuple[bytes, bytes]]: ...
 
     def look_up(self, table: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, bytes]]: ...
 
@@ -124,7 +124,7 @@ class Tables(Protocol):
 def verify_tables(tables: Tables) -> None:
     """Raise `DigestDiffers` if any table does not match its stored digest. Blocks, but uses little memory."""
     for table, digest in _digests(tables).items():
-        if sum(map(digest_of, _portions(tables, table))) % _WRAP != digest:
+        if sum(map(digest_of, _scan_table(tables, table))) % _WRAP != digest:
             raise DigestDiffers(f"table {table.decode()!r} does not match its digest")
 
 
@@ -135,15 +135,15 @@ def _digests(tables: Tables) -> Mapping[bytes, int]:
     return {table: int.from_bytes(digest) for table, digest in stored}
 
 
-def _portions(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
+def _scan_table(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield a table's items in chunks. Also look up each key: a scan skips the inner B-tree keys that updates use."""
     after = b""
-    while items := tables.items(table, after, PORTION_ITEMS, PORTION_BYTES):
+    while items := tables.items(table, after, CHUNK_ITEMS, CHUNK_BYTES):
         if items[-1][0] <= after or tables.look_up(table, [key for key, _ in items]) != items:
             raise DigestDiffers(f"the keys of table {table.decode()!r} are out of order")
         yield items
         after = items[-1][0]
-        give_way(len(items))
+        yield_gil(len(items))
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,7 +49,7 @@ def test_disks_that_are_all_slow_are_no_fault_and_an_idle_cluster_forgets_them(c
 def test_the_idle_disk_of_a_0_6_member_keeps_its_measurement_until_the_next_commit(cell):
     fitness = cell[1].replica._running.fitness
     for committed_index, reported_ms, counted_ms in (5, 40, 40), (5, 0, 40), (5, 0, 40), (6, 0, 0):
-        fitness.reported(2, Report(committed_index=committed_index, fsync_ms=reported_ms).encode())
+        fitness.report_received(2, Report(committed_index=committed_index, fsync_ms=reported_ms).encode())
         assert fitness.reports[2].fsync_ms == counted_ms
 
 

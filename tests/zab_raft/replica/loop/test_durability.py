@@ -331,7 +331,7 @@ def test_crash_while_a_blank_member_enters_leaves_it_blank(quick_path: Path, mon
         with pytest.raises(AssertionError):
             cell.run(1)
     for each in cell.members.values():
-        assert each.replica.directory.identity.blank
+        assert each.replica.directory.identity.unjoined
         each.replica._startup.store.close()
         each.replica.directory.close()
     cell.network.ends.clear()

@@ -153,12 +153,12 @@ def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
     assert replica.propose(writes_of(LARGE_BATCH_COMMANDS))
     assert replica.propose_change(change_command(7, cell.next_sequence(7), "1", "2"))
     cell.run(MOMENT_S)
-    turn, turns = replica._driver.turn, itertools.count()
+    turn, turns = replica._driver.run_once, itertools.count()
 
     def counted_turn() -> None:
         assert next(turns) < 100, "it spins"
         turn()
 
-    monkeypatch.setattr(replica._driver, "turn", counted_turn)
+    monkeypatch.setattr(replica._driver, "run_once", counted_turn)
     cell[2].log_thread.release()
     cell.run_until(lambda: not replica.outstanding, 2 * MOMENT_S)

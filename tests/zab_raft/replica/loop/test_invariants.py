@@ -64,7 +64,7 @@ def test_a_violation_stops_the_member_before_it_sends_anything(quick_path, plant
     plant(raft)
     raft.send(HeartbeatResponse(2, 1, raft.term, 0))
     cell.network.sent.clear()
-    replica._driver.turn()
+    replica._driver.run_once()
     (error,) = cell[2].errors
     assert isinstance(error, InvariantBroken)
     assert message in str(error)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import command
-from znoded.zab_raft.replica.loop.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals
+from znoded.zab_raft.replica.loop.own_proposals import MAX_IN_FLIGHT_BYTES, ChangeRequest, OwnProposals
 
 URGENT = command(9, 1)
 
@@ -16,7 +16,7 @@ def test_an_urgent_command_overtakes_writes_that_wait_and_a_full_tail(tmp_path: 
     leader = cell[1].replica
     for member in cell.running:
         member.log_thread.held = True
-    writes = cell.propose(1, 4 + (GIVEN_BYTES_LIMIT >> 20), 1 << 20)
+    writes = cell.propose(1, 4 + (MAX_IN_FLIGHT_BYTES >> 20), 1 << 20)
     cell.run(0.01)
     leadership = leader._running.node.raft.leadership
     assert leadership is not None
@@ -35,7 +35,7 @@ def test_one_that_is_lost_with_its_leader_goes_to_the_next() -> None:
     own = OwnProposals(lambda each: each)
     own.add([b"write"])
     own.add_ahead([URGENT])
-    own.give_again()
+    own.resend()
     assert own.take() == [b"write", URGENT]
     own.applied([b"write", URGENT])
     assert (len(own), own.size_bytes) == (0, 0)

@@ -7,11 +7,11 @@ from pathlib import Path
 from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery
+from znoded.zab_raft.replica.recovery.quorum_loss import Initiator, QuorumLossRecovery
 from znoded.zab_raft.replica.recovery.records import Renewal
 from znoded.zab_raft.storage.files import Files
 
-BY = By("2026-01-02T03:04:05+00:00", "host", "operator", "1.0")
+BY = Initiator("2026-01-02T03:04:05+00:00", "host", "operator", "1.0")
 
 
 def survivor(directory: Path, files: Files | None = None) -> QuorumLossRecovery:
@@ -21,7 +21,7 @@ def survivor(directory: Path, files: Files | None = None) -> QuorumLossRecovery:
 def recover(directory: Path, files: Files | None = None) -> Renewal:
     opened = survivor(directory, files)
     try:
-        return opened.begin_new_cell(BY)
+        return opened.begin_new_cluster(BY)
     finally:
         opened.close()
 

@@ -220,7 +220,7 @@ def before(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Cell, lis
     lose_majority(cell)
     Incarnations(str(cell[3].directory)).admit(1, b"1" * 16)
     # The checkpoint is written in several transactions, each of which may be the last.
-    monkeypatch.setattr(increment_module, "PORTION_ITEMS", 3)
+    monkeypatch.setattr(increment_module, "CHUNK_ITEMS", 3)
     monkeypatch.setattr(checkpoint_module, "TRANSACTION_ITEMS", 6)
     return cell, effects
 

@@ -167,7 +167,7 @@ def test_scrub_finds_damage_while_memory_can_still_repair_it(cell: Cell, monkeyp
     monkeypatch.setattr(checkpointer, "SCRUB_INTERVAL_S", 0)
     flip_stored_value(cell[2].replica._startup.store, random.Random(0), b"effects")
     for _ in range(2):
-        cell[2].replica._running.checkpointer._in_turn()
+        cell[2].replica._running.checkpointer._on_timer()
         cell.run(0.01)
     cell[2].kill()
     assert not cell[2].start().errors

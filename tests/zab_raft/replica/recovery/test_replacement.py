@@ -38,7 +38,7 @@ def raft_id(cell, number):
 
 def await_role(cell, number):
     member = cell[number]
-    cell.run_until(lambda: member.replica.has_entered and member.replica.has_leader and not member.replica.lacks_role)
+    cell.run_until(lambda: member.replica.has_joined and member.replica.has_leader and not member.replica.lacks_role)
     assert set(cell.written) <= set(member.journal.effects)
 
 
@@ -197,7 +197,7 @@ def test_a_member_that_is_wiped_again_and_again_waits_longer_each_time(cell):
         began_s = cell.reactor.seconds()
         wipe(cell[3])
         cell[3].start()
-        cell.run_until(lambda: cell[3].replica.has_entered)
+        cell.run_until(lambda: cell[3].replica.has_joined)
         waits_s.append(cell.reactor.seconds() - began_s)
         assert cell[3].replica.lacks_role
     assert [int(each + 0.2) for each in waits_s] == [ABSENT_ELECTIONS, 2 * ABSENT_ELECTIONS, 4 * ABSENT_ELECTIONS]

@@ -56,7 +56,7 @@ def test_a_log_that_is_read_in_pieces_is_the_same_whatever_was_replaced(quick_pa
     place = chance.randint(0, len(expected) - 1)
     recovery = read(quick_path, place, expected[place - 1].term if place else 0, memory_bytes=150)
     assert size_bytes(recovery.entries) <= 150
-    assert [each for portion in recovery.portions() for each in portion if each.index > place] == expected[place:]
+    assert [each for portion in recovery.chunks() for each in portion if each.index > place] == expected[place:]
     raft_log = RaftLog(recovery.stored(ALONE), place)
     assert [raft_log.term(each.index) for each in expected[place:]] == [each.term for each in expected[place:]]
     kept = chance.randint(place, len(expected))

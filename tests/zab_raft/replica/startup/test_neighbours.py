@@ -65,7 +65,7 @@ def test_a_seed_below_any_member_prevents_an_empty_cluster(quick_path, number):
         for _ in range(20):
             cell.reactor.advance(0.1)
         assert "data is a data directory" in str(cell[number].errors.pop())
-        assert not any(each.replica.has_entered for each in members)
+        assert not any(each.replica.has_joined for each in members)
         for each in members:
             stop_waiting(each)
 

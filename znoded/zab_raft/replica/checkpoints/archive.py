@@ -103,18 +103,18 @@ class ArchiveReader:
         self._digest = hashlib.sha256(TITLE + FORMAT)
         if read(len(TITLE)) != TITLE:
             raise ArchiveDamaged("is not a znoded backup archive")
-        if (found := self._exactly(len(FORMAT))) != FORMAT:
+        if (found := self._read_exactly(len(FORMAT))) != FORMAT:
             raise ArchiveDamaged(
                 f"says {found.decode(errors='replace').strip()!r}, and this version reads {FORMAT.decode().strip()}: "
                 "it is damaged, or needs the version that wrote it"
             )
-        self.header = _decode_header(self._payload(MAX_HEADER_BYTES))
+        self.header = _decode_header(self._read_payload(MAX_HEADER_BYTES))
 
     def chunks(self) -> Iterator[bytes]:
         """Yield each chunk's payload. The archive's checksum is verified only after the last chunk."""
         while True:
             expected = _END + self._digest.digest()
-            payload = self._payload()
+            payload = self._read_payload()
             if payload[:1] == _END:
                 break
             if payload[:1] != _CHUNK:
@@ -138,16 +138,16 @@ class ArchiveReader:
         except lmdb.Error as error:
             raise CheckpointFailed(f"cannot write the checkpoint in {path}: {error}") from error
 
-    def _payload(self, max_bytes: int = CHUNK_BYTES_LIMIT) -> bytes:
-        length = self._exactly(FRAME_LENGTH_BYTES)
+    def _read_payload(self, max_bytes: int = CHUNK_BYTES_LIMIT) -> bytes:
+        length = self._read_exactly(FRAME_LENGTH_BYTES)
         if int.from_bytes(length) > max_bytes:
             raise ArchiveDamaged(f"is damaged: it has a frame of {int.from_bytes(length)} bytes")
-        payload = self._exactly(int.from_bytes(length))
+        payload = self._read_exactly(int.from_bytes(length))
         self._digest.update(length)
         self._digest.update(payload)
         return payload
 
-    def _exactly(self, count: int) -> bytes:
+    def _read_exactly(self, count: int) -> bytes:
         data = self._read(count)
         if len(data) < count:
             raise ArchiveDamaged("is truncated or damaged: it ends before its checksum")

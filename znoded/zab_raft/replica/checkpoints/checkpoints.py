@@ -29,7 +29,7 @@ EVIDENCE_FOLDER = "diverged"
 FREE_SPACE_SHARE = 1 / 4
 
 
-class Arrival(NamedTuple):
+class ReceivedSnapshot(NamedTuple):
     """A snapshot received from the leader, and the directory that holds its checkpoint."""
 
     snapshot: Snapshot
@@ -53,7 +53,7 @@ class Checkpoints:
     ) -> None:
         self.checkpointer = checkpointer
         #: The received snapshot that is about to replace the checkpoint, if any.
-        self.arrival: Arrival | None = None
+        self.arrival: ReceivedSnapshot | None = None
         self._node = node
         self._driver = driver
         self._directory = directory
@@ -85,7 +85,7 @@ class Checkpoints:
         """Store a checkpoint. Fires with False if it fails, or if a full disk blocks log entries that it needs."""
         node, stored = self._node, self.checkpointer.begin().addCallback(lambda _none: self._driver.waiters.poke())
         yield self._driver.wait_until(
-            lambda: stored.called or (not self._log.has_room and node.durably_applied_index < node.applied_index), None
+            lambda: stored.called or (not self._log.has_space and node.durably_applied_index < node.applied_index), None
         )
         return stored.called and not (self.checkpointer.is_stuck or self._driver.failed)
 
@@ -107,9 +107,9 @@ class Checkpoints:
         self._timings.checkpoint_began()
         log = self._node.raft.log
         self._saving_bytes = log.stored.unsaved_bytes + log.ahead_bytes
-        return Increment(snapshot, self._members.changes(), self._logged(snapshot.index))
+        return Increment(snapshot, self._members.changes(), self._wait_until_durable(snapshot.index))
 
-    def _logged(self, index: int) -> Deferred[bool]:
+    def _wait_until_durable(self, index: int) -> Deferred[bool]:
         """Wait until the log is durable up to `index`. Fires with False if a stop or a snapshot comes first."""
         log = self._node.raft.log
         waiting = self._driver.wait_until(lambda: log.durably_applied >= index or bool(log.unstable.snapshot), None)
@@ -123,7 +123,7 @@ class Checkpoints:
         self._node.raft.log.stored.unsaved_bytes -= self._saving_bytes
         followers = self._followers()
         needed = {raft_id: progress.needed_index for raft_id, progress in followers.items()}
-        advancing = min((each.needed_index for each in followers.values() if self._advances(each)), default=None)
+        advancing = min((each.needed_index for each in followers.values() if self._is_advancing(each)), default=None)
         keep_from = self._log.retention.keep_from(
             snapshot.index, min(needed.values(), default=snapshot.index + 1), advancing
         )
@@ -136,7 +136,7 @@ class Checkpoints:
         self._log.thread.forget(max(keep_from, readable_from) - 1)
         if advancing is not None and advancing <= snapshot.index and not self._driver.failed:
             checkpoint_file = os.path.join(self._store.path, DATA_FILE)
-            self.checkpointer.in_thread(self._log.retention.measure_room, self._directory.log_path, checkpoint_file)
+            self.checkpointer.in_thread(self._log.retention.measure_space, self._directory.log_path, checkpoint_file)
         self._driver.wake()  # a follower may be waiting for this checkpoint
 
     def _followers(self) -> dict[int, Progress]:
@@ -145,16 +145,16 @@ class Checkpoints:
         A follower that is catching up counts even while disconnected, since a slow link may also be unreliable.
         """
         node = self._node
-        oldest_index = node.raft.log.oldest_index if self._log.has_room else node.last_index + 1
+        oldest_index = node.raft.log.oldest_index if self._log.has_space else node.last_index + 1
         return {
             raft_id: progress
             for raft_id, progress in node.progress.items()
             if raft_id != node.id
             and progress.needed_index >= oldest_index
-            and (self._members.is_connected(raft_id) or (progress.is_catching_up and self._advances(progress)))
+            and (self._members.is_connected(raft_id) or (progress.is_catching_up and self._is_advancing(progress)))
         }
 
-    def _advances(self, progress: Progress) -> bool:
+    def _is_advancing(self, progress: Progress) -> bool:
         return progress.idle_ticks < self._node.raft.options.snapshot_ticks
 
 

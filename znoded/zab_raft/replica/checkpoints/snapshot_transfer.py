@@ -14,7 +14,7 @@ from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.progress import Mode, Progress
 from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.replica.checkpoints.checkpoints import Arrival, Checkpoints
+from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints, ReceivedSnapshot
 from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
@@ -134,7 +134,7 @@ class SnapshotTransfer:
         self._sources = {raft_id: source for raft_id, source in self._sources.items() if source.is_open}
         if leadership := self._node.raft.leadership:
             for raft_id in (*self._verifying_for, *self._sources):
-                leadership.snapshot_under_way(raft_id)
+                leadership.snapshot_in_progress(raft_id)
             others = {raft_id: each for raft_id, each in self._node.progress.items() if raft_id != self._node.id}
             self.counts.tick(self._node.term, others, self._peers.connected)
 
@@ -174,9 +174,9 @@ class SnapshotTransfer:
         """Pass a fully received snapshot to the Raft core, which decides whether to install it."""
         if not self.wants(message):
             return
-        self._checkpoints.arrival = Arrival(message.snapshot, path)
+        self._checkpoints.arrival = ReceivedSnapshot(message.snapshot, path)
         self._driver.guarded(self._node.step, message)
-        self._driver.turn()
+        self._driver.run_once()
         if not self._log.queue.holds_snapshot:
             self._checkpoints.arrival = None
 
@@ -203,7 +203,7 @@ class SnapshotTransfer:
             self._members.load(read_cluster_state(read_table))
             self._machine.load(read_table)
         self.is_replaced = False
-        self._log.thread.append(Restart.behind(ready))
+        self._log.thread.append(Restart.after_snapshot(ready))
 
     def _install_failed(self, failure: Failure) -> None:
         self._driver.fail(failure.value or RuntimeError("cannot install the snapshot"))

@@ -46,13 +46,13 @@ class SpoolingSource:
     def tables(self) -> list[bytes]:
         return self._tables
 
-    def items(self, table: bytes, after: bytes, count: int, bytes_most: int = sys.maxsize) -> Items:
+    def items(self, table: bytes, after: bytes, count: int, max_bytes: int = sys.maxsize) -> Items:
         """Return up to `count` key-value pairs of `table` after the key `after`. Raises `CheckpointFailed`."""
         with self._lock:
             if self.failure:
                 raise CheckpointFailed(self.failure)
             try:
-                return (self._spool or self._source).items(table, after, count, bytes_most)
+                return (self._spool or self._source).items(table, after, count, max_bytes)
             except (JuteError, OSError, lmdb.Error) as error:
                 raise CheckpointFailed(f"the checkpoint in {self._source.path} cannot be read: {error}") from error
 
@@ -111,7 +111,7 @@ class _Spool:
             self._file.flush()
             on_error.pop_all()
 
-    def items(self, table: bytes, after: bytes, count: int, bytes_most: int) -> Items:
+    def items(self, table: bytes, after: bytes, count: int, max_bytes: int) -> Items:
         number = bisect_right(self._ends, (table, after))
         if number == len(self._ends) or self._ends[number][0] != table:
             return []
@@ -120,8 +120,8 @@ class _Spool:
         found: Items = []
         for key, value in items[first : first + count]:
             found.append((key, value))
-            bytes_most -= len(key) + len(value)
-            if bytes_most <= 0:
+            max_bytes -= len(key) + len(value)
+            if max_bytes <= 0:
                 break
         return found
 

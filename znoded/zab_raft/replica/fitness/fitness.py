@@ -67,7 +67,7 @@ class Fitness:
         self._ticks, self._ticked_s, self._step_s = 0, seconds(), 0.0
         #: When each member's last report arrived: (tick, ms). Reports expire by ticks, since a busy member may not have
         #: read the next report yet.
-        self._heard: dict[int, tuple[int, int]] = {}
+        self._received_at: dict[int, tuple[int, int]] = {}
         #: Recent (tick, round-trip time) samples for each member that sends full reports.
         self._round_trips_ms: dict[int, deque[tuple[int, int]]] = {}
         #: By raft id and grade: how long the member has had that grade or a worse one.
@@ -76,7 +76,7 @@ class Fitness:
 
     # ---- reports
 
-    def reported(self, raft_id: int, payload: bytes) -> None:
+    def report_received(self, raft_id: int, payload: bytes) -> None:
         now_ms = round(self._seconds() * 1000)
         if report := Report.decode(payload):
             round_trips_ms = self._round_trips_ms.setdefault(raft_id, deque(maxlen=self._window_ticks))
@@ -95,7 +95,7 @@ class Fitness:
             return
         if raft_id not in self.reports or is_urgent(report, self.reports[raft_id]):
             self.alert()
-        self.reports[raft_id], self._heard[raft_id] = report, (self._ticks, now_ms)
+        self.reports[raft_id], self._received_at[raft_id] = report, (self._ticks, now_ms)
 
     def reconnected(self, raft_id: int) -> None:
         """Discard a reconnected member's round-trip samples: it may have moved, or run another release."""
@@ -128,9 +128,9 @@ class Fitness:
                 self.send_to(raft_id)  # heartbeats do not show a follower how far it lags
 
     def _forget_before(self, first_tick: int) -> None:
-        for raft_id, (tick, _) in list(self._heard.items()):
+        for raft_id, (tick, _) in list(self._received_at.items()):
             if tick < first_tick:
-                del self._heard[raft_id], self.reports[raft_id]
+                del self._received_at[raft_id], self.reports[raft_id]
                 self.alert()
         for samples in self._round_trips_ms.values():
             while len(samples) > 1 and samples[0][0] < first_tick:
@@ -140,11 +140,13 @@ class Fitness:
 
     def _report(self, measured: Report) -> None:
         node, lossy = self._node, self._peers.lossy()
-        loss = self._to_quorum(lambda each: SEVERE_LOSS if each in lossy else SOME_LOSS * bool(self._peers.fault(each)))
-        self.reports[node.id] = measured._replace(distance_ms=self._to_quorum(self._round_trip_ms), loss=loss)
+        loss = self._quorum_cost(
+            lambda each: SEVERE_LOSS if each in lossy else SOME_LOSS * bool(self._peers.fault(each))
+        )
+        self.reports[node.id] = measured._replace(distance_ms=self._quorum_cost(self._round_trip_ms), loss=loss)
         for raft_id in sorted(node.configuration.members - {node.id}):
             self.send_to(raft_id)
-        self._judge(self.reports | dict.fromkeys(self._older_members(), _assumed(self.reports[node.id])))
+        self._update_ranks(self.reports | dict.fromkeys(self._older_members(), _assumed_report(self.reports[node.id])))
         if is_urgent(self.reports[node.id], measured) or any(0 < each < LASTING_S for each in self._scores_s.values()):
             self.alert()
 
@@ -153,15 +155,15 @@ class Fitness:
         report = self.reports[self._node.id]._replace(
             committed_index=self._node.committed_index,
             sent_ms=now_ms,
-            echo_ms=theirs.sent_ms + now_ms - self._heard[raft_id][1] if theirs and theirs.sent_ms else 0,
+            echo_ms=theirs.sent_ms + now_ms - self._received_at[raft_id][1] if theirs and theirs.sent_ms else 0,
             chosen_term=self.chosen[1] if self.chosen[0] == raft_id else 0,
         )
         self._peers.send(raft_id, FrameKind.REPORT, report.encode())
 
     def _older_members(self) -> list[int]:
         """Return the connected members that send no full report, because they run znoded 0.5 or older."""
-        unheard = self._node.configuration.members.difference(self._round_trips_ms, [self._node.id])
-        return list(filter(self._peers.connected, unheard))
+        unreported = self._node.configuration.members.difference(self._round_trips_ms, [self._node.id])
+        return list(filter(self._peers.connected, unreported))
 
     def _round_trip_ms(self, raft_id: int) -> int:
         """Return the lowest recent round-trip time to a member. Higher samples include queueing delay."""
@@ -169,15 +171,15 @@ class Fitness:
             return UNREACHABLE
         return min((each for _, each in self._round_trips_ms.get(raft_id, ())), default=0)
 
-    def _to_quorum(self, cost_of: Callable[[int], int]) -> int:
+    def _quorum_cost(self, cost_of: Callable[[int], int]) -> int:
         """Return the cost of reaching a quorum: that of the most expensive voter in the cheapest quorum."""
         node, configuration = self._node, self._node.configuration
-        negated = {each: -cost_of(each) for each in configuration.deciders if each != node.id}
+        negated = {each: -cost_of(each) for each in configuration.all_voters if each != node.id}
         return max(0, -joint_committed(configuration.voters, configuration.outgoing, negated))
 
     # ---- the ranking
 
-    def _judge(self, reports: dict[int, Report]) -> None:
+    def _update_ranks(self, reports: dict[int, Report]) -> None:
         """Recompute `ranks` from the reports, and debounce them into `verdicts`.
 
         A grade takes effect when its score (time held minus time not held) reaches `LASTING_S`, and ends at 0.
@@ -189,7 +191,7 @@ class Fitness:
             needed_s = PROMPT_S if reports[raft_id].hangs or reports[raft_id].is_full else LASTING_S
             grade, last = FIT, before.get(raft_id, now._replace(grade=FIT))
             for each in (FAR, UNFIT, FAILING):
-                score_s = self.counted(scores_s.get((raft_id, each), 0.0), now.grade >= each)
+                score_s = self.next_score(scores_s.get((raft_id, each), 0.0), now.grade >= each)
                 has_lasted = now.grade >= each and score_s >= needed_s
                 self._scores_s[raft_id, each] = LASTING_S if has_lasted else score_s
                 if has_lasted or (last.grade >= each and score_s):
@@ -200,7 +202,7 @@ class Fitness:
         if (own := self.verdicts[self._node.id]).cause != before[self._node.id].cause:
             self._events.fitness_changed(own.cause, own.why)
 
-    def counted(self, score_s: float, holds: bool) -> float:
+    def next_score(self, score_s: float, holds: bool) -> float:
         """Return `score_s` plus the last tick's duration if the condition `holds`, or else minus that duration."""
         return min(score_s + self._step_s, LASTING_S) if holds else max(score_s - self._step_s, 0.0)
 
@@ -235,7 +237,7 @@ class Fitness:
         )
         return max({0, *(self.reports[each].distance_ms for each in fit)} - {UNREACHABLE}) / 1000
 
-    def described(self, status: MemberStatus) -> MemberStatus:
+    def with_fitness(self, status: MemberStatus) -> MemberStatus:
         """Return `status` with the member's zone, priority and reason for being unfit, if it sends reports."""
         report, verdict = self.reports.get(status.raft_id), self.verdicts.get(status.raft_id)
         if report is None or verdict is None or status.raft_id in self._older_members():
@@ -246,7 +248,7 @@ class Fitness:
 _ABSENT = Rank(FAILING, Fault.ABSENT, priority=0)
 
 
-def _assumed(own: Report) -> Report:
+def _assumed_report(own: Report) -> Report:
     """Return a stand-in report for a member of an older release: this member's latencies, without its faults."""
     fsync_ms = 0 if own.hangs else own.fsync_ms
     return Report(

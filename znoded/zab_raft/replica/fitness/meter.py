@@ -79,7 +79,7 @@ class Meter:
         """
         node, log, raft = self._node, self._log, self._node.raft
         stall_ticks = STALL_ELECTIONS * raft.options.election_ticks + raft.pace.slack_ticks
-        self._note_hang(self._stuck_ticks("log", log.queue.began_s if log.has_room else None) >= stall_ticks)
+        self._note_hang(self._stuck_ticks("log", log.queue.began_s if log.has_space else None) >= stall_ticks)
         applied, committed = node.applied_index, max(node.committed_index, raft.confirmed_index, leaders_commit)
         is_stuck = (
             self._stuck_ticks("apply", applied if reaches_leader and applied < committed else None) >= stall_ticks
@@ -103,7 +103,7 @@ class Meter:
             high_lag_ms=round(1000 * sorted(lags_s)[len(lags_s) * 3 // 4]),
             cpu_percent=round(100 * (cpu_s[-1] - cpu_s[0]) / (times_s[-1] - times_s[0] or 1)),
             priority=self._options.priority,
-            is_full=not log.has_room,
+            is_full=not log.has_space,
             hangs=self.hangs and committed > raft.log.stable_index,
             cannot_checkpoint=is_hung or self._checkpointer.has_failed,
             lacks_memory=self.lacks_memory,

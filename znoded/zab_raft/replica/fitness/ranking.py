@@ -121,7 +121,7 @@ def is_urgent(report: Report, last: Report) -> bool:
 def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[int, Rank]:
     """Compare the members' reports, and return each member's rank by raft id."""
     unfit: dict[int, tuple[str, str]] = {}
-    fit_voters = {each: reports[each] for each in configuration.deciders if each in reports}
+    fit_voters = {each: reports[each] for each in configuration.all_voters if each in reports}
     for cause, (is_worse, text) in CAUSES.items():
         for raft_id in sorted(reports.keys() - unfit.keys()):
             own = reports[raft_id]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from struct import Struct
 from typing import NamedTuple
 
-from znoded.zab_raft.core.quorum import EVERYTHING
+from znoded.zab_raft.core.quorum import MAX_INDEX
 
-UNLIMITED = UNREACHABLE = EVERYTHING
+UNLIMITED = UNREACHABLE = MAX_INDEX
 NO_LOSS, SOME_LOSS, SEVERE_LOSS = range(3)
 #: The measurement window, and how long a difference must persist before it counts. Both scale with an
 #: election timeout above one second.
@@ -32,7 +32,7 @@ class Report(NamedTuple):
     #: which a voter is needed for the quorum.
     write_rate: int = UNLIMITED
     quorum_rate: int = UNLIMITED
-    needed_from_index: int = EVERYTHING
+    needed_from_index: int = MAX_INDEX
     committed_index: int = 0
     #: The median duration of recent log writes (0: not measured), and the commit latency at the sender.
     fsync_ms: int = 0

@@ -51,7 +51,7 @@ class Elections:
         self._timings = timings
         self._fitness = fitness
         self._campaigns: list[IDelayedCall] = []
-        self._told_leader = (NOBODY, 0)
+        self._notified_leader = (NOBODY, 0)
         self._seen: object = None
 
     def term_started(self, node: Node, term: int) -> None:
@@ -64,15 +64,15 @@ class Elections:
         self._members.note_standing()
         self._driver.wake()
 
-    def look(self, node: Node) -> None:
+    def check_leader(self, node: Node) -> None:
         """Notify the replica's components and the application if the leader or the term has changed."""
         if (state := node.election_state) == self._seen:
             return
         self._seen = state
-        self._events.look(node)
-        if (node.leader, node.term) == self._told_leader:
+        self._events.log_changes(node)
+        if (node.leader, node.term) == self._notified_leader:
             return
-        self._told_leader = (node.leader, node.term)
+        self._notified_leader = (node.leader, node.term)
         self._members.note_standing()
         self._timings.leader_seen(node.leader, node.term)
         self._proposals.leader_changed(node)
@@ -80,7 +80,7 @@ class Elections:
             self._peers.end_snapshots()
         if node.leader != NOBODY:
             self._members.had_leader = True
-            self.withdraw()
+            self.cancel_campaigns()
             self._driver.wake()
         self._listener.leader_changed(self._members.number(node.leader), node.term)
 
@@ -89,20 +89,20 @@ class Elections:
         others = self._fitness.campaign_order(node.configuration.voters - {node.leader})
         node.forget_leader()
         if node.id in others:
-            self.withdraw()
+            self.cancel_campaigns()
             step_s = RANK_DELAY_S + 2 * self._fitness.longest_distance_s
-            for turn in range(others.index(node.id), len(others) * ROUNDS, len(others)):
-                self._campaigns.append(self._driver.reactor.callLater(FIRST_DELAY_S + turn * step_s, self._stand))
+            for slot in range(others.index(node.id), len(others) * ROUNDS, len(others)):
+                self._campaigns.append(self._driver.reactor.callLater(FIRST_DELAY_S + slot * step_s, self._campaign))
 
-    def _stand(self) -> None:
+    def _campaign(self) -> None:
         node = self._node
         if not self._driver.failed and node.leader == NOBODY and node.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
             self._driver.guarded(node.campaign)
-            self._driver.turn()
+            self._driver.run_once()
 
     def leader_reached(self) -> None:
         """Handle a new connection to the leader: resend pending proposals, which may have been lost."""
-        self._proposals.own.give_again()
+        self._proposals.own.resend()
         self._listener.leader_reached()
         self._driver.wake()
 
@@ -111,10 +111,10 @@ class Elections:
         node = self._node
         self._events.leader_disconnected()
         self.replace_leader(node)
-        self._driver.guarded(self.look, node)  # the same leader may reconnect within this iteration
+        self._driver.guarded(self.check_leader, node)  # the same leader may reconnect within this iteration
         self._driver.wake()
 
-    def withdraw(self) -> None:
+    def cancel_campaigns(self) -> None:
         """Cancel scheduled campaigns, because there is a leader or this member is stopping or has failed."""
         for timer in self._campaigns:
             if timer.active():

@@ -86,7 +86,7 @@ class Handover:
         is_outranked = node.raft.leadership and min(each.order for each in fitness.ranks.values()) < own.order
         successors = self._successors() if is_outranked else []
         move = decide(own, report, successors, is_unfit=is_unfit, is_chosen=is_chosen, has_tried=has_tried)
-        self._outranked_s = fitness.counted(self._outranked_s, move is not None) if node.raft.leadership else 0.0
+        self._outranked_s = fitness.next_score(self._outranked_s, move is not None) if node.raft.leadership else 0.0
         # A transfer blocks proposals, so let them run for an election timeout between failed transfers.
         self._quiet_ticks = node.raft.options.election_ticks if self.is_handing_over else self._quiet_ticks - 1
         if move is None or self._outranked_s < move.after_s or self._quiet_ticks > 0:
@@ -102,7 +102,7 @@ class Handover:
         if not self.is_handing_over and (target := self._best()):
             self._transfer(target)
 
-    def requested(self, number: int | None) -> None:
+    def handle_request(self, number: int | None) -> None:
         """Handle an operator's request to make voter `number` (None: the best other) the leader while it is fit."""
         node = self._node
         target = self._best() if number is None else self._members.membership.raft_id(number)

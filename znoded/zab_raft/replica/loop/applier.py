@@ -52,16 +52,16 @@ class Applier:
         """
         if self._proposals.removal_notice.holds():
             return 0
-        room_bytes = self._checkpointer.room_bytes
-        if room_bytes is None:
+        free_bytes = self._checkpointer.free_bytes
+        if free_bytes is None:
             self._held_index = 0
             return len(committed)
         for count, entry in enumerate(committed):
             if entry.index == self._held_index:
                 return count
             cost_bytes = self._costs.of(entry.data) if entry.kind is _COMMAND else 0
-            room_bytes -= cost_bytes
-            if room_bytes < 0 and cost_bytes > NEVER_HELD_BYTES:
+            free_bytes -= cost_bytes
+            if free_bytes < 0 and cost_bytes > NEVER_HELD_BYTES:
                 self._held_index = entry.index
                 return count
         return len(committed)
@@ -73,8 +73,8 @@ class Applier:
 
     def state_replaced(self) -> None:
         """Refresh the membership and resend pending proposals after a snapshot has replaced the state."""
-        self._members.changed()
-        self._proposals.own.give_again()  # the snapshot may already include some of them
+        self._members.configuration_changed()
+        self._proposals.own.resend()  # the snapshot may already include some of them
 
     def work_ahead(self) -> None:
         """Let the state machine do preparatory work while a large batch waits for the disk."""
@@ -97,7 +97,7 @@ class Applier:
                 node.applied(entry.index)
                 self._elections.term_started(node, entry.term)
         self._apply_commands(node, first, run)
-        self._checkpointer.grown()
+        self._checkpointer.on_applied()
         if self._checkpointer.is_behind:
             self._proposals.throttle.pace()
         self._proposals.release()
@@ -112,14 +112,14 @@ class Applier:
     def _apply_change(self, node: Node, entry: Entry) -> None:
         change = ConfChange.decode(entry.data)
         self._members.bind(change)
-        leader_was_voter = node.leader in node.configuration.deciders
+        leader_was_voter = node.leader in node.configuration.all_voters
         own_address = self._members.addresses.get(node.id)
         if change.context:
             self._apply_commands(node, entry.index, [change.context])
         else:
             node.applied(entry.index)
-        self._members.changed()
+        self._members.configuration_changed()
         self._members.note_move(own_address)
-        if leader_was_voter and node.leader not in (NOBODY, *node.configuration.deciders):
+        if leader_was_voter and node.leader not in (NOBODY, *node.configuration.all_voters):
             self._elections.replace_leader(node)
         self._driver.wake()  # the new quorum may have committed the entries that the next batch waits for

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IDelayedCall
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.core.quorum import EVERYTHING, joint_committed
+from znoded.zab_raft.core.quorum import MAX_INDEX, joint_committed
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
@@ -36,8 +36,8 @@ def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
 
     It falls with the square of the remaining headroom, so small writes can continue for a long time.
     """
-    room_bytes = max(0, limit_bytes - backlog_bytes)
-    return UNLIMITED if 2 * room_bytes > limit_bytes else 2 * room_bytes**2 // (limit_bytes * HALVING_S)
+    free_bytes = max(0, limit_bytes - backlog_bytes)
+    return UNLIMITED if 2 * free_bytes > limit_bytes else 2 * free_bytes**2 // (limit_bytes * HALVING_S)
 
 
 class Backpressure:
@@ -72,7 +72,7 @@ class Backpressure:
         self._ticks = 0
         self._slices: list[IDelayedCall] = []
         self._own_rate = self._leader_rate = self._quorum_rate = UNLIMITED
-        self._needed_from_index = EVERYTHING
+        self._needed_from_index = MAX_INDEX
         self._was_limited = self._was_refusing = False
 
     @property
@@ -96,7 +96,7 @@ class Backpressure:
             and node.committed_index > stored.snapshot.index
             and node.leader not in (NOBODY, node.id)
             and self._peers.level_of(node.leader) >= Level.HEALING
-            and (stored.last_index < self._needed_from_index or node.id not in node.configuration.deciders)
+            and (stored.last_index < self._needed_from_index or node.id not in node.configuration.all_voters)
         )
 
     def with_rates(self, report: Report) -> Report:
@@ -142,7 +142,7 @@ class Backpressure:
         )
         if node.leading_term:
             self._leader_rate, self._quorum_rate = self._own_rate, self._best_quorum_rate()
-            self._needed_from_index = EVERYTHING if self._quorum_rate else self._best_quorum_index()
+            self._needed_from_index = MAX_INDEX if self._quorum_rate else self._best_quorum_index()
         elif node.leader != NOBODY:  # with no leader, keep the rates: the next leader is probably no faster
             report = self._reports.get(node.leader, Report())
             self._leader_rate, self._quorum_rate = report.write_rate, report.quorum_rate
@@ -166,7 +166,7 @@ class Backpressure:
         """
         node = self._node
         storing = self._storing_voters()
-        indexes = {each: EVERYTHING if each == node.id else node.progress[each].match_index for each in storing}
+        indexes = {each: MAX_INDEX if each == node.id else node.progress[each].match_index for each in storing}
         return joint_committed(node.configuration.voters, node.configuration.outgoing, indexes)
 
     def _storing_voters(self) -> set[int]:
@@ -176,7 +176,7 @@ class Backpressure:
         """
         node = self._node
         blocked = {raft_id for raft_id, report in self._reports.items() if report.hangs or report.is_full}
-        voters = ((each, node.progress[each]) for each in node.configuration.deciders - blocked)
+        voters = ((each, node.progress[each]) for each in node.configuration.all_voters - blocked)
         return {
             each
             for each, progress in voters
@@ -191,7 +191,7 @@ class Backpressure:
     def _voter_rates(self) -> dict[int, int]:
         node = self._node
         rates = {raft_id: each.write_rate for raft_id, each in self._reports.items()} | {node.id: self._own_rate}
-        return {each: rates.get(each, UNLIMITED) for each in node.configuration.deciders}
+        return {each: rates.get(each, UNLIMITED) for each in node.configuration.all_voters}
 
     def _log_changes(self, backlog_bytes: int) -> None:
         is_limited, is_refusing = self.is_limited, self.refuses_entries

@@ -42,7 +42,7 @@ class BatchWindow:
         min_count: int,
         max_count: int,
         timeout_per_request_s: float,
-        gave_up: Callable[[], None],
+        on_timeout: Callable[[], None],
     ) -> None:
         """Create a window that waits only if `min_count` or more requests are expected, and for `max_count` at most.
 
@@ -52,7 +52,7 @@ class BatchWindow:
         self._min_count = min_count
         self._max_count = max_count
         self._timeout_per_request_s = timeout_per_request_s
-        self._gave_up = gave_up
+        self._on_timeout = on_timeout
         self._expected = 0
         self._timer: Any = None
 
@@ -62,7 +62,7 @@ class BatchWindow:
             self._expected = min(int(count * EXPECTED_SHARE), self._max_count)
             self._timer = self._reactor.callLater(self._expected * self._timeout_per_request_s, self._give_up)
 
-    def has_come(self, waiting: int) -> bool:
+    def is_ready(self, waiting: int) -> bool:
         """Return whether the batch is ready: no wait is running, or enough requests are `waiting` to end it."""
         if 0 < self._expected <= waiting:
             self._expected = 0
@@ -71,4 +71,4 @@ class BatchWindow:
 
     def _give_up(self) -> None:
         self._expected = 0
-        self._gave_up()
+        self._on_timeout()

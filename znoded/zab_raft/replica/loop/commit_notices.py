@@ -35,7 +35,7 @@ class CommitNotices:
         self._is_in_period = False
         self._committed = 0
         #: When all followers were last notified.
-        self._told_s = -inf
+        self._notified_s = -inf
 
     def forwarded(self, member: int) -> None:
         """Record that a follower forwarded commands, so that its commit notices are not delayed."""
@@ -43,7 +43,7 @@ class CommitNotices:
         if member in self._delayed:
             self._delay(self._delayed - {member})
 
-    def turn(self) -> None:
+    def schedule(self) -> None:
         """Choose the followers whose notice of a new commit is delayed. Call this before the core sends notices."""
         committed = self._node.raft.log.committed
         if committed == self._committed:
@@ -52,21 +52,21 @@ class CommitNotices:
         if self._is_in_period or not self._delays or len(self._node.progress) <= 1:
             return
         now_s = self._reactor.seconds()
-        if now_s >= self._told_s + PERIOD_S:
-            self._told_s = now_s
+        if now_s >= self._notified_s + PERIOD_S:
+            self._notified_s = now_s
             return
         self._forwarded_s = {member: at_s for member, at_s in self._forwarded_s.items() if at_s > now_s - WAITING_S}
         if delayed := self._node.progress.keys() - self._forwarded_s.keys() - {self._node.id}:
             self._is_in_period = True
             self._delay(delayed)
-            self._reactor.callLater(self._told_s + PERIOD_S - now_s, self._end_period)
+            self._reactor.callLater(self._notified_s + PERIOD_S - now_s, self._end_period)
 
     def _end_period(self) -> None:
         if self._driver.failed:
             return
         self._delay(set())
-        self._driver.turn()
-        self._is_in_period, self._told_s = False, self._reactor.seconds()
+        self._driver.run_once()
+        self._is_in_period, self._notified_s = False, self._reactor.seconds()
 
     def _delay(self, members: set[int]) -> None:
         self._delayed = members

@@ -38,7 +38,7 @@ class GroupCommit:
         self._writers = BatchWindow(reactor, LARGE_BATCH_COMMANDS, FULL_BATCH_COMMANDS, TIMEOUT_PER_WRITE_S, wake)
         self._committed_index = 0
 
-    def is_over(self, waiting: int, batch_clients: int) -> bool:
+    def should_propose(self, waiting: int, batch_clients: int) -> bool:
         """Return whether to propose the `waiting` proposals now. Call this in every loop iteration.
 
         One write is expected from each client of the last batch, so a single client's burst causes no wait.
@@ -53,15 +53,15 @@ class GroupCommit:
             return waiting > 0 and node.last_index == node.committed_index
         if not self._delays:
             return waiting > 0
-        is_over = self._is_batch_ready(node, waiting, batch_clients)
-        self._timer.note(waiting > 0 and not is_over)
-        return is_over
+        is_ready = self._is_batch_ready(node, waiting, batch_clients)
+        self._timer.note(waiting > 0 and not is_ready)
+        return is_ready
 
     def _is_batch_ready(self, node: Node, waiting: int, batch_clients: int) -> bool:
         if committed := node.committed_index - self._committed_index:
             self._committed_index += committed
             if node.leader == node.id:
                 self._writers.expect(min(committed, batch_clients) + waiting)
-        if not waiting or not self._writers.has_come(waiting):
+        if not waiting or not self._writers.is_ready(waiting):
             return False
         return waiting >= FULL_BATCH_COMMANDS or node.last_index - self._committed_index < BUSY_ENTRIES

@@ -47,9 +47,9 @@ class LogReads:
         reader = self._replay_reader or LogReader(self._log_path, wanted.start)
         arguments = wanted.stop, self._node.raft.options.message_bytes, log.stored.term_runs
         reading = deferToThreadPool(self._reactor, self.pool, reader.read, *arguments)
-        reading.addBoth(self._unapplied_read, reader)
+        reading.addBoth(self._unapplied_read_done, reader)
 
-    def _unapplied_read(self, result: list[Entry] | Failure, reader: LogReader) -> None:
+    def _unapplied_read_done(self, result: list[Entry] | Failure, reader: LogReader) -> None:
         log = self._node.raft.log
         self._is_replaying, self._replay_reader = False, None
         if not log.wanted_from_disk:
@@ -84,13 +84,15 @@ class LogReads:
                 reader = self._readers[raft_id] = LogReader(self._log_path, progress.next_index)
             self._reading.add(raft_id)
             options = self._node.raft.options
-            room = (options.window_bytes - progress.window.bytes) // options.message_bytes
-            count = max(1, min(APPENDS_PER_READ, room))
+            free_slots = (options.window_bytes - progress.window.bytes) // options.message_bytes
+            count = max(1, min(APPENDS_PER_READ, free_slots))
             arguments = reader, count, stored.first_index, options.message_bytes, stored.term_runs
             reading = deferToThreadPool(self._reactor, self.pool, _read_appends, *arguments)
-            reading.addBoth(self._was_read, leadership, raft_id, reader)
+            reading.addBoth(self._follower_read_done, leadership, raft_id, reader)
 
-    def _was_read(self, result: Appends | Failure, leadership: Leadership, raft_id: int, reader: LogReader) -> None:
+    def _follower_read_done(
+        self, result: Appends | Failure, leadership: Leadership, raft_id: int, reader: LogReader
+    ) -> None:
         """Pass the entries read for a follower to the Raft core, or handle the read error.
 
         After a leadership change they are dropped: they may have been uncommitted, and replaced since.

@@ -25,7 +25,7 @@ ADVANCING_BYTES = 4 << 30
 #: Small writes are tracked in groups of up to 1/STEPS of the log's size, so that a long log takes little memory.
 STEPS = 1024
 #: Records in flight to the log thread. With two, the disk always has its next record; further Readies are merged.
-WRITES_UNDER_WAY = 2
+MAX_WRITES_IN_FLIGHT = 2
 
 
 class LogListener(Protocol):
@@ -37,7 +37,7 @@ class LogListener(Protocol):
     def install(self, ready: Ready) -> None:
         """Install this Ready's snapshot. No log write is in flight."""
 
-    def room_changed(self, has_room: bool) -> None:
+    def space_changed(self, has_space: bool) -> None:
         """Handle the disk becoming full, or having free space again."""
 
 
@@ -48,10 +48,10 @@ class LogWriter:
         self, recovered: Recovered, driver: Driver, make_thread: Callable[..., LogThread], listener: LogListener
     ) -> None:
         log, options = recovered.log, recovered.options
-        self.thread = make_thread(log, driver.reactor, listener.written, listener.room_changed, driver.fail)
+        self.thread = make_thread(log, driver.reactor, listener.written, listener.space_changed, driver.fail)
         self.queue = WriteQueue(self.thread.append, listener.install, driver.reactor.seconds)
         self.notes = NoteSchedule(log, self.thread.note)
-        self.has_room = True
+        self.has_space = True
         self.retention = Retention(options.tail_bytes)
         for write in recovered.writes:
             self.retention.written(*write)
@@ -74,11 +74,11 @@ class Retention:
             size_bytes += self._writes.pop()[1]
         self._writes.append((last_index, size_bytes))
 
-    def measure_room(self, log_path: str, checkpoint_file: str) -> None:
+    def measure_space(self, log_path: str, checkpoint_file: str) -> None:
         """Cap the log kept for advancing followers at half the disk space that would be free without it. Blocks."""
         try:
-            room_bytes = (self._bytes + shutil.disk_usage(log_path).free) // 2
-            self._advancing_bytes = min(room_bytes, ADVANCING_BYTES + 2 * os.path.getsize(checkpoint_file))
+            usable_bytes = (self._bytes + shutil.disk_usage(log_path).free) // 2
+            self._advancing_bytes = min(usable_bytes, ADVANCING_BYTES + 2 * os.path.getsize(checkpoint_file))
         except OSError:
             self._advancing_bytes = 0
 
@@ -118,7 +118,7 @@ class WriteQueue:
         self._append = append
         self._install = install
         self._waiting: deque[Ready] = deque()
-        self._under_way: deque[Readies] = deque()
+        self._in_flight: deque[Readies] = deque()
         self._stored_vote = (0, 0)
 
     @property
@@ -139,9 +139,9 @@ class WriteQueue:
 
     def written(self, batch: Readies) -> None:
         """Record that the oldest write in flight is durable, and start the next write."""
-        self._under_way.popleft()
+        self._in_flight.popleft()
         self._ended_s = now_s = self._seconds()
-        self._took_s, self.began_s = now_s - (self.began_s or 0.0), now_s if self._under_way else None
+        self._took_s, self.began_s = now_s - (self.began_s or 0.0), now_s if self._in_flight else None
         self._write()
 
     def installed(self) -> None:
@@ -152,14 +152,14 @@ class WriteQueue:
     def _write(self) -> None:
         while self._waiting and not self.is_installing:
             if self._waiting[0].snapshot:
-                if not self._under_way:
+                if not self._in_flight:
                     self.is_installing = True
                     self._install(self._waiting.popleft())
                 return
-            if self._under_way and self._changes_nothing(self._waiting[0]):
-                self._under_way[-1].readies.append(self._waiting.popleft())
+            if self._in_flight and self._changes_nothing(self._waiting[0]):
+                self._in_flight[-1].readies.append(self._waiting.popleft())
                 continue
-            if len(self._under_way) == WRITES_UNDER_WAY:
+            if len(self._in_flight) == MAX_WRITES_IN_FLIGHT:
                 return
             self._begin_write()
 
@@ -169,9 +169,9 @@ class WriteQueue:
             readies.append(self._waiting.popleft())
         batch = Readies.of_readies(readies)
         self._stored_vote = readies[-1].hard_state[:2]
-        if not self._under_way:
+        if not self._in_flight:
             self.began_s = self._seconds()
-        self._under_way.append(batch)
+        self._in_flight.append(batch)
         self._append(batch)
 
     def _changes_nothing(self, ready: Ready) -> bool:

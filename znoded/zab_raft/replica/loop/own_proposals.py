@@ -10,7 +10,7 @@ from itertools import accumulate
 
 #: The limit on proposals sent to the leader and not yet applied. It is below the link's buffer size, or the backlog
 #: from a leaderless period would break each new connection to the leader.
-GIVEN_BYTES_LIMIT = 16 << 20
+MAX_IN_FLIGHT_BYTES = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +51,8 @@ class OwnProposals:
         self._ahead: deque[bytes] = deque()  # entered the log ahead of `_proposals`
         self._proposals: list[Proposal] = []
         #: The number of proposals not yet sent to the leader.
-        self.to_give = 0
-        self._given_bytes = 0
+        self.unsent = 0
+        self._in_flight_bytes = 0
         self.size_bytes = self.applied_count = 0
 
     def __len__(self) -> int:
@@ -61,7 +61,7 @@ class OwnProposals:
     def add(self, proposals: Sequence[Proposal]) -> None:
         """Append new, unsent proposals."""
         self._proposals += proposals
-        self.to_give += len(proposals)
+        self.unsent += len(proposals)
         self.size_bytes += sum(map(len, proposals))
 
     def add_ahead(self, commands: Sequence[bytes]) -> None:
@@ -71,24 +71,24 @@ class OwnProposals:
 
     def take(self) -> list[Proposal]:
         """Return as many unsent proposals as the in-flight limit allows, and mark them as sent."""
-        room_bytes = GIVEN_BYTES_LIMIT - self._given_bytes
-        if room_bytes <= 0 or not self.to_give:
+        free_bytes = MAX_IN_FLIGHT_BYTES - self._in_flight_bytes
+        if free_bytes <= 0 or not self.unsent:
             return []
-        taken = self._proposals[-self.to_give :]
-        size_bytes = self.size_bytes - self._given_bytes - sum(map(len, self._ahead))
-        if size_bytes > room_bytes:
-            taken = first_within(taken, room_bytes)
+        taken = self._proposals[-self.unsent :]
+        size_bytes = self.size_bytes - self._in_flight_bytes - sum(map(len, self._ahead))
+        if size_bytes > free_bytes:
+            taken = first_within(taken, free_bytes)
             size_bytes = sum(map(len, taken))
-        self._given_bytes += size_bytes
-        self.to_give -= len(taken)
+        self._in_flight_bytes += size_bytes
+        self.unsent -= len(taken)
         return taken
 
-    def give_again(self) -> None:
+    def resend(self) -> None:
         """Mark all pending proposals as unsent, because the leader changed or may have lost them."""
         self._proposals += self._ahead
         self._ahead.clear()
-        self.to_give = len(self._proposals)
-        self._given_bytes = 0
+        self.unsent = len(self._proposals)
+        self._in_flight_bytes = 0
 
     def applied(self, commands: Sequence[bytes]) -> None:
         """Remove this member's proposals that are among the applied `commands`, which may come from any member."""
@@ -103,7 +103,7 @@ class OwnProposals:
         done = 0
         head = proposals[0]
         for command in commands:
-            if command == head or self._is_made_of(command, head):
+            if command == head or self._matches(command, head):
                 done += 1
                 if done == len(proposals):
                     break
@@ -113,18 +113,18 @@ class OwnProposals:
     def _forget(self, count: int) -> None:
         """Drop the first `count` proposals, now applied. Some may be marked unsent after a leader change."""
         proposals = self._proposals
-        given = len(proposals) - self.to_give
+        sent = len(proposals) - self.unsent
         size_bytes = sum(map(len, proposals[:count]))
         self.size_bytes -= size_bytes
-        if count <= given:
-            self._given_bytes -= size_bytes
+        if count <= sent:
+            self._in_flight_bytes -= size_bytes
         else:
-            self._given_bytes = 0
-            self.to_give -= count - given
+            self._in_flight_bytes = 0
+            self.unsent -= count - sent
         del proposals[:count]
         self.applied_count += count
 
-    def _is_made_of(self, command: bytes, proposal: Proposal) -> bool:
+    def _matches(self, command: bytes, proposal: Proposal) -> bool:
         if type(proposal) is ChangeRequest:
             command, proposal = self._original(command), proposal.command
         assert isinstance(proposal, bytes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import cast
 
-from znoded.zab_raft.core.conf_change import changed
+from znoded.zab_raft.core.conf_change import after_change
 from znoded.zab_raft.core.errors import Reason, Refused
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
@@ -80,12 +80,12 @@ class Proposals:
         self.throttle.add_change(ChangeRequest(command))
         self._driver.wake()
 
-    def turn(self, node: Node) -> None:
+    def flush(self, node: Node) -> None:
         """Send unsent proposals to the leader. At the leader, also propose the next batch if it is due."""
-        if self.own.to_give:
-            self._hand_over(node)
+        if self.own.unsent:
+            self._send_to_leader(node)
         waiting = len(self.waiting)
-        if self._group_commit.is_over(waiting, self._batch_clients) or (waiting and self.may_go_on(node)):
+        if self._group_commit.should_propose(waiting, self._batch_clients) or (waiting and self.can_resume(node)):
             self._propose(node)
 
     def release(self) -> None:
@@ -102,9 +102,9 @@ class Proposals:
         if node.role is not Role.LEADER:
             self.waiting.clear()
             self._change_waits = False
-        self.own.give_again()
+        self.own.resend()
 
-    def may_go_on(self, node: Node) -> bool:
+    def can_resume(self, node: Node) -> bool:
         """Return whether a blocked membership change can proceed, now that all earlier entries are applied."""
         return self._change_waits and self._members.leads and node.applied_index == node.last_index
 
@@ -122,7 +122,7 @@ class Proposals:
         if node.role is Role.LEADER and record.term == node.term:
             self.waiting.extend(proposals)
 
-    def _hand_over(self, node: Node) -> None:
+    def _send_to_leader(self, node: Node) -> None:
         """Forward unsent proposals to the leader, or queue them locally once this member is ready to lead.
 
         Proposals that cannot be sent are resent after a reconnect.
@@ -188,7 +188,7 @@ class Proposals:
     def _try_change(self, node: Node, plan: Plan) -> Refusal | None:
         """Propose a membership change's next step, or return why not. Raises Refused if a retry may succeed."""
         try:
-            after = changed(node.configuration, plan.change)
+            after = after_change(node.configuration, plan.change)
             before = plan.membership if plan.has_moved else self._planner.membership
             if not keeps_quorum(after, self._members.synced(), before, plan.membership):
                 return Refusal.NO_QUORUM

@@ -7,25 +7,25 @@ from collections.abc import Callable, Iterable
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.node import Node
 
-Then = Callable[[bool], None]
+ReadCallback = Callable[[bool], None]
 
 
 class ReadBarrier:
     """Batches the reads of one loop iteration into a single read index request to the Raft core."""
 
     def __init__(self) -> None:
-        self._collected: list[Then] = []
-        self._to_repeat: list[Then] = []
-        self._asked: dict[int, list[Then]] = {}
+        self._collected: list[ReadCallback] = []
+        self._to_retry: list[ReadCallback] = []
+        self._in_flight: dict[int, list[ReadCallback]] = {}
         self._count = 0
         self._can_wait = False
 
-    def add(self, then: Then, can_wait: bool = False) -> None:
+    def add(self, then: ReadCallback, can_wait: bool = False) -> None:
         """Queue a read. `then` is called with True when it may be served, or with False if there is no leader."""
         self._can_wait = can_wait and not self._collected
         self._collected.append(then)
 
-    def ask(self, node: Node) -> None:
+    def request_index(self, node: Node) -> None:
         """Request one read index for all reads collected since the last call."""
         if not self._collected:
             return
@@ -34,34 +34,34 @@ class ReadBarrier:
         try:
             node.read_index(self._count, self._can_wait)
         except Refused:
-            _tell(reads, False)
+            _notify(reads, False)
         else:
-            self._asked[self._count] = reads
+            self._in_flight[self._count] = reads
 
     def confirmed(self, contexts: Iterable[int]) -> None:
         """Release the reads of these requests, whose read index is confirmed and applied."""
         for context in contexts:
-            _tell(self._asked.pop(context), True)
+            _notify(self._in_flight.pop(context), True)
 
     def failed(self, contexts: Iterable[int]) -> None:
         """Schedule the reads of these failed read index requests for a retry at the next tick."""
         for context in contexts:
-            self._to_repeat += self._asked.pop(context)
+            self._to_retry += self._in_flight.pop(context)
 
     def tick(self) -> None:
         """Requeue failed reads for the next read index request."""
-        self._can_wait &= not self._to_repeat
-        self._collected += self._to_repeat
-        self._to_repeat = []
+        self._can_wait &= not self._to_retry
+        self._collected += self._to_retry
+        self._to_retry = []
 
     def fail_all(self) -> None:
         """Fail every pending read, at shutdown."""
-        waiting = [*self._asked.values(), self._to_repeat, self._collected]
-        self._asked, self._to_repeat, self._collected = {}, [], []
+        waiting = [*self._in_flight.values(), self._to_retry, self._collected]
+        self._in_flight, self._to_retry, self._collected = {}, [], []
         for reads in waiting:
-            _tell(reads, False)
+            _notify(reads, False)
 
 
-def _tell(reads: list[Then], confirmed: bool) -> None:
+def _notify(reads: list[ReadCallback], confirmed: bool) -> None:
     for then in reads:
         then(confirmed)

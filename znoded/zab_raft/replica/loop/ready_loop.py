@@ -24,10 +24,10 @@ from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
 
-READIES_IN_TURN = 4
+MAX_READIES_PER_ITERATION = 4
 #: The time budget of one iteration. Readies beyond either limit wait for the next iteration, so that a member that
 #: applies a long log still answers heartbeats and probes.
-TURN_S = 0.02
+MAX_ITERATION_S = 0.02
 
 
 class ReadyLoop:
@@ -62,41 +62,41 @@ class ReadyLoop:
         self._invariants = Invariants(node)
         self._seconds = driver.reactor.seconds
 
-    def turn(self) -> None:
+    def run_once(self) -> None:
         node, proposals = self._node, self._proposals
-        self._elections.look(node)
-        proposals.turn(node)
+        self._elections.check_leader(node)
+        proposals.flush(node)
         if node.raft.leadership:
-            proposals.notices.turn()
-        self._reads.ask(node)
-        self._take_readies(node)
+            proposals.notices.schedule()
+        self._reads.request_index(node)
+        self._process_readies(node)
         if node.raft.log.applied < node.raft.log.committed:
             self._log_reads.read_unapplied()
         if (leadership := node.raft.leadership) and leadership.entries_wanted:
             self._log_reads.read_for_followers(leadership)
-        if proposals.waiting and proposals.may_go_on(node):
+        if proposals.waiting and proposals.can_resume(node):
             self._driver.wake()
-        self._elections.look(node)
+        self._elections.check_leader(node)
 
-    def _take_readies(self, node: Node) -> None:
-        end_s = self._seconds() + TURN_S
-        for _ in range(READIES_IN_TURN):
+    def _process_readies(self, node: Node) -> None:
+        end_s = self._seconds() + MAX_ITERATION_S
+        for _ in range(MAX_READIES_PER_ITERATION):
             if self._driver.failed or not (ready := node.ready(self._applier.admit)):
                 return
-            self._take(node, ready)
+            self._process(node, ready)
             if not ready.committed and not ready.snapshot:
                 return  # nothing was fed back to the core, so it has no more output
             if self._seconds() >= end_s:
                 break
         self._driver.wake()
 
-    def _take(self, node: Node, ready: Ready) -> None:
+    def _process(self, node: Node, ready: Ready) -> None:
         self._invariants.check_state()
         for message in ready.messages:
             self._send(message)
         if ready.must_store:
             self._log.queue.add(ready)
-        self._timings.took(ready)
+        self._timings.observe_ready(ready)
         if len(ready.entries) >= LARGE_BATCH_COMMANDS:
             self._driver.call_soon(self._applier.work_ahead)  # deferred, so that the log thread starts writing first
         if ready.committed:
@@ -124,7 +124,7 @@ class ReadyLoop:
         elif isinstance(batch, Readies):
             self._log.retention.written(batch.last_index, len(batch.payload))
             self._driver.guarded(self._readies_written, batch)
-        self._driver.turn()
+        self._driver.run_once()
 
     def _readies_written(self, batch: Readies) -> None:
         self._log.queue.written(batch)  # first, so that the disk works meanwhile

@@ -37,7 +37,7 @@ class Binder:
         self._replacer = replacer
         self._applicants: dict[int, bytes] = {}
 
-    def why_not(
+    def check_join(
         self, node: Node, cluster: ClusterState, other: Identity, raft_id: int, seed: SeedMark | None, advice: str
     ) -> str:
         """Return why an empty member may not take `raft_id` yet, or "" if it may.
@@ -75,7 +75,7 @@ class Binder:
             return
         raft_id, incarnation = _APPLICANT.unpack(applicant)
         if self._is_taken(node, cluster, raft_id, incarnation):
-            self._replacer.asked(raft_id, incarnation)
+            self._replacer.handle_request(raft_id, incarnation)
         elif raft_id in node.configuration.learners:
             self._applicants[raft_id] = incarnation
 
@@ -85,9 +85,9 @@ class Binder:
     def _is_taken(self, node: Node, cluster: ClusterState, raft_id: int, incarnation: bytes) -> bool:
         """Return whether another data directory owns `raft_id`. A voter's id has an owner, even if unrecorded."""
         owner = self._owner(cluster, raft_id)
-        return raft_id in node.configuration.deciders if owner is None else owner != incarnation
+        return raft_id in node.configuration.all_voters if owner is None else owner != incarnation
 
-    def due(self, node: Node, cluster: ClusterState) -> ConfChange | None:
+    def next_change(self, node: Node, cluster: ClusterState) -> ConfChange | None:
         """Return the change that commits pending bindings, or None. Join requests are cleared; members retry."""
         applicants, self._applicants = self._applicants, {}
         unbound = node.configuration.members - cluster.bindings.keys()

@@ -22,14 +22,14 @@ from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES, NO_INCARNATIONS, Found, SeedMark
+from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES, NO_INCARNATIONS, Bootstrap, SeedMark
 from znoded.zab_raft.replica.members.lineage import TermStart, encode_starts, read_starts
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.increment import Changes
 
 CLUSTER_TABLE = b"cell"
 _CONFIGURATION = b"configuration"
-_FOUNDING_MEMBERSHIP = b"founding roster"
+_INITIAL_MEMBERSHIP = b"founding roster"
 _ADDRESSES = b"addresses"
 _BINDINGS = b"bindings"
 _FOUNDATION = b"foundation"
@@ -37,13 +37,13 @@ _TERM_STARTS = b"term starts"
 _LEFT_BEHIND = b"left behind"
 _FOUNDATION_FIELDS = Struct(f">{HISTORY_BYTES}sqQQ")
 _LONG_BYTES = 8
-_LEAST_ADDRESS_BYTES = 16
+_MIN_ADDRESS_BYTES = 16
 
 #: Raft id -> (member number, peer address as "host:port").
 Addresses = Mapping[int, tuple[int, str]]
 
 
-class Foundation(NamedTuple):
+class BootstrapRecord(NamedTuple):
     """Records a cluster's bootstrap from existing data: the seed, the first log index and the highest raft id."""
 
     seed: SeedMark
@@ -54,7 +54,7 @@ class Foundation(NamedTuple):
         return _FOUNDATION_FIELDS.pack(*self.seed, self.at, self.highest_id)
 
     @classmethod
-    def decode(cls, data: bytes) -> Foundation:
+    def decode(cls, data: bytes) -> BootstrapRecord:
         history, zxid, at, highest_id = _FOUNDATION_FIELDS.unpack(data)
         return cls(SeedMark(history, zxid), at, highest_id)
 
@@ -68,15 +68,15 @@ class ClusterState(NamedTuple):
     """
 
     configuration: Configuration
-    founding_membership: Membership
+    initial_membership: Membership
     addresses: Addresses
     bindings: Mapping[int, bytes] = NO_INCARNATIONS
-    foundation: Foundation | None = None
+    foundation: BootstrapRecord | None = None
     term_starts: tuple[TermStart, ...] = ()
     left_behind: frozenset[str] = frozenset()
 
     @classmethod
-    def founding(cls, membership: Membership) -> ClusterState:
+    def initial(cls, membership: Membership) -> ClusterState:
         """Return the initial state of a cluster that is bootstrapped with `membership`."""
         return cls(membership.configuration, membership, {})
 
@@ -85,7 +85,7 @@ class ClusterState(NamedTuple):
         """Return the initial state of a member that joins an existing cluster: only its peers' addresses."""
         return cls(Configuration(), Membership(), addresses)
 
-    def bound(self, bindings: Iterable[tuple[int, bytes]]) -> ClusterState:
+    def with_bindings(self, bindings: Iterable[tuple[int, bytes]]) -> ClusterState:
         """Return a copy with these (raft id, incarnation) bindings added. Existing bindings take precedence."""
         return self._replace(bindings={**dict(bindings), **self.bindings})
 
@@ -97,7 +97,7 @@ class ClusterState(NamedTuple):
     def would_lose(self, raft_id: int, seed: SeedMark) -> bool:
         """Return whether an initial member's `seed` has data that the cluster was bootstrapped without."""
         if self.foundation is None:
-            return raft_id in self.founding_membership.members
+            return raft_id in self.initial_membership.members
         return raft_id <= self.foundation.highest_id and not seed.is_within(self.foundation.seed)
 
     def changes(self) -> Changes:
@@ -105,7 +105,7 @@ class ClusterState(NamedTuple):
         return {
             CLUSTER_TABLE: {
                 _CONFIGURATION: encode_configuration(self.configuration),
-                _FOUNDING_MEMBERSHIP: self.founding_membership.encode(),
+                _INITIAL_MEMBERSHIP: self.initial_membership.encode(),
                 _ADDRESSES: encode_vector(sorted(self.addresses.items()), _encode_address),
                 _BINDINGS: encode_bindings(self.bindings.items()) if self.bindings else None,
                 _FOUNDATION: self.foundation.encode() if self.foundation else None,
@@ -122,10 +122,10 @@ class ClusterState(NamedTuple):
             return None
         return cls(
             decode_configuration(stored[_CONFIGURATION]),
-            Membership.decode(stored[_FOUNDING_MEMBERSHIP]),
-            dict(Reader(stored[_ADDRESSES]).vector(_read_address, _LEAST_ADDRESS_BYTES) or ()),
+            Membership.decode(stored[_INITIAL_MEMBERSHIP]),
+            dict(Reader(stored[_ADDRESSES]).vector(_read_address, _MIN_ADDRESS_BYTES) or ()),
             dict(read_bindings(Reader(stored[_BINDINGS]))) if _BINDINGS in stored else {},
-            Foundation.decode(stored[_FOUNDATION]) if _FOUNDATION in stored else None,
+            BootstrapRecord.decode(stored[_FOUNDATION]) if _FOUNDATION in stored else None,
             read_starts(Reader(stored[_TERM_STARTS])) if _TERM_STARTS in stored else (),
             frozenset(stored.get(_LEFT_BEHIND, b"").decode().split()),
         )
@@ -180,8 +180,8 @@ def _read_address(reader: Reader) -> tuple[int, tuple[int, str]]:
     return reader.long(), (reader.int(), (reader.ustring() or b"").decode())
 
 
-def founding_bindings(membership: Membership, found: Found) -> Iterator[tuple[int, bytes]]:
+def initial_bindings(membership: Membership, decision: Bootstrap) -> Iterator[tuple[int, bytes]]:
     """Yield the raft id and incarnation (data directory id) of each member that took part in the bootstrap."""
     for raft_id, member in membership.members.items():
-        if member.number in found.incarnations:
-            yield raft_id, found.incarnations[member.number]
+        if member.number in decision.incarnations:
+            yield raft_id, decision.incarnations[member.number]

@@ -72,7 +72,7 @@ class Replacer:
         #: Raft id -> ticks since the last contact with that member, or since this process learned of it.
         self._silent_ticks: dict[int, int] = {}
         #: The raft ids of the members that have responded within `SILENT_S`.
-        self._heard: set[int] = set()
+        self._responsive: set[int] = set()
         self._warned: set[tuple[int, str]] = set()
 
     def count_silence(self, membership: Membership) -> None:
@@ -80,16 +80,16 @@ class Replacer:
         peers = self._peers
         self._silent_ticks = {each: self._silent_ticks.get(each, 0) + 1 for each in membership.members}
         for raft_id, member in membership.members.items():
-            if raft_id == self._node.id or peers.hears(raft_id) or member.number in peers.failed_handshakes:
-                self._note_answer(raft_id)
-        self._heard = {each for each in self._heard & membership.members.keys() if not self._is_silent(each)}
+            if raft_id == self._node.id or peers.is_alive(raft_id) or member.number in peers.failed_handshakes:
+                self._note_contact(raft_id)
+        self._responsive = {each for each in self._responsive & membership.members.keys() if not self._is_silent(each)}
 
-    def called_from(self, address: str, raft_id: int, membership: Membership, founding: Membership) -> str:
+    def note_address(self, address: str, raft_id: int, membership: Membership, initial: Membership) -> str:
         """Record a joining member's peer address. Return advice if the membership has another address, else ""."""
         member = membership.members[raft_id]
         if address.lower() in ("", member.peer.lower()):
             return ""
-        if has_left(member.number, address, membership, founding):
+        if has_left(member.number, address, membership, initial):
             why = "The member has left this address, so the leader does not take this machine back: stop it"
         elif not self._command or self._peers.levels.required < Level.SAFETY:
             why = f"A new address needs cluster.auto_replace and feature level {Level.SAFETY:d}"
@@ -99,21 +99,21 @@ class Replacer:
                 f"An empty process takes over after {SILENT_S} s of silence at the old address, if its file has all "
                 "other members as the cluster does; restart none of them until then, and see the leader's log"
             )
-        if raft_id in self._heard:
+        if raft_id in self._responsive:
             why = f"{Cause.STILL_ANSWERS}, or did within {SILENT_S} s. {why}"
         return (
             f". The membership has member {member.number} at {member.peer}, and this process is at {address}. {why}. "
             f"To move the member here by hand, run `znoded members replace {member.number} NEW_SERVER_LINE`"
         )
 
-    def asked(self, raft_id: int, incarnation: bytes) -> None:
+    def handle_request(self, raft_id: int, incarnation: bytes) -> None:
         """Handle an empty member's request for a raft id that belongs to another data directory.
 
         If the old process is gone, dial the member's address to verify the requester, which retries until admitted.
         """
         if self._command and self._is_gone(raft_id) and raft_id not in self._identifying:
             self._identifying.add(raft_id)
-            self._peers.identify(raft_id).addBoth(self._answered, raft_id, incarnation)
+            self._peers.identify(raft_id).addBoth(self._old_address_probed, raft_id, incarnation)
 
     def tick(self, membership: Membership, synced: Collection[int]) -> None:
         """Track absent members at the leader, and propose a replacement if due. `synced` members are up to date."""
@@ -141,30 +141,30 @@ class Replacer:
     def _is_silent(self, raft_id: int) -> bool:
         return self._silent_ticks.get(raft_id, 0) >= self._needed_silent_ticks
 
-    def _note_answer(self, raft_id: int) -> None:
+    def _note_contact(self, raft_id: int) -> None:
         self._silent_ticks[raft_id] = 0
-        self._heard.add(raft_id)
+        self._responsive.add(raft_id)
 
-    def _answered(self, found: Identity | Failure, raft_id: int, incarnation: bytes) -> None:
+    def _old_address_probed(self, found: Identity | Failure, raft_id: int, incarnation: bytes) -> None:
         """Handle the result of dialling a member's registered address. Try its new one only if nothing is there."""
         self._identifying.discard(raft_id)
         if isinstance(found, Identity):
-            self._note_answer(raft_id)
-            if found.blank and found.incarnation == incarnation:
+            self._note_contact(raft_id)
+            if found.unjoined and found.incarnation == incarnation:
                 self._identified[raft_id] = _Applicant(incarnation)
             else:
                 self._warn(raft_id, "another process does")
         elif not (address := self._new_addresses.get(raft_id)):
             self._warn(raft_id, found.getErrorMessage())
         elif refusal := self._peers.failed_handshakes.get(self._peers.number_of(raft_id)):
-            self._note_answer(raft_id)
+            self._note_contact(raft_id)
             self._warn(raft_id, f"another process is there: {refusal}")
         elif self._is_silent(raft_id):
             self._identifying.add(raft_id)
-            answer = self._peers.ask_file(self._peers.number_of(raft_id), address)
-            answer.addBoth(self._answered_elsewhere, raft_id, address)
+            response = self._peers.fetch_server_lines(self._peers.number_of(raft_id), address)
+            response.addBoth(self._new_address_probed, raft_id, address)
 
-    def _answered_elsewhere(self, found: tuple[Identity, str] | Failure, raft_id: int, address: str) -> None:
+    def _new_address_probed(self, found: tuple[Identity, str] | Failure, raft_id: int, address: str) -> None:
         self._identifying.discard(raft_id)
         if isinstance(found, Failure):
             self._warn(raft_id, f"nor at {address}: {found.getErrorMessage()}")

@@ -48,13 +48,13 @@ class RollbackGuard:
         members: MembershipTracker,
         peers: Peers,
         options: ReplicaOptions,
-        stand: Callable[[], None],
+        campaign: Callable[[], None],
         on_diverged: Callable[[int, int], None],
     ) -> None:
         self._node, self._raft = node, node.raft
         self._members = members
         self._peers = peers
-        self._stand = stand
+        self._campaign = campaign
         self._on_diverged = on_diverged
         self._listed = options.membership.by_number.keys() - {options.storage.member}
         self._wait_ticks = self._ticks_left = ceil(LISTEN_S * 1000 / options.heartbeat_ms)
@@ -65,7 +65,7 @@ class RollbackGuard:
         self._sent_starts = members.cluster.term_starts
         #: For each conflicting member: whether this member was the leader when it last reported the conflict.
         self._reported: dict[int, bool] = {}
-        self._raft.abstains = not self._has_heard_all()
+        self._raft.abstains = not self._has_all_lineages()
 
     @property
     def fault(self) -> str:
@@ -97,7 +97,7 @@ class RollbackGuard:
         other members can assign a new id; without one, it must catch up under the old id. Members with a new link do
         not count towards that quorum, since they may have been rolled back too.
         """
-        self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
+        self._peers.send(raft_id, FrameKind.LINEAGE, self._own_lineage().encode())
         if raft_id not in self._link_ticks:
             self._prolong_wait()  # the network may only just have come up
         self._link_ticks[raft_id] = self._ticks
@@ -105,11 +105,11 @@ class RollbackGuard:
         if self._raft.leadership and not self._node.configuration.is_quorum(self._members.synced() - new):
             self._raft.leadership.forget_match(raft_id)
         if self._peers.level_of(raft_id) < Level.LINEAGE:
-            self._take(raft_id, Lineage(NO_FLOOR, ()))
+            self._compare(raft_id, Lineage(NO_FLOOR, ()))
 
     def received(self, raft_id: int, payload: bytes) -> None:
         """Compare a peer's encoded `Lineage` with this member's, and record any conflict. Raises JuteError."""
-        self._take(raft_id, Lineage.decode(payload))
+        self._compare(raft_id, Lineage.decode(payload))
 
     def refused(self, cause: Cause | None) -> None:
         """Extend the startup wait when a peer refuses the link. A peer that removed this member has newer data."""
@@ -118,7 +118,7 @@ class RollbackGuard:
 
     def _prolong_wait(self) -> None:
         self._ticks_left = self._wait_ticks
-        self._raft.abstains = not self._members.had_leader and not self._has_heard_all()
+        self._raft.abstains = not self._members.had_leader and not self._has_all_lineages()
 
     def tick(self) -> None:
         node, raft = self._node, self._raft
@@ -127,11 +127,11 @@ class RollbackGuard:
             self._ticks_left -= 1
             raft.abstains = self._ticks_left > 0 and not self._members.had_leader
             if not raft.abstains and node.leader == NOBODY:
-                self._stand()
+                self._campaign()
         if self._sent_starts != self._members.cluster.term_starts:
             self._sent_starts = self._members.cluster.term_starts
             for raft_id in self._lineages:
-                self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
+                self._peers.send(raft_id, FrameKind.LINEAGE, self._own_lineage().encode())
         for raft_id in list(filter(node.configuration.has_left, self._lineages)):
             self._link_ticks.pop(raft_id, None)
             raft.conflicts.pop(raft_id, None)
@@ -150,14 +150,14 @@ class RollbackGuard:
 
     def _reaches_quorum(self) -> bool:
         configuration = self._node.configuration
-        agreeing = configuration.deciders - self._raft.conflicts.keys()
+        agreeing = configuration.all_voters - self._raft.conflicts.keys()
         return bool(agreeing) and configuration.is_quorum(filter(self._members.is_connected, agreeing))
 
-    def _own(self) -> Lineage:
+    def _own_lineage(self) -> Lineage:
         return Lineage(self._node.committed_end, self._members.cluster.term_starts)
 
-    def _take(self, raft_id: int, lineage: Lineage) -> None:
-        raft, own = self._raft, self._own()
+    def _compare(self, raft_id: int, lineage: Lineage) -> None:
+        raft, own = self._raft, self._own_lineage()
         self._lineages[raft_id] = lineage
         before = raft.conflicts.pop(raft_id, 0)
         is_forgotten = own.has_forgotten(before) or lineage.has_forgotten(before)
@@ -165,10 +165,10 @@ class RollbackGuard:
             raft.conflicts[raft_id] = index
         agreeing = self._lineages.keys() - raft.conflicts.keys()
         raft.note_commit(max((self._lineages[each].committed for each in agreeing), default=NO_FLOOR))
-        if raft.abstains and self._has_heard_all():
+        if raft.abstains and self._has_all_lineages():
             raft.abstains = False
 
-    def _has_heard_all(self) -> bool:
+    def _has_all_lineages(self) -> bool:
         """Return whether every other member has sent its log summary.
 
         Members in the configuration file count too, since the data directory may predate the cluster's growth.
@@ -181,7 +181,7 @@ class RollbackGuard:
         for raft_id, index in conflicts.items():
             if raft_id not in self._reported:
                 _log.error("{text}", event="logs_conflict", text=self._describe(raft_id))
-                self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
+                self._peers.send(raft_id, FrameKind.LINEAGE, self._own_lineage().encode())
             if leads and not self._reported.get(raft_id):
                 self._on_diverged(self._peers.number_of(raft_id), index)
         self._reported = dict.fromkeys(conflicts, leads)

@@ -114,7 +114,7 @@ class MembershipTracker:
 
     def bind(self, change: ConfChange) -> None:
         """Record a change's bindings of raft ids to data directories, just before the change is applied."""
-        self.cluster = self.cluster.bound(change.bindings)
+        self.cluster = self.cluster.with_bindings(change.bindings)
 
     def note_term(self, entry: Entry) -> None:
         """Record where a term starts, just before its first entry is applied."""
@@ -136,9 +136,9 @@ class MembershipTracker:
         """Replace the cluster metadata with that of an installed snapshot."""
         self.cluster = cluster
         self._peers.placement.load(cluster.left_behind)
-        self._planner.bootstrap(cluster.founding_membership)
+        self._planner.bootstrap(cluster.initial_membership)
 
-    def changed(self) -> None:
+    def configuration_changed(self) -> None:
         """Update the cluster metadata and the peer connections after the Raft configuration has changed."""
         node = self._node
         self.cluster = self.cluster.reconfigured(node.configuration)
@@ -154,7 +154,7 @@ class MembershipTracker:
         node = self._node
         address = self.addresses.get(node.id)
         has_to_move = address != own_address and not (address and self._options.listens_at(address[1]))
-        if has_to_move and node.configuration.deciders != {node.id}:
+        if has_to_move and node.configuration.all_voters != {node.id}:
             self._moved_in_term = node.term
 
     def note_standing(self) -> None:
@@ -172,7 +172,7 @@ class MembershipTracker:
             return
         up_to_date = self.synced()
         self._replacer.tick(self.membership, up_to_date)
-        change = self._binder.due(node, self.cluster) or promotion(
+        change = self._binder.next_change(node, self.cluster) or promotion(
             self.membership, self.cluster.configuration, up_to_date
         )
         if change:
@@ -194,16 +194,16 @@ class MembershipTracker:
                     f"member {other.number} is not in the cluster, whose member {Cause.UNUSED}; {HOW_TO_ADD}",
                 )
             return None
-        founding = self.cluster.founding_membership
-        elsewhere = self._replacer.called_from(address, raft_id, self.membership, founding)
-        if why := self._binder.why_not(self._node, self.cluster, other, raft_id, seed, elsewhere):
+        initial = self.cluster.initial_membership
+        elsewhere = self._replacer.note_address(address, raft_id, self.membership, initial)
+        if why := self._binder.check_join(self._node, self.cluster, other, raft_id, seed, elsewhere):
             return Denied(raft_id, why)
         hidden = self._peers.placement.left_behind
         return Welcome(
             bytes.fromhex(self._directory.meta.cell),
             raft_id,
-            raft_id in founding.members,
-            founding.encode(),
+            raft_id in initial.members,
+            initial.encode(),
             {each: (number, "" if peer in hidden else peer) for each, (number, peer) in self.addresses.items()},
             self.cluster.bindings,
         )

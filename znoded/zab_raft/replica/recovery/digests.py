@@ -118,7 +118,7 @@ class Digests:
         self._settled: Digest | None = None
         self._evidence: str | None = None  # where the diverged state was saved; empty while it is being copied
         # At the leader: the term and index of its last request, and the voter that it has sent to repair.
-        self._asked = (0, 0)
+        self._last_request = (0, 0)
         self._in_repair = NOBODY
         self._differences_verified = 0
 
@@ -127,32 +127,32 @@ class Digests:
         latest = self._rounds.get(self._status.index)
         if latest is not None and (self._status.doubt or latest.has_mismatch):
             latest.mismatch_ticks += latest.has_mismatch
-            if leads and self._asked == (node.term, self._status.index):
+            if leads and self._last_request == (node.term, self._status.index):
                 self._decide(node, latest)
-            elif leads and self._asked[0] != node.term:
-                self._ask(node)
-            self._judge(node, self._status.index)
+            elif leads and self._last_request[0] != node.term:
+                self._start_round(node)
+            self._evaluate(node, self._status.index)
         if leads:
             self._ticks += 1
             if self._ticks >= INTERVAL_ELECTIONS * node.raft.options.election_ticks:
-                self._ask(node)
+                self._start_round(node)
 
     # ---- computing
 
-    def _ask(self, node: Node) -> None:
+    def _start_round(self, node: Node) -> None:
         self._ticks = 0
         if self._machine.level < Level.ONE_ENGINE or not (
             _others(node) or self._listener.has_proxies or self._status.doubt
         ):
             return
-        if self._asked[0] != node.term:
+        if self._last_request[0] != node.term:
             self._in_repair = NOBODY
         differences = self._status.mismatches + self._listener.diverged_proxies
         if len(node.configuration.voters) == 1 and self._differences_verified != differences:
             self._differences_verified = differences
             # This runs in the same thread as this round's digest, and so finishes first.
             self._checkpoints.checkpointer.verify().addErrback(self._failed)
-        self._asked = (node.term, node.last_index)
+        self._last_request = (node.term, node.last_index)
         request = DigestRequest(node.last_index)
         for raft_id in _others(node):
             self._peers.send(raft_id, FrameKind.DIGEST_REQUEST, request)
@@ -167,7 +167,7 @@ class Digests:
             self.applied(node)
         elif record.term == node.term:
             self._round(record.at).verdict = record
-            self._judge(node, record.at)
+            self._evaluate(node, record.at)
 
     def split(self, entries: Sequence[Entry]) -> Iterable[Sequence[Entry]]:
         """Split committed entries at the index where a digest is due, if any. Call `applied` after each part."""
@@ -182,12 +182,12 @@ class Digests:
             if computing := self._checkpoints.digest(self._machine):
                 self._is_computing = True
                 self._listener.digest_begun(index)
-                computing.addCallback(self._computed, node, index).addErrback(self._failed)
+                computing.addCallback(self._digest_computed, node, index).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
         self._driver.fail(cast(BaseException, failure.value))
 
-    def _computed(self, value: int | None, node: Node, index: int) -> None:
+    def _digest_computed(self, value: int | None, node: Node, index: int) -> None:
         self._is_computing = False
         if value is not None:
             self._status.index, self._status.value = digest = Digest(index, value)
@@ -211,7 +211,7 @@ class Digests:
         if is_new and node.id in values:
             for other in sorted(values.keys() - {node.id}) if raft_id == node.id else (raft_id,):
                 self._compare(digest.at, values[node.id], other, values[other])
-        self._judge(node, digest.at)
+        self._evaluate(node, digest.at)
 
     def _compare(self, index: int, own: int, raft_id: int, value: int) -> None:
         if value == own:
@@ -231,7 +231,7 @@ class Digests:
                 value=value,
             )
 
-    def _judge(self, node: Node, index: int) -> None:
+    def _evaluate(self, node: Node, index: int) -> None:
         """Evaluate the digests at `index`: report diverged members, and stop serving if this member is one."""
         known = self._rounds.get(index)
         if known is None or node.id not in known.values:
@@ -290,22 +290,24 @@ class Digests:
         right = latest.right_value(node)
         if right is None and not latest.is_verifying:
             latest.is_verifying = True
-            self._checkpoints.checkpointer.verify().addCallback(self._verified, node, latest).addErrback(self._failed)
+            self._checkpoints.checkpointer.verify().addCallback(self._checkpoint_verified, node, latest).addErrback(
+                self._failed
+            )
         if overdue_ticks < 0 or (right is None and not latest.is_verified):
             self._ticks = min(self._ticks, (INTERVAL_ELECTIONS - 1) * election_ticks)
         elif overdue_ticks % election_ticks == 0:
             latest.verdict = Verdict(node.term, self._status.index, self._status.value if right is None else right)
             self._announce(node, latest, latest.verdict)
 
-    def _verified(self, is_sound: bool, node: Node, latest: _Round) -> None:
+    def _checkpoint_verified(self, is_sound: bool, node: Node, latest: _Round) -> None:
         """Handle the result of verifying the leader's checkpoint. If it was damaged, start a new round."""
         latest.is_verifying = latest.is_verified = is_sound
         if not is_sound and node.leader == node.id:
             latest.mismatch_ticks = 0
-            self._ask(node)
+            self._start_round(node)
 
     def _announce(self, node: Node, latest: _Round, verdict: Verdict) -> None:
-        voters = node.configuration.deciders
+        voters = node.configuration.all_voters
         for raft_id in _others(node):
             if raft_id not in voters or latest.values.get(raft_id) == verdict.value:
                 self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)

@@ -42,7 +42,7 @@ from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.recovery import read_log
 
 
-class By(NamedTuple):
+class Initiator(NamedTuple):
     """Who runs a recovery, on which host, when (ISO 8601, UTC), and with which version of znoded."""
 
     time: str
@@ -66,7 +66,7 @@ class QuorumLossRecovery(StoredState):
         with ExitStack() as on_error:
             self.directory = DataDirectory.existing(path, self._files, log_dir)
             on_error.callback(self.directory.close)
-            if self.directory.identity.blank:
+            if self.directory.identity.unjoined:
                 raise NoSurvivor(f"{path} has not joined a cluster yet")
             if self.meta.standalone:
                 raise NoSurvivor(f"{path} belongs to a standalone server")
@@ -120,7 +120,7 @@ class QuorumLossRecovery(StoredState):
         standing = read_standing(self.directory.path, self.meta.cell)
         return standing.other_voters if standing else ()
 
-    def begin_new_cell(self, by: By) -> Renewal:
+    def begin_new_cluster(self, by: Initiator) -> Renewal:
         """Make this member the only member of a new cluster, or finish an interrupted recovery.
 
         Raises StorageError or OSError, after which the recovery must be run again.
@@ -143,7 +143,7 @@ class QuorumLossRecovery(StoredState):
         self._store.close()
         self.directory.close()
 
-    def _record(self, by: By) -> Renewal:
+    def _record(self, by: Initiator) -> Renewal:
         member = self.meta.member
         if self.meta.raft_id not in self.membership.members:
             raise DirectoryError(

@@ -52,7 +52,7 @@ def move_data(directory: DataDirectory, *first: str, keeps_all: bool = False) ->
     The files named in `first` move first. `meta` moves only if it is among them.
     """
     names = [*first, *paths_in(directory.path, ("log", "state")), *_SMALL_FILES]
-    return _keep(directory.files, directory.path, names, keeps_all)
+    return _move_aside(directory.files, directory.path, names, keeps_all)
 
 
 def move_log(files: Files, root: str | None, keeps_all: bool = False) -> list[str]:
@@ -61,12 +61,12 @@ def move_log(files: Files, root: str | None, keeps_all: bool = False) -> list[st
         return []
     lock = take_lock(root)
     try:
-        return _keep(files, root, [*paths_in(root, ("log",)), "owner"], keeps_all)
+        return _move_aside(files, root, [*paths_in(root, ("log",)), "owner"], keeps_all)
     finally:
         os.close(lock)
 
 
-def _keep(files: Files, path: str, names: list[str], keeps_all: bool, folder: str = FOLDER) -> list[str]:
+def _move_aside(files: Files, path: str, names: list[str], keeps_all: bool, folder: str = FOLDER) -> list[str]:
     """Move the existing files among `names` into `folder` below `path`, and return the folders that now hold them.
 
     Copying would need space and time, so files on another volume go to a hidden folder on that volume.
@@ -94,5 +94,5 @@ def _keep(files: Files, path: str, names: list[str], keeps_all: bool, folder: st
     shutil.rmtree(kept, ignore_errors=True)
     files.rename(partial, kept)
     files.sync_directory(os.path.dirname(kept))
-    hidden = (_keep(files, each, elsewhere[each], keeps_all, f".{FOLDER}") for each in elsewhere)
+    hidden = (_move_aside(files, each, elsewhere[each], keeps_all, f".{FOLDER}") for each in elsewhere)
     return [kept, *chain.from_iterable(hidden)]

@@ -141,7 +141,7 @@ def _remove_kept(directory: DataDirectory) -> None:
         shutil.rmtree(os.path.join(path, folder), ignore_errors=True)
 
 
-def is_whole(directory: DataDirectory) -> bool:
+def is_intact(directory: DataDirectory) -> bool:
     """Return whether the checkpoint and the log can be read."""
     try:
         with (

@@ -8,7 +8,7 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.errors import FileDamaged, StorageError
 from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.replica.options import ReplicaOptions
-from znoded.zab_raft.replica.recovery.repair import NO_PROMISES, Repair, Stage, is_whole
+from znoded.zab_raft.replica.recovery.repair import NO_PROMISES, Repair, Stage, is_intact
 from znoded.zab_raft.replica.startup.decision import Damage, Kind, Pending
 from znoded.zab_raft.storage.directory import UNFINISHED_SEED, DataDirectory, Meta, Origin
 from znoded.zab_raft.storage.salvage import salvage
@@ -35,7 +35,7 @@ def pending_of(directory: DataDirectory, repair: Repair | None) -> Pending:
         return Pending.CONFLICT if Cause.of(repair.reason) is Cause.CONFLICT else Pending.EXCLUSION
     if repair.stage is Stage.DISCARDING:
         return Pending.DISCARDING
-    if repair.stage is Stage.DAMAGED and is_whole(directory):
+    if repair.stage is Stage.DAMAGED and is_intact(directory):
         return Pending.NEEDLESS_REPAIR if repair.promises == NO_PROMISES else Pending.NOTHING
     return Pending.REPAIR if salvage(directory.log_path) else Pending.REPAIR_WITHOUT_VOTE
 

@@ -21,10 +21,10 @@ from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
 from znoded.zab_raft.errors import CheckpointDamaged, LogDamaged
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.peers.bootstrap import UNUSED, Found, SeedMark, Table
+from znoded.zab_raft.peers.bootstrap import UNUSED, Bootstrap, SeedMark, Table
 from znoded.zab_raft.peers.identity import new_cluster_id
 from znoded.zab_raft.replica.machine import OfflineMachine
-from znoded.zab_raft.replica.members.cluster_state import ClusterState, Foundation, founding_bindings
+from znoded.zab_raft.replica.members.cluster_state import BootstrapRecord, ClusterState, initial_bindings
 from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
@@ -46,7 +46,7 @@ class StoredState:
         self.machine = machine
         with store.reading() as read_table:
             cluster = ClusterState.read(read_table) or ClusterState.joining({})
-            machine.bootstrap(cluster.founding_membership)
+            machine.bootstrap(cluster.initial_membership)
             if store.index:
                 machine.load(read_table)
         self.hard_state: HardState = recovery.hard_state
@@ -57,7 +57,7 @@ class StoredState:
         self._cluster = cluster
         #: The highest raft id that the old cluster is known to have assigned.
         self.highest_id = cluster.configuration.highest_id
-        for entries in recovery.portions():
+        for entries in recovery.chunks():
             for first_index, commands in self._runs(entries):
                 machine.apply_batch(first_index, commands)
 
@@ -131,14 +131,14 @@ class Seed(StoredState):
             seed=self.mark, was_standalone=self._origin is Origin.STANDALONE, is_seed_empty=not self.machine.has_writes
         )
 
-    def bootstrap_cluster(self, membership: Membership, found: Found) -> None:
+    def bootstrap_cluster(self, membership: Membership, decision: Bootstrap) -> None:
         """Bootstrap a new cluster from this seed, or a standalone server if `membership` is empty."""
         directory, seed_zxid = self._directory, self.machine.zxid
-        index, configuration = max(self.last_index, found.unused_zxid) + 1, membership.configuration
+        index, configuration = max(self.last_index, decision.unused_zxid) + 1, membership.configuration
         stays_unused = self.mark.history == UNUSED and len(membership.members) == 1  # see `was_always_alone`
-        foundation = Foundation(self.mark, index, configuration.highest_id)
+        foundation = BootstrapRecord(self.mark, index, configuration.highest_id)
         cluster = ClusterState(configuration, membership if stays_unused else Membership(), {}, foundation=foundation)
-        cluster = cluster.bound(founding_bindings(membership, found))
+        cluster = cluster.with_bindings(initial_bindings(membership, decision))
         self.bootstrap(directory, membership, cluster, self._origin, index, self.hard_state.term + 1)
         directory.enter_cluster(new_cluster_id(), membership.raft_id(directory.meta.member) or 0)
         log.warn(
@@ -158,7 +158,7 @@ class Seed(StoredState):
         files.make_directory(state_path)
         _link_or_copy(os.path.join(directory.state_path, DATA_FILE), os.path.join(state_path, DATA_FILE), directory)
         files.sync_directory(state_path)
-        directory.found_copy(path)
+        directory.write_backup_meta(path)
         files.sync_directory(directory.path)
         directory.set_meta(replace(directory.meta, seed=Origin.SET_ASIDE))
         clear(directory, store)

@@ -28,7 +28,7 @@ def neighbours(path: str) -> list[str]:
     return [each for each in sorted(places) if _may_hold_data(each) and os.path.realpath(each) != real_path]
 
 
-def why_not_here(path: str, new_machine: Callable[[], OfflineMachine]) -> str:
+def neighbour_error(path: str, new_machine: Callable[[], OfflineMachine]) -> str:
     """Return an error message if a parent or child of `path` is a used data directory, or else ""."""
     found = next((each for each in neighbours(path) if not is_unused_at(each, new_machine())), "")
     return found and (
@@ -37,9 +37,9 @@ def why_not_here(path: str, new_machine: Callable[[], OfflineMachine]) -> str:
     )
 
 
-def check_place(path: str, new_machine: Callable[[], OfflineMachine]) -> None:
+def check_neighbours(path: str, new_machine: Callable[[], OfflineMachine]) -> None:
     """Raise DirectoryError if a parent or child of `path` is a used data directory. Called before an import."""
-    if why := why_not_here(path, new_machine):
+    if why := neighbour_error(path, new_machine):
         raise DirectoryError(why)
 
 

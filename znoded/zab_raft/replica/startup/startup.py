@@ -28,13 +28,13 @@ from znoded.zab_raft.errors import (
 )
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, read_standing, write_standing
-from znoded.zab_raft.peers.bootstrap import Found, Join
+from znoded.zab_raft.peers.bootstrap import Bootstrap, Join
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, new_cluster_id
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.machine import Application
-from znoded.zab_raft.replica.members.cluster_state import ClusterState, founding_bindings, read_cluster_state
+from znoded.zab_raft.replica.members.cluster_state import ClusterState, initial_bindings, read_cluster_state
 from znoded.zab_raft.replica.members.copy_check import advice_for_copy
 from znoded.zab_raft.replica.options import Environment, ReplicaOptions
 from znoded.zab_raft.replica.recovery import repair
@@ -43,7 +43,7 @@ from znoded.zab_raft.replica.recovery.rejoin import set_aside
 from znoded.zab_raft.replica.startup.decision import Action, Answers, Damage, Facts, Kind, Pending, Phase, decide
 from znoded.zab_raft.replica.startup.facts import damage_of, has_other_voters, kind_of, pending_of
 from znoded.zab_raft.replica.startup.from_seed import Seed, clear, take_seed
-from znoded.zab_raft.replica.startup.neighbours import neighbours, why_not_here
+from znoded.zab_raft.replica.startup.neighbours import neighbour_error, neighbours
 from znoded.zab_raft.replica.startup.refusals import REFUSALS
 from znoded.zab_raft.replica.startup.unused import is_unused, release
 from znoded.zab_raft.storage.checkpoint import Checkpoint
@@ -112,7 +112,7 @@ class Startup:
         self._meta: Meta | None = None  # as the start found it
         self._renewal: Renewal | None = None
         self._error: StorageError = DirectoryError()  # the damage, or the reason for a repair
-        self._decision: Found | Join = Found()
+        self._decision: Bootstrap | Join = Bootstrap()
         self._recovered: Recovered | None = None
 
     @inlineCallbacks
@@ -155,7 +155,7 @@ class Startup:
         if recovered is not None:
             return recovered
         if self.options.lacks_own_host:
-            self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
+            self.options = self.options.with_own_line((yield self.peers.fetch_own_line()))
         marks = marks_in(self.directory.path)
         table = self.options.table._replace(
             was_member=self.facts.has_standing,
@@ -169,10 +169,10 @@ class Startup:
         if self.facts.phase is Phase.SEEDED:
             table = self._seed.listed_in(table)
         self._decision = yield self.peers.enter_cluster(table, self._met_cluster)
-        answers = Answers.NO_CLUSTER if isinstance(self._decision, Found) else Answers.WELCOME
+        answers = Answers.NO_CLUSTER if isinstance(self._decision, Bootstrap) else Answers.WELCOME
         self.facts = self.facts._replace(peers=answers)
         if answers is Answers.NO_CLUSTER and self.options.lacks_own_host:  # an unused cluster answered at first
-            self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
+            self.options = self.options.with_own_line((yield self.peers.fetch_own_line()))
         self._raise_refusal(self._advance())
         self.peers.levels.require(self.directory.meta.level)  # a bootstrap from a seed raises the level
         recovered = self._recover()
@@ -265,7 +265,7 @@ class Startup:
         new_machine = self._application.machine.offline
         unused = is_unused(self.directory, new_machine())
         if unused or self._meta is None:
-            self._obstacle = why_not_here(self.directory.path, new_machine)
+            self._obstacle = neighbour_error(self.directory.path, new_machine)
         return self.facts._replace(phase=Phase.INSPECTED, is_unused=unused, has_neighbour=bool(self._obstacle))
 
     def _release_unused(self) -> Facts:
@@ -355,7 +355,7 @@ class Startup:
         return self.facts._replace(phase=Phase.OPEN, kind=Kind.EMPTY)
 
     def _bootstrap_from_seed(self) -> Facts:
-        assert isinstance(self._decision, Found)
+        assert isinstance(self._decision, Bootstrap)
         self._seed.bootstrap_cluster(self.options.membership, self._decision)
         del self._seed
         return self.facts._replace(phase=Phase.LOADED, kind=Kind.STANDALONE if self.options.standalone else Kind.MEMBER)
@@ -376,10 +376,10 @@ class Startup:
     def _open_peers(self) -> None:
         directory = self.directory
         self.peers = self._make_peers(directory.identity, directory.path, self._handler, self._application.proxies)
-        self.peers.levels.keep_in(directory.meta.level, directory.require_level, self._outdated)
+        self.peers.levels.use_storage(directory.meta.level, directory.require_level, self._fail_outdated)
         self.peers.levels.hold = self.options.hold_level
 
-    def _outdated(self, error: BaseException) -> None:
+    def _fail_outdated(self, error: BaseException) -> None:
         """Fail the replica because the cluster requires a feature level that this version does not support."""
         self._driver.call_soon(partial(self._driver.fail, error))  # deferred until the handshake has returned
 
@@ -405,7 +405,7 @@ class Startup:
                 cluster = ClusterState(Configuration.of([directory.identity.raft_id]), Membership(), {})
             else:
                 cluster = read_cluster_state(read_table)
-                self._application.planner.bootstrap(cluster.founding_membership)
+                self._application.planner.bootstrap(cluster.initial_membership)
             if store.index:
                 self._application.machine.load(read_table)
         standing = read_standing(directory.path, directory.meta.cell)
@@ -428,21 +428,21 @@ class Startup:
         return Recovered(options, directory, store, self.peers, cluster, node, log, writes, self.floor is not None)
 
 
-def _enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, membership: Membership) -> None:
+def _enter(directory: DataDirectory, store: Checkpoint, decision: Bootstrap | Join, membership: Membership) -> None:
     """Durably record that an empty member has joined a cluster, or bootstrapped one with `membership`. Atomic."""
-    if isinstance(decision, Found):
+    if isinstance(decision, Bootstrap):
         cluster_id, raft_id = new_cluster_id(), membership.raft_id(directory.meta.member) or NOBODY
-        cluster = ClusterState.founding(membership)
+        cluster = ClusterState.initial(membership)
         if directory.meta.level >= Level.SAFETY:
-            cluster = cluster.bound(founding_bindings(membership, decision))
+            cluster = cluster.with_bindings(initial_bindings(membership, decision))
     else:
         welcome = decision.welcome
         cluster_id, raft_id = welcome.cell, welcome.raft_id
-        if welcome.founding:
-            cluster = ClusterState.founding(Membership.decode(welcome.membership))
+        if welcome.is_initial:
+            cluster = ClusterState.initial(Membership.decode(welcome.membership))
         else:
             cluster = ClusterState.joining(welcome.members)
-        cluster = cluster.bound(welcome.bindings.items())
+        cluster = cluster.with_bindings(welcome.bindings.items())
     store.write(cluster.changes(), 0, 0)
     directory.enter_cluster(cluster_id, raft_id)
 

@@ -32,7 +32,7 @@ _log = Logger()
 
 def was_always_alone(cluster: ClusterState, highest_id: int) -> bool:
     """Return whether a cluster began empty with one member, and has never assigned another raft id."""
-    return cluster.founding_membership.members.keys() == {highest_id}
+    return cluster.initial_membership.members.keys() == {highest_id}
 
 
 def is_unused(directory: DataDirectory, machine: OfflineMachine) -> bool:

@@ -31,10 +31,10 @@ from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.replica import Replica
 
 #: The most sessions to query at a time, because each query costs ZooKeeper a txn.
-ASKED_MOST = 1_000
+MAX_QUERIES = 1_000
 #: How long the Raft leader waits for ZooKeeper, and how long the requesting member waits for the Raft leader.
 ZOOKEEPER_S, LEADER_S = 3.0, 6.0
-ADDRESSES_MOST = 1_000
+MAX_ADDRESSES = 1_000
 
 
 @dataclass(slots=True)
@@ -45,7 +45,7 @@ class Strays:
     addresses: dict[int, str] = field(default_factory=dict)
 
 
-class Whereabouts:
+class SessionLocator:
     """Finds the sessions that may be connected to ZooKeeper. Any member can ask; the Raft leader queries ZooKeeper."""
 
     def __init__(
@@ -58,36 +58,37 @@ class Whereabouts:
     ) -> None:
         self._state, self._replica, self._reactor, self._follower = state, replica, reactor, follower
         self._waiting: dict[str, Deferred[Any]] = {}
-        notes.append(self._noted)
+        notes.append(self._on_note)
 
     async def strays(self, unconnected: Collection[int]) -> Strays:
         """Return the sessions last seen at ZooKeeper, plus each of `unconnected` not confirmed to be at the cluster."""
         tree, suspects = self._state.tree, set(unconnected)
-        told: dict[str, Any] = {"cleared": [], "addresses": []}
+        message: dict[str, Any] = {"cleared": [], "addresses": []}
         if suspects and tree.migration is not None and tree.migration.is_up:
             token = secrets.token_hex(8)
-            answer = self._waiting[token] = Deferred()
-            self._tell({"locate": sorted(suspects), "token": token})
-            told = await answer.addTimeout(LEADER_S, self._reactor).addErrback(lambda _timeout: told)
+            response = self._waiting[token] = Deferred()
+            self._broadcast({"locate": sorted(suspects), "token": token})
+            message = await response.addTimeout(LEADER_S, self._reactor).addErrback(lambda _timeout: message)
             self._waiting.pop(token, None)
-        suspects.difference_update(told["cleared"])
+        suspects.difference_update(message["cleared"])
         sessions = self._state.tree.sessions.values()
         return Strays(
-            [each.id for each in sessions if each.sequence == ELSEWHERE or each.id in suspects], dict(told["addresses"])
+            [each.id for each in sessions if each.sequence == ELSEWHERE or each.id in suspects],
+            dict(message["addresses"]),
         )
 
-    def _tell(self, told: dict[str, Any]) -> None:
-        self._replica.propose([note(wall_ms(), json.dumps(told).encode())])
+    def _broadcast(self, message: dict[str, Any]) -> None:
+        self._replica.propose([note(wall_ms(), json.dumps(message).encode())])
 
-    def _noted(self, payload: bytes) -> None:
+    def _on_note(self, payload: bytes) -> None:
         """Handle a NOTE command. This runs while the log is applied, so it must not raise, even on a newer format."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
-            told = json.loads(payload)
-            if "locate" in told and self._replica.leads:
-                ids, token = [int(each) for each in told["locate"]], told["token"]
+            message = json.loads(payload)
+            if "locate" in message and self._replica.leads:
+                ids, token = [int(each) for each in message["locate"]], message["token"]
                 self._reactor.callLater(0, lambda: Deferred.fromCoroutine(self._locate(ids, token)))
-            elif (answer := self._waiting.pop(told.get("located"), None)) is not None:
-                self._fire_soon(answer, told)
+            elif (response := self._waiting.pop(message.get("located"), None)) is not None:
+                self._fire_soon(response, message)
 
     def _fire_soon(self, waiting: Deferred[Any], result: object) -> None:
         self._reactor.callLater(0, lambda: None if waiting.called else waiting.callback(result))
@@ -104,16 +105,16 @@ class Whereabouts:
         cleared = {
             live.session_id
             for live in here
-            if attach_member(live.attach) == AT_A_PROXY and now_ms - live.heard_ms < live.timeout_ms // 2
+            if attach_member(live.attach) == AT_A_PROXY and now_ms - live.contact_ms < live.timeout_ms // 2
         }
         here.sort(key=lambda live: (live.session_id in cleared, not sessions[live.session_id].ephemerals))
-        asked = [live.session_id for live in here[:ASKED_MOST]]
-        cleared.difference_update(asked)
-        if link is not None and asked:
-            cleared.update(await self._not_moved(link, asked))
+        queried = [live.session_id for live in here[:MAX_QUERIES]]
+        cleared.difference_update(queried)
+        if link is not None and queried:
+            cleared.update(await self._not_moved(link, queried))
         addresses = [(live.session_id, live.address) for live in tracked if live.session_id not in cleared]
-        known = [each for each in addresses if each[1]][:ADDRESSES_MOST]
-        self._tell({"located": token, "cleared": sorted(cleared), "addresses": known})
+        known = [each for each in addresses if each[1]][:MAX_ADDRESSES]
+        self._broadcast({"located": token, "cleared": sorted(cleared), "addresses": known})
 
     async def _not_moved(self, link: Link, ids: list[int]) -> list[int]:
         answers: dict[int, bool] = {}
@@ -125,7 +126,7 @@ class Whereabouts:
                 self._fire_soon(complete, None)
 
         for each in ids:
-            link.ask_owner(each, partial(answered, each))
+            link.check_moved(each, partial(answered, each))
         await complete.addTimeout(ZOOKEEPER_S, self._reactor).addErrback(lambda _timeout: None)
         return [each for each, has_moved in answers.items() if not has_moved]
 

@@ -7,7 +7,7 @@ from tests.tree.world import EPHEMERAL, TreeHarness
 from znoded.access.viewer import Viewer
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.checks import whereabouts
-from znoded.migrate.checks.whereabouts import Straggler, Strays, stragglers_of
+from znoded.migrate.checks.session_locator import Straggler, Strays, stragglers_of
 from znoded.tree.migration.state import ELSEWHERE
 from znoded.tree.sessions import AT_A_PROXY, as_long
 
@@ -51,13 +51,13 @@ def test_a_session_that_writes_at_an_old_server_after_it_was_cleared_is_a_stray(
 
 
 def test_of_too_many_sessions_those_with_ephemerals_that_no_proxy_hears_are_asked_about_first(cluster, monkeypatch):
-    monkeypatch.setattr(whereabouts, "ASKED_MOST", 2)
-    monkeypatch.setattr(whereabouts, "ADDRESSES_MOST", 1)
-    cluster.session(3, "host:3", last_at=AT_A_PROXY, silent_ms=3_999).own(b"/a")
+    monkeypatch.setattr(whereabouts, "MAX_QUERIES", 2)
+    monkeypatch.setattr(whereabouts, "MAX_ADDRESSES", 1)
+    cluster.session(3, "host:3", last_at=AT_A_PROXY, silent_ms=3_999).add_ephemeral(b"/a")
     cluster.session(4, "host:4")
     cluster.session(5, "host:5", last_at=AT_A_PROXY, silent_ms=4_000)
     cluster.session(6, "host:6")
-    cluster.session(7, "host:7").own(b"/b")
+    cluster.session(7, "host:7").add_ephemeral(b"/b")
     cluster.moved = dict.fromkeys(range(9), False)
     assert (cluster.survey(takes_s=0.5).strays, cluster.asked) == (Strays([5, 6], {5: "host:5"}), [7, 4])
 
@@ -69,7 +69,7 @@ def test_a_hundred_stragglers_are_described_with_the_owners_of_ephemerals_first(
     owner = world.session(owner_id, timeout_ms=9_000)
     for name in b"gfedcba":
         owner.create(b"/%c" % name, flags=EPHEMERAL)
-    world.raw.sessions[2].own(b"/\xff")
+    world.raw.sessions[2].add_ephemeral(b"/\xff")
     strays = Strays([*reversed(world.raw.sessions), 999], {owner_id: "earlier:1", negative: "last:2"})
     strays.sessions.remove(1)
     servers = [OldServer(256 + 12, "[fd00::1]:2888"), OldServer(200, "zk:2888")]
