@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import itertools
+import re
 import struct
 import sys
 from collections.abc import Callable, Iterator
@@ -46,6 +47,8 @@ from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.recovery import Recovery
 
+#: Python's errors for a planted bug that uses an old name or signature. Such a crash does not count as finding it.
+STALE_PLANT = re.compile("has no attribute|(positional|keyword|keyword-only) argument")
 MAX_SEEDS = 200
 
 
@@ -141,8 +144,8 @@ def _commands_of_an_old_attach_apply() -> list[Plant]:
 
 def _attaches_of_two_processes_are_alike() -> list[Plant]:
     def change(init: Any) -> Any:
-        def unmarked(handshake: Any, *arguments: Any) -> None:
-            init(handshake, *arguments)
+        def unmarked(handshake: Any, *arguments: Any, **keywords: Any) -> None:
+            init(handshake, *arguments, **keywords)
             handshake._mark = 0
             handshake._first_attach = handshake._next_attach(0)
 
@@ -292,7 +295,9 @@ def finds(name: str, seed: int) -> str:
         run_scenario(scenario, seed) if scenario else run(seed)
     except Violation as violation:
         lines = str(violation).splitlines()
-        return next((line for line in reversed(lines) if "Violation" in line), lines[-2])
+        fault = next((line for line in reversed(lines) if "Violation" in line), lines[-2])
+        assert not STALE_PLANT.search(fault), f"{name} no longer fits the code: {fault}"
+        return fault
     return ""
 
 

@@ -65,8 +65,8 @@ def _a_proxy_drops_what_comes_during_a_snapshot() -> list[Plant]:
 
 def _a_proxy_closes_connections_at_a_change() -> list[Plant]:
     def change(started: Any) -> Any:
-        def closing(upstream: Any) -> None:
-            started(upstream)
+        def closing(upstream: Any, link: Any) -> None:
+            started(upstream, link)
             upstream._state.admission.abort(lambda _connection: True)
 
         return closing
