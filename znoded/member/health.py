@@ -32,7 +32,8 @@ from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
 
-#: How long an outage must last to count, as members that start together need an election. Also a survey's lifetime.
+#: How long an outage must last to count, since members that start together need time for an election. The result of
+#: probing the other members is valid for the same time.
 OUTAGE_S = 5.0
 _REVISION = re.compile(rb"[\w.-]{1,64}")
 _PASSES = b"not serving, and no other member is: the rolling update may go on\n"
@@ -107,7 +108,10 @@ class RolloutReadiness:
         return replace(readiness_reply(missing), headers={REVISION_HEADER: self._revision} if self._revision else {})
 
     def _is_outage(self, port: int, is_tls: bool) -> bool:
-        """Return whether past surveys show a lasting total outage, and start another. A probe cannot wait for it."""
+        """Return whether earlier polls of all members show a lasting total outage, and start the next poll.
+
+        Earlier results are used because a readiness probe cannot wait for a poll.
+        """
         if not self._is_surveying:
             self._is_surveying = True
             self._survey(port, is_tls).addCallback(self._record_survey)

@@ -163,9 +163,9 @@ def _wanted_membership(tree: Tree, wanted: CheckedReconfig, highest_id: int, may
 
 
 def _check_numbers_last(tree: Tree, membership: Membership, may_log: Callable[[], bool]) -> None:
-    """Run `check_members`, and log a refusal. Call this after the permission check.
+    """Raise BadServers, and log it, if `membership` has no voter, or an unsupported member number or host name.
 
-    ZooKeeper has no maximum server id, so its clients expect a permission error first.
+    Call this after the permission check. ZooKeeper has no maximum server id, so clients expect permission errors first.
     """
     try:
         check_members(membership, tree.level)

@@ -66,7 +66,10 @@ def schedule_metric(backup: BackupConfig | None) -> Metric:
 
 
 def upgrade_metrics(hold: int) -> Iterator[Metric]:
-    """Yield the supported and the held feature level. With `feature_level`, they show if a rollback is possible."""
+    """Yield gauges of this release's highest feature level, and of the operator's cap on the level (`hold`).
+
+    Together with `feature_level`, they show whether an upgrade can be rolled back.
+    """
     yield gauge("feature_level_supported", int(CURRENT), "", "The highest feature level of this release", PARENT)
     yield gauge("feature_level_hold", hold, "", "The level at which this member holds the cluster; 0 for none", PARENT)
 

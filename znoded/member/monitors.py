@@ -25,7 +25,7 @@ SEARCH_S = 3.0
 
 
 class VolumeWatch:
-    """Restarts the member if another volume is mounted on its directory, so it never writes to another's files.
+    """Restarts the member if another volume is mounted on its directory, to protect another member's files there.
 
     A member that waits to rejoin also notices when its missing log reappears. Checks run in a thread: volumes can hang.
     """

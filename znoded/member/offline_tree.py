@@ -77,7 +77,10 @@ class OfflineTree:
 
     @property
     def history(self) -> bytes:
-        """An id of the data's lineage: a hash of the cluster's secret and last restore. Imports have neither."""
+        """An id shared by all states of one cluster between two restores.
+
+        It is a hash of the cluster's secret and its last zxid jump. A tree imported from ZooKeeper has neither.
+        """
         jumped_to = max((gap.first_new for gap in self.tree.jumps.gaps), default=0)
         return hashlib.blake2b(b"%d %s" % (jumped_to, self.tree.cell_secret), digest_size=HISTORY_BYTES).digest()
 

@@ -50,7 +50,10 @@ class SessionReportReceiver:
             self._sessions.receive_report(payload, self._state.monotonic_ms())
 
     def tick(self) -> None:
-        """Store the client addresses that waited for the log to be applied. A session still unknown has ended."""
+        """Store the reported client addresses that arrived before their sessions were applied here.
+
+        A session that is still unknown has ended, so its address is dropped.
+        """
         while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
             self._store_addresses(self._waiting.popleft()[1])
 

@@ -14,14 +14,15 @@ from znoded.zab_raft.replica.replica import Replica
 
 REPORT_INTERVAL_S = 0.5
 _REPORT_BYTES = 7
-#: A voter that was too small starts to limit the tree again once the tree fits in this fraction of its capacity.
+#: A voter that does not limit the tree yet starts to do so once the tree fits in this fraction of its capacity.
 ENTRY_SHARE = 0.9
 
 
 def binding_limits(capacities: Mapping[int, int | None], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
-    """Return the voters' memory capacities that limit the tree, ignoring a minority that it has outgrown.
+    """Return the memory capacities, by voter, that limit the tree's size.
 
-    `logged` has the voters whose limit applies now. A voter with no report (None) neither causes nor lifts a limit.
+    A minority of voters that are already too small for the tree is left out. `logged` has the voters whose limit
+    applies now. A voter with no report (None) neither causes nor lifts a limit.
     """
 
     def limits(size: int, is_logged: bool) -> bool:

@@ -39,7 +39,7 @@ class Uplink:
     has_unapplied: Callable[[], bool] = lambda: False
     #: At a member: what to add to a timeout that waits for a commit.
     disk_slack_ms: Callable[[], int] = lambda: 0
-    #: The addresses in the membership that a proxy must not dial by itself.
+    #: The membership's addresses that a proxy must not dial by itself: a copied cluster's original may run there.
     left_behind: Callable[[], frozenset[str]] = frozenset
 
 
@@ -72,7 +72,7 @@ class Backend(Protocol):
 
     @property
     def stall(self) -> str:
-        """The reason why committed commands are not reaching this process, leader or not; empty if they are."""
+        """Why this process must not serve clients even with a leader: its state lags or has diverged. Otherwise ""."""
 
     @property
     def grade(self) -> int:

@@ -14,7 +14,7 @@ from znoded.tree.acl import Identities
 IDENTITY_BYTES = 256
 #: At the limit, a connection may still use this many bytes, or half of its equal share if that is more.
 MIN_SHARE_BYTES = 4096
-#: Those shares, or a growing tree, can push usage over the limit. Eviction starts at this multiple of the limit.
+#: Eviction starts at this multiple of the limit. Guaranteed shares, or a growing tree, can push usage over the limit.
 MAX_EXCESS = 1.25
 
 
@@ -24,7 +24,10 @@ def login_bytes(identities: Identities) -> int:
 
 
 class ClientMemory:
-    """Tracks the memory of clients' watches and logins. At the limit, large users must yield to small ones."""
+    """Tracks the memory of clients' watches and logins.
+
+    At the limit, only connections within their guaranteed share get more, and the largest may be evicted.
+    """
 
     def __init__(self, state: ServerState) -> None:
         self._state = state
@@ -53,7 +56,7 @@ class ClientMemory:
         return total_bytes <= guaranteed_bytes or total_bytes <= self.limit_bytes
 
     def is_within_share(self, connection: ClientConnection, added_bytes: int) -> bool:
-        """Return whether a connection, with `added_bytes` more, stays within the share that it gets at the limit."""
+        """Return whether a connection, with `added_bytes` more, stays within its guaranteed share of the memory."""
         share_bytes = self.limit_bytes // (2 * len(self._state.admission) or 1)
         return self._bytes_of(connection) + added_bytes <= max(share_bytes, MIN_SHARE_BYTES)
 
@@ -67,7 +70,10 @@ class ClientMemory:
         self._logins_bytes -= self._logins.pop(connection, 0)
 
     def evict(self) -> Iterator[ClientConnection]:
-        """If usage is far over the limit, release the largest connections until it fits. Yields each, to be closed."""
+        """If memory use is far over the limit, free the largest connections' watches and logins until it fits.
+
+        Yields each of those connections, which the caller must close.
+        """
         if self.used_bytes <= self.limit_bytes * MAX_EXCESS:
             return
         for connection in sorted({**self._watches.watchers, **self._logins}, key=self._bytes_of, reverse=True):

@@ -383,7 +383,7 @@ class ClientConnection(Protocol):
         return buffered
 
     def serve_rest(self, data: bytes) -> None:
-        """Serve or buffer `data`, the input that followed a just released batch of requests. Then resume reading."""
+        """Serve or buffer the input that arrived after the held requests that were just served, and resume reading."""
         if data and self.buffered is not None and self.is_held:  # held again, as after a skipped oversized frame
             self.buffered += data
         elif data and self.is_stalled() and not self._skip_bytes:  # bytes to be skipped are never buffered

@@ -233,7 +233,10 @@ class Handshake:
             self.new_sessions.request(connection, timeout_ms)
 
     def _session_of(self, request: ConnectRequest) -> LiveSession | None:
-        """Return the session to resume, or None if it is unknown or the password is wrong. Its owner is unaffected."""
+        """Return the session to resume, or None if it is unknown or the password is wrong.
+
+        A wrong password must not disturb the session's current connection.
+        """
         session = self._state.tree.sessions.get(request.session_id)
         if session is None or not hmac.compare_digest(session.password, request.password or b""):
             return None
@@ -343,10 +346,11 @@ class Handshake:
         self._complete(live, session.password, "resumed")
 
     def _detach(self, live: LiveSession, connection: ClientConnection, attach: int) -> None:
-        """Take a session from its old connection, which may still read if the new one is elsewhere, as in ZooKeeper.
+        """Detach a session from its old connection, after a new connection has taken the session over.
 
-        The old connection still keeps the session alive, because the client may not know of the takeover. For example,
-        it may have given up on a partitioned member, whose proposal to resume the session was committed later.
+        If the new connection is at another server, the old one may still read, as in ZooKeeper. It also keeps the
+        session alive, because the client may not know of the takeover. For example, the client may have given up on a
+        partitioned member, whose proposal to resume the session was committed later.
         """
         live.connection = None
         connection.forbid_writes()

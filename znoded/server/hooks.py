@@ -104,7 +104,7 @@ class Router(Protocol):
 class Hooks:
     """The callbacks through which a front end calls features: tenants, migration and routing."""
 
-    #: A feature that starts later appends itself to these.
+    #: The observers of the tree. A feature that starts later adds itself.
     observers: Observers
     migration: Migration
     #: Checks each request before it is served, if the tree has tenants or there is a `router`.

@@ -75,7 +75,10 @@ class Limiter:
         return True
 
     def write_capacity(self) -> tuple[int, int]:
-        """Update the write window, and return how many more writes and bytes all connections together may propose."""
+        """Update the adaptive limit on writes in flight, and return how many more writes and bytes may be proposed.
+
+        Both numbers are for all connections together.
+        """
         limits, backend = self._state.limits, self._backend
         window = self._window.update(backend.applied_count)
         self._max_writes = min(limits.outstanding, MIN_WINDOW_WRITES if self._availability.has_storm else window)
@@ -106,9 +109,9 @@ class Limiter:
         return False
 
     def admit_login(self, connection: ClientConnection, gained: Identities) -> bool:
-        """Account for the memory of a login and return True, or close the connection if there is not enough.
+        """Account for a login's memory and return True. If memory is short, close the connection and return False.
 
-        An AuthFailed reply would keep the client from trying other servers.
+        Closing makes the client try other servers, which an AuthFailed reply would not.
         """
         added_bytes = login_bytes(tuple(each for each in gained if each not in connection.identities))
         if added_bytes and not self._has_memory(connection, added_bytes):
@@ -155,9 +158,9 @@ class Limiter:
                 self.hit(limit, "a client", effect, count - self.hits[limit])
 
     def _report_window(self) -> None:
-        """Log and count a hit of `limits.outstanding` if the write window is full at two reports in a row.
+        """Log and count a hit of `limits.outstanding` if writes in flight are at their limit in two reports in a row.
 
-        One report is not enough: any burst fills the window briefly, until it has grown.
+        One report is not enough: any burst reaches the adaptive limit briefly, until that limit has grown.
         """
         host, self._host_at_window = self._host_at_window, ""
         is_full = bool(host) and self._backend.outstanding >= self._max_writes and not self._availability.has_storm

@@ -25,12 +25,13 @@ from znoded.zab_raft.replica.fitness.report import LASTING_S, MAX_PAUSE_S
 COUNT, SHED = "count connections", "shed connections"
 #: A response offers up to this many movable sessions without ephemerals, and as many with ephemerals.
 MAX_OFFERED = 500
-#: The extra time for draining connections to finish their requests. It is short, since their pings are not read.
+#: How long after a drain unanswered connections are aborted. It is short, since their pings are not read meanwhile.
 GRACE_MS = 1_000
 #: How many of a session's ephemerals are checked to guess whether it holds locks.
 MAX_PATHS_CHECKED = 16
 SEQUENCE_DIGITS = 10
-#: The shortest session timeout that is safe to move: Java's client may wait 2 s to reconnect, and pings after a third.
+#: The shortest session timeout that is safe to move. Java's client may wait 2 s to reconnect, and its last ping may
+#: already be a third of the timeout old.
 MIN_TIMEOUT_MS = 4_000
 
 log = Logger()
@@ -80,7 +81,10 @@ class Shedding:
         return [each for each in admitted if each.state is OPEN and each.owns_session and not each.is_own]
 
     def _movable(self, connections: list[ClientConnection], min_timeout_ms: int) -> list[Session]:
-        """Return the sessions with enough time to reconnect. Paused connections are skipped: their pings may be old."""
+        """Return the sessions whose timeout is long enough to survive a reconnect.
+
+        Paused connections are skipped, because their last ping may have been long ago.
+        """
         sessions = (self._state.tree.sessions.get(each.session_id) for each in connections if each.is_reading)
         return [each for each in sessions if each is not None and each.timeout_ms >= min_timeout_ms]
 
@@ -112,7 +116,10 @@ class Shedding:
         return {"sessions": [each.session_id for each in clients], "api_connections": len(chosen) - len(clients)}
 
     def tick(self) -> None:
-        """If this member is failing, disconnect each client once. A client that returns has no other server."""
+        """If this member's health is failing, disconnect its clients so that they move to other servers.
+
+        Each session is disconnected only once: a client that comes back has no other server.
+        """
         grade = self._backend.grade
         if grade < UNFIT:
             self._moved.clear()

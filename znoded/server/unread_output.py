@@ -46,7 +46,10 @@ class UnreadOutput:
         self._is_check_scheduled = False
 
     def add(self, connection: ClientConnection, size_bytes: int) -> None:
-        """Add to a blocked connection's unsent bytes. Far over the limit, close it if it was already blocked."""
+        """Add to a blocked connection's unsent bytes.
+
+        If the total of all connections is far over the limit, close this connection, unless it has only just blocked.
+        """
         was_blocked = connection in self._blocked
         self._blocked.setdefault(connection, _Unread(0)).size_bytes += size_bytes
         self._count(size_bytes)
@@ -78,7 +81,7 @@ class UnreadOutput:
             self._reactor.callLater(CHECK_S, self._check)
 
     def _check(self) -> None:
-        """At the limit, disconnect all clients that read too slowly. Doing it one per check would delay the others."""
+        """If unread output is at its limit, disconnect all slow readers at once, so other clients need not wait."""
         self._is_check_scheduled = False
         if not self.is_full:
             return

@@ -39,8 +39,8 @@ REPLYING_OPS = (int(Command.DECIDED_RECONFIG), TXN)
 #: The threshold for notifying directly. With fewer watchers, one may well be the writer, whose notification and reply
 #: are better sent together.
 MANY_WATCHERS = 8
-#: This many watchers do not fit in the CPU cache. They are notified in the order in which they connected, which is
-#: roughly the order of their objects and sockets in memory.
+#: From this many watchers on, they are notified in the order in which they connected. They no longer fit in the CPU
+#: cache, and that is roughly the order of their objects and sockets in memory.
 SORTED_WATCHERS = 4096
 #: The number of events of one create or delete. A command with more has its events queued in bundles.
 FEW_EVENTS = 2
@@ -227,7 +227,7 @@ class Delivery:
                 self._flusher.flush_later(watcher)
 
     def _queue_bundle(self, bundle: Bundle) -> None:
-        """Queue a bundle of events for its watchers. The last piece goes through `notify`, which checks the limit."""
+        """Queue a bundle's notification frames on each watcher's connection, checking its output limit only once."""
         *pieces, last = bundle.pieces
         size_bytes, packets = sum(map(len, pieces)), len(bundle.frames) - 1
         watchers = [watcher for watcher in bundle.watchers if not watcher.has_ended]

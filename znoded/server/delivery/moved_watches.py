@@ -1,4 +1,7 @@
-"""Handles watches on tenants that moved: a departure ends the watchers' sessions, and an arrival yields events."""
+"""Handles watches on tenants that move between clusters.
+
+When a tenant leaves, its watchers' sessions end. When a tenant arrives, persistent watches get creation events.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,10 @@ def has_left(tree: Tree, path: bytes, seen_zxid: int) -> bool:
 def missed_arrivals(
     tree: Tree, seen_zxid: int, persistent: Collection[bytes], recursive: Collection[bytes], identities: Identities
 ) -> list[Missed]:
-    """Return creation events for watched znodes of tenants that moved in after `seen_zxid`. The history lacks them."""
+    """Return the creation events that persistent watches missed for tenants that moved here after `seen_zxid`.
+
+    The events are built from the tree, because the change history does not contain them.
+    """
     arrived = {
         name
         for name, placement in tree.moves.by_name.items()

@@ -35,7 +35,7 @@ class Bundle(NamedTuple):
 
 @dataclass(slots=True)
 class _Audience:
-    """A group of watchers, and a bit mask of their events that need the same read permission as `path`."""
+    """A group of watchers, and a bit mask of events for them. One permission check on `path` covers all the events."""
 
     watchers: Sequence[ClientConnection]
     path: bytes

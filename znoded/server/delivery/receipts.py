@@ -39,7 +39,7 @@ BATCH_S = 0.1
 MAX_BATCH_RECEIPTS = 4096
 #: Receipts are renewed whenever the history has advanced by this fraction of its retention time or size limit.
 RENEWAL_SHARE = 1 / 8
-#: They are also renewed after this many bytes: the client may reconnect to a proxy, whose history is smaller.
+#: Receipts are also renewed after this many bytes of history: a client may reconnect to a proxy, which keeps less.
 MAX_RENEWAL_BYTES = 4 << 20
 
 
@@ -61,7 +61,7 @@ def pings_in_read_timeout(timeout_ms: int) -> int:
 
 
 class Listener:
-    """Infers from its pings which events a client with persistent watches has received."""
+    """Infers which events a client with persistent watches has received, from the timing of the client's pings."""
 
     __slots__ = (
         "_drained_ms",
@@ -110,7 +110,7 @@ class Listener:
         return received
 
     def notified(self) -> None:
-        """Note that watch events were queued since the last ping, so that renewals wait until they have arrived."""
+        """Record that watch events were queued since the last ping, so the client no longer counts as up to date."""
         self._is_marked = False
         self._event_ping = self._pings + 1
 
@@ -181,7 +181,10 @@ class Receipts:
         self._propose()
 
     def _propose(self) -> None:
-        """Propose the collected receipts. Rejected ones are dropped, which can repeat events but never loses any."""
+        """Propose the collected receipts: the zxid up to which each session has received its watch events.
+
+        A rejected proposal is dropped. That can repeat events after a reconnect, but never loses any.
+        """
         collected, self._collected = list(self._collected.items()), {}
         if self._availability.serving and self._tree.level >= Level.ONE_ENGINE and self._tree.migration is None:
             for start in range(0, len(collected), MAX_BATCH_RECEIPTS):

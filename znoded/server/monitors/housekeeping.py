@@ -86,7 +86,7 @@ class Housekeeping:
             self._propose_sweeps(over)
 
     def _sample_ages(self) -> None:
-        """Record the applied zxid with the time, expire old history, and renew the clients' watch event receipts.
+        """Record the applied zxid with the time, expire old history, and record which watchers are up to date.
 
         Every member samples, so that the next leader knows the age of each TTL node without trusting a clock.
         """

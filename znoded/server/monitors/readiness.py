@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 
 from znoded.net.reactor.interface import Reactor
 
-#: Shorter than Kubernetes' default probe timeout of 1 s, so that the prober gets a response.
+#: The time limit of a readiness check. Below Kubernetes' default probe timeout of 1 s, so the prober gets a response.
 PROBE_TIMEOUT_S = 0.75
 
 

@@ -310,9 +310,10 @@ class Pipeline:
     def _holds_after_silence(
         self, connection: ClientConnection, live: LiveSession, data: bytes, confirmed: bool, held_s: float
     ) -> bool:
-        """Hold a session's input at the read gate after a silence of half its timeout. Return True if held.
+        """Hold a long-silent session's input until the leader confirms that the session is alive. Return True if held.
 
-        A lease does not cover such a silence, so the session may be expiring. Only recently confirmed input may pass.
+        A lease covers a silence of only half the session timeout, so the session may be expiring. Input that is already
+        confirmed passes, unless it has itself waited for more than half the timeout.
         """
         if self.gate is None:
             return False
@@ -333,7 +334,7 @@ class Pipeline:
         """Return whether to leave the request in `data[start:end]` unparsed until its session's writes are answered.
 
         A read that is queued after a write escapes the time budget, so connections share `MAX_QUEUED_READS` in
-        proportion to their writes in flight. A list counts as uncached, since it may be by the time it is served.
+        proportion to their writes in flight. A list counts as uncached, since its cache entry may be gone by then.
         """
         if op in WAITS_ALONE:
             return True
@@ -510,9 +511,10 @@ class Pipeline:
             self._reply_in_order(connection, xid, _send_last, reply_frame(xid, -1, ErrorCode.UNIMPLEMENTED))
 
     def _send_queued_list(self, op: int, max_bytes: int, connection: ClientConnection, xid: int, record: bytes) -> None:
-        """Reply to a list read that was queued after a write. Under overload, disconnect if it outgrew `max_bytes`.
+        """Reply to a listing request, such as getChildren, that was queued after a write.
 
-        The read cannot be deferred, because it must not see its session's next write.
+        If the server is overloaded and the reply has outgrown `max_bytes`, disconnect the client instead. The read
+        cannot be deferred, because it must not see its session's next write.
         """
         scheduler = self._scheduler
         if scheduler.left_s < -MAX_OVERRUN_S and reply_bytes(self._tree, op, record, connection.session_id) > max_bytes:
@@ -531,7 +533,7 @@ class Pipeline:
             send(connection, xid, record)
 
     def _sender_of(self, answer: Answer, op: int | None = None) -> Send:
-        """Wrap a request handler in a function that queues its reply. With `op`, it also samples the load."""
+        """Wrap a request handler in a function that queues its reply. With `op`, requests count in load statistics."""
         load, sampler = self._load, self._load.requests
 
         def send(connection: ClientConnection, xid: int, record: bytes) -> None:

@@ -25,7 +25,7 @@ from znoded.server.unread_output import UnreadOutput
 _PING = struct.pack(">iii", 8, PING_XID, Op.PING)
 #: The longest time between two checks for pings.
 MAX_CHECK_S = 0.25
-#: The lanes, named by op, whose requests also wait until unread output is below its limit.
+#: The ops with large replies. Their queued requests also wait until clients' unread output is below its limit.
 LARGE_REPLIES = ops_with(Trait.LARGE) | {int(Op.MULTI_READ)}
 
 #: The signature of `Pipeline.serve`.
@@ -47,7 +47,7 @@ class HeldPings:
     def answer(self, zxid: int, is_due: bool) -> bool:
         """Reply to the buffered pings, and return whether any reply was sent.
 
-        A paused connection's pings are still in its socket, so it gets one reply without a ping if `is_due`.
+        A paused connection's pings cannot be read from its socket. If `is_due`, it gets one ping reply anyway.
         """
         connection = self._connection
         count = self._take() or int(is_due and not connection.is_reading and not connection.is_blocked)

@@ -19,7 +19,8 @@ from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
 RETRY_S = 0.05
 #: Reading from a connection pauses once this much of its input is held.
 HELD_BYTES_LIMIT = 256 * 1024
-#: After a round with at least `BURST_CONNECTIONS`, the next round briefly waits for as many, up to a full round.
+#: After a round with at least this many connections, the next round briefly waits for the same number of readers, but
+#: for no more than `FULL_ROUND_CONNECTIONS`.
 BURST_CONNECTIONS = 16
 FULL_ROUND_CONNECTIONS = 32
 #: Roughly the time to answer one read and receive the next.

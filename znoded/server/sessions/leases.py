@@ -44,7 +44,10 @@ def silent_at_ms(live: LiveSession, standalone: bool = False) -> int:
 
 
 class SilenceTimer:
-    """Disconnects clients that are silent for nearly their session timeout. It does no work per request."""
+    """Disconnects clients that are silent for nearly their session timeout.
+
+    Each session is checked about once per timeout, so there is no cost per request.
+    """
 
     def __init__(self, reactor: Reactor, clock_ms: Callable[[], int], backend: Backend) -> None:
         self._backend = backend
@@ -238,7 +241,10 @@ class Leases:
         return self._backend.standalone or age_ms < lease_ms(timeout_ms)
 
     def _track_lease(self, connection: ClientConnection, timeout_ms: int, until_ms: int) -> bool:
-        """Return whether a connection's lease lasts beyond `until_ms`, and if so include it in the lower bounds."""
+        """Return whether a connection's lease lasts beyond `until_ms`.
+
+        If so, update the shortest lease and the earliest lease end of all connections.
+        """
         lapse_ms = self.lapse_ms(connection, timeout_ms)
         if lapse_ms <= until_ms:
             return False

@@ -24,7 +24,7 @@ MAX_OUTAGES = 4
 
 @dataclass
 class Reporter:
-    """A process that reports sessions to the leader: when its last report arrived, and was sent by its own clock."""
+    """When a process's last session report reached the leader, and when it was sent, by the sender's clock."""
 
     arrived_ms: int
     sent_ms: int = 0
@@ -127,7 +127,10 @@ class SessionTracker:
             live.contact_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
 
     def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
-        """Delay these sessions' expiry as if an unknown process served them on a lease that began at `confirmed_ms`."""
+        """Delay the expiry of sessions that another server may be serving without having reported them yet.
+
+        That server's lease, which lets it keep answering the clients, is assumed to have begun at `confirmed_ms`.
+        """
         unknown = Reporter(confirmed_ms)
         for live in sessions:
             live.reporter, live.reporter_offset_ms = unknown, 0
@@ -164,7 +167,7 @@ class SessionTracker:
         return ended
 
     def has_due(self, now_ms: int) -> bool:
-        """Return whether any session has timed out at `now_ms`. If so, the last entry of `_overdue` is one."""
+        """Return whether any session has timed out at `now_ms`. If so, `_overdue` ends with such a session."""
         self._empty_buckets(now_ms)
         while self._overdue:
             live = self._overdue[-1]

@@ -5,7 +5,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Collection
 
-#: The shortest session timeout is two ticks. More frequent reports let a lease survive a longer failover.
+#: The number of regular session reports per tick; the shortest session timeout is two ticks. More frequent reports let
+#: a lease survive a longer failover.
 REPORTS_PER_TICK = 8
 #: The minimum interval between regular reports, however short a tick is.
 MIN_REPORT_MS = 25

@@ -51,9 +51,10 @@ class Resumes:
         return len(self._waiting)
 
     def admit(self, connection: ClientConnection, live: LiveSession, timeout_ms: int, is_writable: bool) -> bool:
-        """Register an authenticated request to resume a session. Return False if this process has no lease for it.
+        """Register an authenticated request to resume a session, and return whether it may proceed.
 
-        The leader is notified at once, or an expiry could overtake the resume. Retries are not reported: all may fail.
+        It may not if the leader's last confirmation is too old to keep the client connected. The leader is notified at
+        once, or an expiry could overtake the resume. Retries are not reported, because they may all fail.
         """
         has_lease = self._leases.covers(timeout_ms)
         if not has_lease and not self._storm_covers(live, self._state.monotonic_ms()):
@@ -80,12 +81,15 @@ class Resumes:
         self._waiting.pop(connection, None)
 
     def confirm(self, confirm: Callable[[Callback], None], then: Callback) -> None:
-        """Request a read confirmation for the callback `then`. One `confirm` call serves a whole reactor iteration."""
+        """Call `then` with the result of the read barrier `confirm`, which runs only once per reactor iteration."""
         self._unconfirmed.setdefault(confirm, []).append(then)
         self._send_soon()
 
     def attached(self, session_id: int) -> None:
-        """Count an applied session resume from any server, to detect storms. A session counts once per window."""
+        """Count an applied session resume from any server, to detect reconnect storms.
+
+        A session counts once per window, so that one client that reconnects in a loop is not a storm.
+        """
         if not self._availability.serving:
             return  # the log is being replayed
         now_s = self._reactor.seconds()

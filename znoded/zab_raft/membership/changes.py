@@ -63,9 +63,10 @@ def synced(progress: Mapping[int, Progress], committed_index: int, connected: Ca
 
 
 def keeps_quorum(after: Configuration, synced: Collection[int], before: Membership, wanted: Membership) -> bool:
-    """Return whether the `synced` members still form a quorum after a change to `after` and `wanted`.
+    """Return whether the caught-up members (`synced`) form a quorum of the new Raft configuration `after`.
 
-    A member whose address changes does not count, unless it is the only voter: it is unreachable until it restarts.
+    A member whose address differs between `before` and `wanted` is unreachable until it restarts. So it does not count,
+    unless it is the only voter.
     """
     moving = {
         raft_id

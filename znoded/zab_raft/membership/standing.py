@@ -44,7 +44,7 @@ class Standing(NamedTuple):
     pair_committed: LogEnd = NO_FLOOR
 
     def partner(self, floor: LogEnd) -> Partner | None:
-        """Return the other voter of a pair if it is sure to have every committed entry up to `floor`, or else None."""
+        """Return the other voter of a two-voter cluster, if it is sure to have every committed entry up to `floor`."""
         if not self.pair_term or floor > LogEnd(self.pair_term + 1, 0):
             return None
         return Partner(self.other_voters[0], self.pair_committed)

@@ -35,7 +35,8 @@ from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
 from znoded.zab_raft.peers.identity import NO_CLUSTER
 
 HISTORY_BYTES = 16
-#: The history id of a seed that no client wrote to. Its `Seeded` has no history, and a zxid lowered by the offset.
+#: The history id of a seed that no client wrote to. In a join response (`Seeded`), such a seed has no history, and its
+#: zxid is lowered by `_UNUSED_OFFSET` so that it ranks below any seed with data.
 UNUSED, _UNUSED_OFFSET = bytes(HISTORY_BYTES), 1 << 62
 NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
 
@@ -50,7 +51,7 @@ class SeedMark(NamedTuple):
     zxid: int
 
     def is_within(self, other: SeedMark) -> bool:
-        """Return whether the other seed contains every write of this seed."""
+        """Return whether the seed (initial data) `other` contains every write of this seed."""
         return self.history == other.history and self.zxid <= other.zxid
 
 
@@ -66,7 +67,7 @@ class Table(NamedTuple):
     - `migrates`: `[migrate]` is set. All must agree on it, since the first leader decides whether to follow ZooKeeper.
     - `given_up`: the id of a cluster that was replaced by a recovery, and must not be joined.
     - `reached`: member number -> incarnation (data directory id), for this member and the last round's responders.
-    - `obstacle`: the error text if there is data one level from the directory. It blocks a bootstrap, but not a join.
+    - `obstacle`: the error text if a parent or child directory has data. It blocks a bootstrap, but not a join.
     - `is_seed_empty`: no client ever wrote to the seed, so discarding it to join a cluster loses nothing.
     - `has_old_files`: the member is rejoining, and still has the files of its earlier raft id.
     - `may_have_lost_data`: the installer set the member up, and this is not its first start.
@@ -127,7 +128,10 @@ class Table(NamedTuple):
 
     @property
     def request(self) -> bytes:
-        """The payload of this member's join request: its digest, then any seed version or empty-tree request."""
+        """The payload of this member's join request.
+
+        It is the hash of the member list, optionally followed by a `SeedMark` or by a request for an empty tree.
+        """
         if self.seed and self.has_data and not self.is_seed_empty:
             return self.digest + _MARK.pack(*self.seed)
         if self.requests_empty and not self.was_member:
@@ -231,7 +235,10 @@ class _Kind(IntEnum):
 
 
 def seed_in(request: bytes) -> SeedMark | None:
-    """Return the seed version in a join request; None if the requester has no seed or is too old to report it."""
+    """Return the version of the requester's seed (initial data) from a join request; None if the request has none.
+
+    Older releases never send the version.
+    """
     mark = request[_DIGEST_BYTES:]
     return SeedMark(*_MARK.unpack(mark)) if len(mark) == _MARK.size else None
 
@@ -438,7 +445,7 @@ def _why_objected(own_number: int, table: Table, objectors: Iterable[int]) -> st
 
 
 def _have_diverged(seeds: Collection[Seeded]) -> bool:
-    """Return whether the seeds may hold conflicting writes, so that their zxids cannot be compared.
+    """Return whether the members' seeds (initial data) may hold conflicting writes, making their zxids incomparable.
 
     A standalone server that ran on a plain copy of a directory has the original's history id, but different writes.
     """
@@ -447,7 +454,10 @@ def _have_diverged(seeds: Collection[Seeded]) -> bool:
 
 
 def _bootstrapper(voters: frozenset[int], seeds: Mapping[int, Seeded]) -> int:
-    """Return the member that should bootstrap: the one with the newest seed. Ties go to the lowest-numbered voter."""
+    """Return the member that should bootstrap: the one with the newest seed (initial data).
+
+    On a tie, or if there are no seeds, it is the lowest-numbered voter.
+    """
     return max(seeds, key=lambda number: (seeds[number].zxid, number in voters, -number), default=min(voters))
 
 

@@ -91,7 +91,7 @@ SILENCE_S = 10.0
 #: A connection is dropped if sent bytes stay unacknowledged this long. After a partition, TCP's own backoff would delay
 #: the next retransmission by about as long as the partition lasted.
 UNACKNOWLEDGED_MS = 5_000
-#: The same timeout for bulk data. It is longer, as the kernel also counts time blocked on a slow reader or relay.
+#: Replaces `UNACKNOWLEDGED_MS` for bulk data. Longer, as the kernel also counts time blocked on a slow reader or relay.
 BULK_UNACKNOWLEDGED_MS = 60_000
 
 

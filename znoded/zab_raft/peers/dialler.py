@@ -26,7 +26,7 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
-#: The initial timeout is short, so that a host is reached soon after it returns. It doubles for slow addresses.
+#: The initial connect timeout. Short, so that a restarted host is reached soon; it doubles for slow addresses.
 CONNECT_TIMEOUT_S = 1.0
 MAX_CONNECT_TIMEOUT_S = 4.0
 MAX_ADDRESSES = 256
@@ -156,7 +156,7 @@ class Dialled(PeerConnection):
             self.opened.callback(self)
 
     def _handle_verdict(self, payload: bytes) -> None:
-        """Handle the acceptor's verdict. The acceptor is authenticated by now, so act on the cause of a rejection."""
+        """Handle the peer's final handshake message. A rejection's cause is trusted, as the peer is authenticated."""
         try:
             self._handshake.receive_verdict(payload)
         except Refused as refusal:
@@ -228,7 +228,7 @@ class Dialler:
         return failure
 
     def note_handshake(self, number: int, refusal: str) -> None:
-        """Record or clear a member's handshake failure. A rejection because it has not joined yet is not a failure."""
+        """Record why a handshake with a member failed, or clear the record. "Not joined yet" is not a failure."""
         if refusal and Cause.of(refusal) is not Cause.NOT_JOINED_YET:
             self.failed_handshakes[number] = f"{HANDSHAKE_FAILS}: {' '.join(refusal.split())}"
         else:

@@ -145,10 +145,11 @@ class Gate:
         return self.levels.why_too_old(number, other) or self.levels.adopt(number, other)
 
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
-        """Return the reason to reject a dialled member before sending it our proof, or "" to continue.
+        """Return the reason to reject a dialled member before authenticating to it, or "" to continue.
 
-        Two unexpected raft ids pass. A member with an id that is new here may report that this member was replaced too.
-        The dialled id's predecessor may know nobody to dial until it is contacted.
+        A peer with a raft id other than `raft_id` passes in two cases. If its id is newer than any known here, it may
+        report that this member was replaced too. If `raft_id` has replaced it, it may have no other way to find that
+        out.
         """
         if why := self.why_not_number(other, number):
             return why

@@ -35,7 +35,8 @@ from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.liveness import RequestTimeout, silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
-#: Reports that may be buffered until the next frame. Not session reports, which wake the leader for the next read.
+#: The kinds of report that may be buffered until the next frame. Session reports are sent at once, because they wake
+#: the leader for the read that follows.
 REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
 #: The frame kinds that use the control connection, besides Raft messages other than appends.
 CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL}

@@ -68,7 +68,10 @@ class Levels:
 
     @property
     def allowed(self) -> int:
-        """The highest feature level that this member agrees to raise the cluster to. A required level overrides it."""
+        """The highest feature level that this member agrees to raise the cluster to.
+
+        The member still adopts a higher level if the cluster already requires it.
+        """
         return min(self.supported, self.hold or self.supported)
 
     @property

@@ -568,7 +568,10 @@ class Peers:
             connection.close()
 
     def _close_control(self, raft_id: int) -> None:
-        """Close a member's incoming control connection, so that a late heartbeat cannot revive a dead leader."""
+        """Close a member's incoming control (heartbeat and vote) connection.
+
+        It must close with the entries connection, or a late heartbeat could make a dead leader seem alive.
+        """
         if connection := self._incoming_control.pop(raft_id, None):
             connection.close()
 

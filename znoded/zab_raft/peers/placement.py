@@ -80,7 +80,10 @@ class Placement:
             self.is_confirmed, self._moved_from = True, ""
 
     def called(self, number: int, announced: str) -> None:
-        """Record the address announced by a member that connected. It is safe to dial: an operator pointed it here."""
+        """Record the address that a connecting member announced, and allow dialling it.
+
+        That is safe because the member could only connect if an operator gave it this member's address.
+        """
         self._callers[number] = announced
 
     def addresses(self, number: int, recorded: str, announced: str) -> list[str]:

@@ -311,7 +311,10 @@ class SnapshotStream:
             self._give_up()
 
     def _silent_until_s(self) -> float:
-        """Return when the no-progress timeout starts to run, allowing for the rate limit and for old receivers."""
+        """Return the time from which the transfer's no-progress timeout counts.
+
+        That is the last progress, plus any wait for the rate limit or for an old receiver that reports no progress.
+        """
         if self._fruitless_connections >= FRUITLESS_CONNECTIONS:
             return self._progressed_s
         until_s = max(self._progressed_s, self._next_send_s)
