@@ -14,7 +14,7 @@ from znoded.config.values import Problem, Reader, shown, wrong
 MAX_CELLS = 64
 #: A placeholder in a route's condition. It matches any name, and that name selects the tenant.
 ANY_TENANT = "{tenant}"
-#: A cell's name appears in URLs and metric labels.
+#: The valid names for a cell. They are restricted because they appear in URLs and metric labels.
 _CELL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
 
 

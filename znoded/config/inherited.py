@@ -20,7 +20,10 @@ _CAPPED = dict(declared_as(Config, OnProxy.CAPPED))
 
 
 def settings_of(config: Config) -> dict[str, Any]:
-    """Return the settings to send to proxies: inherited values by attribute path, and the listeners' exposure."""
+    """Return the settings to send to proxies: the values that they inherit, by attribute path.
+
+    The entry `EXPOSURE` describes the security of this server's listeners, for a proxy to compare with its own.
+    """
     keys = {path: value for path in INHERITED.values() if (value := attrgetter(path)(config)) is not None}
     return keys | {EXPOSURE: exposure_of(config)}
 

@@ -1,4 +1,7 @@
-"""Finds security settings that are weaker on a proxy than on its upstream. Both log them: a proxy has all the data."""
+"""Finds security settings that are weaker on a proxy than on its upstream.
+
+Both servers log these differences, because a proxy holds a copy of all the data.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,10 @@ class Reach(IntEnum):
 
 
 def exposure_of(config: Config) -> dict[str, int]:
-    """Map each security feature in use (TLS, client certificates, admin login) to who can connect without it."""
+    """Return how widely this server can be reached without each security feature that it uses, as a `Reach` value.
+
+    The features are TLS, client certificates and the admin login.
+    """
     tables = [table for table in (config.client.tls, config.api.tls) if table]
     has = {
         "TLS for clients": bool(tables),

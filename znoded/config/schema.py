@@ -87,7 +87,7 @@ class AuditConfig:
     """Settings of the audit log, which as in ZooKeeper has a line for each write by this server's clients."""
 
     enabled: bool = key(values.boolean, False, proxy=OnProxy.INHERITED)
-    #: None: the lines go to the member's log.
+    #: The path of the audit log. None sends the lines to the member's log.
     file: str | None = key(values.file_path, None)
 
 
@@ -272,7 +272,8 @@ class ProxyConfig:
     listen: str | None = key(values.optional_endpoint, None)
     #: The secret with which proxies authenticate instead of the cluster's, so that they cannot impersonate members.
     secret_file: str | None = key(values.secret_file, None)
-    #: With `[cluster.tls]`, a proxy's certificate must name one of these hosts, or the host of a member.
+    #: The allowed proxy hosts: with `[cluster.tls]`, a proxy's certificate must name one of them, or a member's host.
+    #: If the list is empty, names are checked only if those of incoming members are.
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["proxy.example.org"]'), ())
     backlog_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB)
     #: Instead of `upstream`: several clusters by name. `routes` and `default_cell` pick the cell for a connection.
@@ -315,7 +316,7 @@ class Config:
     tick_ms: int = key(values.integer(1, HOUR_MS, "ms"), 2_000, proxy=OnProxy.INHERITED)
     #: Whether to wait briefly for larger batches under load, and to run with SCHED_BATCH.
     batch_delays: bool = key(values.boolean, True)
-    #: The feature level does not rise above this, so that an upgrade can be rolled back. Level 1 has another format.
+    #: The cap on the feature level, so that an upgrade can be rolled back. It cannot be 1, which has another format.
     hold_feature_level: int = key(values.integer(2, 255, "", zero="no hold"), 0, proxy=OnProxy.IGNORED)
     client: ClientConfig = section(ClientConfig)
     auth: AuthConfig = section(AuthConfig)

@@ -28,7 +28,7 @@ class TlsTable:
     """The settings common to all TLS listeners. A certificate or CA file is PEM, PKCS12 or JKS."""
 
     certificate: str = key(values.store_file)
-    #: None if the key is in the `certificate` file.
+    #: The path of the private key. None if the key is in the `certificate` file.
     private_key: str | None = key(values.pem_file("PRIVATE KEY"), None)
     #: The password of the private key or its store. `password_file` takes precedence.
     password: str | None = key(values.password, None, repr=False)
@@ -41,7 +41,7 @@ class TlsTable:
     #: Whether to fetch revocation lists from the distribution points named in certificates.
     crl_distribution_points: bool = key(values.boolean, False)
     protocols: tuple[str, ...] = key(values.list_of(values.choice(*PROTOCOLS), '["TLSv1.3"]'), PROTOCOLS)
-    #: None selects the suites with forward secrecy and authenticated encryption.
+    #: The enabled cipher suites. None selects those with forward secrecy and authenticated encryption.
     cipher_suites: tuple[str, ...] | None = key(values.list_of(_suite, '["TLS_AES_256_GCM_SHA384"]'), None)
     #: Whether the same port accepts both TLS and plain connections.
     port_unification: bool = key(values.boolean, False)

@@ -192,7 +192,10 @@ def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None
 
 
 def _corrects_default_id(data_dir: str, variables: Variables) -> bool:
-    """Return whether to replace `myid`: an earlier start without the id variable left the default 1 and no data."""
+    """Return whether to overwrite `myid` with the server id from the environment.
+
+    True only if an earlier start without that variable wrote the default id 1, and the server has no data yet.
+    """
     if not variables.get(variables.id_variable) or _stored_id(data_dir) != 1 or variables.my_id() == 1:
         return False
     return not find_zookeeper_data(data_dir) and is_unused_at(data_dir, OfflineTree())
@@ -236,7 +239,10 @@ def _check_volumes(config: Config, variables: Variables) -> None:
 
 
 def _hides_writes(config: Config, others: list[str]) -> bool:
-    """Return whether `others` may hold client writes while the server's own data has none, as after a trial start."""
+    """Return whether the data directories `others` may hold client writes while the server's own directory has none.
+
+    A trial start leaves such an unused data directory.
+    """
     if config.migrate is not None or _may_have_writes(config.data_dir, config.log.dir):
         return False
     return any(map(_may_have_writes, others))

@@ -170,7 +170,10 @@ class Installation:
             )
 
     def _prepare_data(self) -> None:
-        """Write the marker that allows one bootstrap, if planned, and then the record that forbids any other."""
+        """Set up the files that control whether the member may bootstrap a new cluster.
+
+        The marker that allows one bootstrap, if planned, is written before DEPLOYED_RECORD, which forbids any other.
+        """
         if self._changes.mark:
             made = [each for each in (self._data, *self._data.parents) if not each.exists()]
             self._data.mkdir(0o750, parents=True, exist_ok=True)

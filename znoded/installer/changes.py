@@ -1,4 +1,4 @@
-"""Decides what the installer changes on a machine, and rejects unsafe changes. Pure; the roll-out planner shares it."""
+"""Decides what the installer changes on a machine, and rejects unsafe changes. No I/O; roll-outs use it too."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def is_older(bundle: Files, installed: Files) -> bool:
 
 
 def reverts_settings(machine: Machine) -> bool:
-    """Return whether installing the bundle would undo just the last update, and that changed only settings."""
+    """Return whether the bundle to install would revert exactly one update, which changed nothing but settings."""
     bundle, installed = machine.bundle, machine.installed
     if installed is None or not is_older(bundle, installed) or set(installed.history[-2:]).isdisjoint(bundle.history):
         return False

@@ -116,14 +116,14 @@ class Record:
 class Data:
     """The state of a member's data directory."""
 
-    #: Whether a server has ever started on it, even if it only waited for peers.
+    #: Whether a server has ever started on the directory, even if it only waited for peers.
     exists: bool = False
     cluster_id: str = ""
-    #: The member that owns it. Any member may start on the data of a standalone server.
+    #: The number of the member that owns the directory. Any member may start on the data of a standalone server.
     number: int | None = None
-    #: Whether it has a restored or imported tree that belongs to no cluster yet.
+    #: Whether the directory has a restored or imported tree that belongs to no cluster yet.
     is_seed: bool = False
-    #: The marker files in it that let an empty member bootstrap.
+    #: The directory's marker files that let an empty member bootstrap.
     marks: tuple[str, ...] = ()
 
     @property
@@ -179,7 +179,7 @@ class Machine:
     data: Data = Data()
     installed_data: Data = Data()
     has_backups: bool = False
-    #: Whether its data was already restored from the --restore backup.
+    #: Whether the member's data was already restored from the --restore backup.
     is_restored: bool = False
     program: Program = Program()
     #: Whether the unit is active. If a member's peer port is closed nevertheless, it is in a crash loop.
@@ -205,7 +205,7 @@ class Machine:
 
     @property
     def shows_earlier_run(self) -> bool:
-        """Whether the machine shows that the cluster has run. An unfinished first installation does not count."""
+        """Whether the machine has evidence that the cluster ran before. An unfinished first install does not count."""
         has_started = self.installed is not None and (self.record.is_deployed or not self.record.is_restart_due)
         is_used = self.data.has_tree or (has_started and not self.installed_data.marks)
         return is_used or self.has_backups or self.deployment is not None

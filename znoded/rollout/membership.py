@@ -54,7 +54,7 @@ def check_manual_changes(state: State, live: Membership) -> None:
 
 
 def _was_deleted(number: int, state: State) -> bool:
-    """Return whether an earlier, unfinished roll-out had this member deleted from cluster.toml."""
+    """Return whether member `number` was missing from cluster.toml in an earlier roll-out that did not finish."""
     for server in state.members:
         if server.machine and any(each.number == number for each in server.installed.members):
             installed = server.machine.installed.history[:-1] if server.machine.installed else ()
@@ -77,7 +77,7 @@ def change_members(
     steps: list[Step] = []
 
     def order(change: tuple[Server, Action]) -> tuple[bool, bool, bool]:
-        """Sort key: changes that cost no vote first. Within each group, down members first, then replacements."""
+        """Sort membership changes that remove no vote first; within each group, down members, then replacements."""
         server, action = change
         return _removes_vote(server, action), server.number in up, action is not Action.REPLACE
 

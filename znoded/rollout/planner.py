@@ -96,7 +96,7 @@ class _Planner:
         return not is_up and is_quorum(sum(each.is_up for each in voters), len(voters))
 
     def _is_stranded(self, server: Server) -> bool:
-        """Return whether a proxy or an empty member is stuck with an outdated member list, and so needs a restart."""
+        """Return whether a proxy or an empty member is stuck on an outdated member list. Only a restart rereads it."""
         machine, old = self._machines[server.name], set(server.installed.other_peers)
         if machine.cluster_id or server.serves or not (machine.is_running and old):
             return False
@@ -152,7 +152,7 @@ class _Planner:
             rounds.check_trust(with_data, self._live)
 
     def _operator(self, steps: list[Step]) -> str:
-        """Choose the operator to run commands as: the first who does not need this roll-out to become a superuser."""
+        """Choose the operator account for admin commands: the first whose superuser rights are not still pending."""
         wanted = {name for each in self._servers.values() for name in each.wanted.superusers}
         coming: set[str] = set()
         for server in (*self._serving_members, *self._leaving):
@@ -222,8 +222,9 @@ class _Planner:
         yield from (Step(Action.WAIT_LEADER), Step(Action.REPLAN), *backup)
 
     def _restart_order(self, server: Server) -> tuple[int, ...]:
-        """Return the sort key for restarts: members that are unhealthy or half moved, proxies, then the other members.
+        """Return a server's sort key for the rolling restart.
 
+        Members that are unhealthy or partway through an address change go first, then proxies, then the other members.
         In the last group, members that lack the client port of the operators' profiles come first. Then come members
         that change address, with promotions first and demotions last.
         """
@@ -236,7 +237,10 @@ class _Planner:
         return 2, has_port, not self._moves(server), not server.is_voter, member.line.role == VOTER
 
     def _update_serving(self, started: list[str], moving: list[str]) -> Iterator[Step]:
-        """Yield the rolling restart. Each server waits until the others that could share a fault are healthy."""
+        """Yield the steps of a rolling restart, one server at a time.
+
+        Before each restart, the other servers that could have the same fault must be healthy.
+        """
         pending = [each for each in self._serving if self._changes[each.name].restart or each.name in moving]
         # Proxies come first, unless all members move: then no address in a proxy's new configuration works yet.
         all_move = len(moving) == len(self._state.members)

@@ -26,7 +26,10 @@ def can_reload_keys(server: Server) -> bool:
 
 
 def check_without_leader(running: Sequence[Server], with_data: Sequence[Server], live: Membership) -> None:
-    """With no leader, reject a member's new address or secret if peers needed for an election would not accept it."""
+    """Reject a change of a member's address or secret that would keep a leaderless cluster from electing a leader.
+
+    Peers that keep running with their old configuration would refuse the changed member.
+    """
     known = {line for each in running for line in each.installed.members}
     voters = voters_of(live)
     needs_unlisted = not is_quorum(sum(each.number in voters for each in with_data), len(voters))
@@ -97,7 +100,10 @@ def check_secret(serving: Sequence[Server], new: str) -> None:
 
 
 def check_trust(with_data: Sequence[Server], live: Membership) -> None:
-    """Reject a CA rotation step if the quorum needs both updated members and members whose certificates are unknown."""
+    """Reject a CA rotation step that could split the quorum.
+
+    That risk exists if the quorum needs both updated members and members whose certificates this roll-out cannot see.
+    """
     voters = voters_of(live)
     known = voters & {each.number for each in with_data}
     unknown = {number for number in voters - known if live[number].is_up}

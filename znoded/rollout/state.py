@@ -10,7 +10,7 @@ from znoded.installer.facts import VOTER, Configuration, Deployment, Machine, Me
 
 @dataclass(frozen=True)
 class Server:
-    """A server that cluster.toml lists, or whose line was deleted."""
+    """A member or proxy that cluster.toml lists, or that was deleted from that file."""
 
     name: str
     #: The host names in the server's new certificate.
@@ -18,11 +18,11 @@ class Server:
     #: The member's entry in cluster.toml; None for a proxy or a deleted member.
     line: Member | None = None
     is_deleted: bool = False
-    #: False if --limit leaves it out.
+    #: False if --limit excludes the server.
     is_selected: bool = True
     #: The facts that its machine reported; None if it is left out or unreachable.
     machine: Machine | None = None
-    #: The id of the cluster that it serves clients for, as reported to the operator's machine; else empty.
+    #: The id of the cluster whose clients the server serves, as reported to the operator's machine; else empty.
     serves: str = ""
 
     @property
@@ -58,9 +58,9 @@ class LiveMember:
     """A member as its cluster reports it."""
 
     line: Member
-    #: Whether it already has the role in `line`. A new voter votes only once it has caught up.
+    #: Whether the member already has the role in `line`. A new voter votes only once it has caught up.
     has_role: bool = True
-    #: Whether it is connected and serving.
+    #: Whether the member is connected and serving.
     is_up: bool = True
 
 

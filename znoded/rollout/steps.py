@@ -41,7 +41,7 @@ class Action(Enum):
 
 @dataclass(frozen=True)
 class Step:
-    """A roll-out action and its target servers. For WAIT_HEALTHY, those must respond to the operator's machine."""
+    """A roll-out action and its servers. WAIT_HEALTHY also requires that they respond to the operator's machine."""
 
     action: Action
     servers: tuple[str, ...] = ()

@@ -51,7 +51,10 @@ def _skips_acls(text: str) -> bool:
 
 
 class Plain(NamedTuple):
-    """Maps a ZooKeeper setting to one znoded key. `default` is ZooKeeper's, set if znoded's would harm clients."""
+    """Maps a ZooKeeper setting to one znoded key.
+
+    `default` is ZooKeeper's default value. It is given only where znoded's own default would be worse for clients.
+    """
 
     dotted: str
     convert: Callable[[str], object]
@@ -191,7 +194,7 @@ def take_conditional_protections(result: Translation) -> None:
 
 
 def drop_misspelt_switches(result: Translation) -> None:
-    """With `as_zookeeper`, drop security flags set to `yes` or the like: ZooKeeper enforces them only for `true`."""
+    """Drop security flags set to `yes` or the like, if `result` must match ZooKeeper, which honours only `true`."""
     for key in result.matching(SWITCHES.pattern) if result.as_zookeeper else ():
         value = result.settings[key].value
         if is_on(value) and not property_boolean(value) and not key.endswith("ostnameVerification"):

@@ -22,7 +22,7 @@ _HOST = r"\[[^\]]+\]|[^:\[\]]*"
 _PEER = re.compile(rf"({_HOST}):([0-9]{{1,5}}):[0-9]{{1,5}}(?::\s*(participant|observer)\s*)?:*", re.IGNORECASE)
 _CLIENT = re.compile(rf"(?:({_HOST}):)?([0-9]{{1,5}})")
 MAX_MEMBER = 254
-#: The NAME of each key `znoded.NAME.N`, and its converter.
+#: znoded's own per-server keys in zoo.cfg, `znoded.NAME.N`: NAME -> the parser for its value.
 OWN_KEYS: dict[str, Callable[[str], object]] = {"zone": str, "priority": integer}
 _NUMBER = r"\+?[0-9]{1,18}"
 
@@ -34,7 +34,7 @@ class ServerLine:
     host: str
     port: int
     observer: bool
-    #: Empty: every interface.
+    #: The host that the client port binds; empty for all interfaces.
     client_host: str
     client_port: int | None
     secure_host: str

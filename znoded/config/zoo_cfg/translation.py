@@ -39,7 +39,7 @@ class Jvm:
 
     #: The process's name in messages.
     name: str = ""
-    #: The last flag for a property wins.
+    #: The JVM's flags, in order. The last flag for a property wins.
     flags: tuple[str, ...] = field(default=(), repr=False)
     #: The JVM's working directory; empty to use the current directory.
     directory: str = ""

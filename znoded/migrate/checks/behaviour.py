@@ -107,7 +107,8 @@ def _access_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check,
 def _request_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
     """Yield (check, message) for differences in request size and four-letter words. A check of None means a note.
 
-    As in `settings.py`, a member may be set to accept more, and no word counts as needed if ZooKeeper allows them all.
+    As in `settings.py`, a member's request limit may be raised on purpose. A word that the member lacks is no problem
+    if ZooKeeper allows all words, since that does not show which are in use.
     """
     size, allowed = config.limits.frame_bytes, config.words.allow
     if seen.sizes.get(size + 1) and size < MAX_CLUSTER_COMMAND_BYTES - config.limits.identity_bytes_per_connection:

@@ -43,7 +43,7 @@ log = Logger()
 #: How long to wait for the cluster to reach an old server's zxid, and the polling interval.
 CATCH_UP_S, POLL_S = 10.0, 0.01
 MAX_WALKS, RETRY_S = 3, 1.0
-#: The initial and maximum delay between snapshot fetches while a problem persists.
+#: The initial and maximum delay between snapshot fetches. The delay doubles while a problem persists.
 BACK_OFF_S, MAX_BACK_OFF_S = 1.0, 300.0
 #: The most differences to report per kind and server.
 DIFFERENCES_SHOWN = 3
@@ -59,7 +59,10 @@ _Counts = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """A tree comparison's result. `digest` is "equal", "different" or "unknown"; `loss` names a proven lost write."""
+    """The result of a tree comparison. `loss` describes a write that one side has certainly lost.
+
+    `digest` says how the two trees' digests compare: "equal", "different" or "unknown".
+    """
 
     digest: str = "unknown"
     problems: list[Problem] = field(default_factory=list)
@@ -119,7 +122,7 @@ class _NullHost:
 
 
 class Comparison:
-    """Compares any member's tree with those of the ZooKeeper `servers()`. `connect` dials their client ports."""
+    """Compares the local tree with the trees of the ZooKeeper `servers()`. `connect` dials their client ports."""
 
     def __init__(
         self,
@@ -235,9 +238,10 @@ class Comparison:
         return Outcome(problems=[Problem(Check.OLD_SERVERS, f"old server {server.number} was not compared: {why}")])
 
     async def _walk(self, server: OldServer, moment: _Moment) -> Outcome:
-        """Read a server's tree through its client port, and compare it with the cluster's.
+        """Read a ZooKeeper server's tree through its client port, and compare it with the cluster's.
 
-        A failure raises NotCompared if the server had granted access. Otherwise a retry is useless, so it is a note.
+        Raises NotCompared if the read fails after the server has granted access, so that the caller retries. Without
+        access a retry is useless, so the outcome only notes that the server was not compared.
         """
         name, causes = f"old server {server.number}", []
         for address in server.clients:

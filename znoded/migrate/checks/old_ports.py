@@ -31,7 +31,7 @@ class PortScan:
     open_ports: dict[str, str] = field(default_factory=dict)
     #: Address -> whether it uses TLS, for each address at which ZooKeeper serves clients.
     serving: dict[str, bool] = field(default_factory=dict)
-    #: How many client addresses exist outside the `server.N` lines, and which of them this member knows for certain.
+    #: The number of client addresses expected outside the `server.N` lines, and the addresses known for certain.
     addresses_needed: int = 0
     addresses_known: list[str] = field(default_factory=list)
 
@@ -42,7 +42,10 @@ def accepting(open_ports: dict[str, str]) -> dict[str, str]:
 
 
 class OldPorts:
-    """Probes ZooKeeper's ports. Without `[migrate]`, `follower` is None and only replicated addresses are known."""
+    """Probes the ports of the ZooKeeper servers that are being replaced.
+
+    A member without a `[migrate]` table has no `follower`, and knows only the addresses in the replicated state.
+    """
 
     def __init__(
         self, state: ServerState, follower: Follower | None, prober: Prober, leads: Callable[[], bool]
@@ -83,7 +86,7 @@ class OldPorts:
         )
 
     async def _certain_addresses(self, shared: SharedPort) -> list[str]:
-        """Return the client addresses that can be inferred for certain from a port that all servers use.
+        """Return the HOST:PORT addresses at which ZooKeeper's servers are known to have the client port `shared`.
 
         If zoo.cfg binds the port to a separate client interface, the other servers' interfaces are unknown.
         """
@@ -109,7 +112,7 @@ class OldPorts:
     async def watch(self) -> None:
         """At the Raft leader after the cutover, scan the old client ports and log an alarm for each newly open one.
 
-        The link cannot detect this: it never connects to an old server that has lost its data or runs standalone.
+        The observer connection is not enough: it never reaches an old server that has lost its data or runs standalone.
         """
         migration = self._state.tree.migration
         is_watching = migration is not None and migration.phase is Phase.OWN and self._leads()

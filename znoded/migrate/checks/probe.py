@@ -1,4 +1,4 @@
-"""Identifies the server at a ZooKeeper address. A port counts as closed if it refuses connections or is ours."""
+"""Identifies the server at a ZooKeeper address. Only a refused connection or this cluster counts as "closed"."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ PROBE_S = 2.0
 UNREACHABLE = "cannot be checked"
 #: The message for an address that accepts a connection but sends no recognized response.
 UNIDENTIFIED = "is open (it does not say what it is)"
-#: Enough for `cons` with 20,000 connections.
+#: The size limit for a probe's response. It is enough for `cons` with 20,000 connections.
 _MAX_RESPONSE_BYTES = 4 << 20
 _MAX_IPS = 16
 #: The errors that mean that this machine has no IPv6.

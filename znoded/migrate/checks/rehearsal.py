@@ -166,7 +166,7 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
 
 
 def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
-    """Return, for each rule, the member's record with the most refused writes, since any member may become leader."""
+    """Map each write rule to the highest refusal record among the members, since any member may become leader."""
     counts = [each for report in reports for each in report["refused"].items()]
     return dict(sorted(counts, key=lambda each: each[1]["writes"]))
 

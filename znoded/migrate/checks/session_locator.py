@@ -61,7 +61,11 @@ class SessionLocator:
         notes.append(self._on_note)
 
     async def strays(self, unconnected: Collection[int]) -> Strays:
-        """Return the sessions last seen at ZooKeeper, plus each of `unconnected` not confirmed to be at the cluster."""
+        """Return the sessions whose clients may still be connected to ZooKeeper.
+
+        These are the sessions last seen at ZooKeeper, and those in `unconnected` (which have no connection at any
+        member) unless the Raft leader confirms that the cluster owns them.
+        """
         tree, suspects = self._state.tree, set(unconnected)
         message: dict[str, Any] = {"cleared": [], "addresses": []}
         if suspects and tree.migration is not None and tree.migration.is_up:

@@ -30,7 +30,7 @@ from znoded.tree.tree import Tree
 
 
 class Pair(NamedTuple):
-    """ZooKeeper's and the member's value of one setting, with context. `is_dropped` if only ZooKeeper's was set."""
+    """One setting's value in ZooKeeper and in this member. `is_dropped` means that only ZooKeeper sets it."""
 
     theirs: Any
     ours: Any
@@ -329,7 +329,10 @@ def _is_of_interest(note: str) -> bool:
 
 
 def _pair(dotted: str, row: Row, config: Config, service: Translation, tree: Tree) -> Pair | None:
-    """Return both sides' values of a key. None if they are equal, or a side lacks the table (which has its own row)."""
+    """Return ZooKeeper's and the member's values of a configuration key, or None if they are equal.
+
+    Also return None if one side lacks the key's whole table, because the table's own row reports that.
+    """
     table = dotted.rpartition(".")[0]
     if table in TABLE and not (service.result(table) and _value(config, table)):
         return None

@@ -130,7 +130,7 @@ class Survey:
         return self._reports
 
     def _on_note(self, payload: bytes) -> None:
-        """Handle a NOTE command. This runs while the log is applied, so it must not raise, even on a newer format."""
+        """Handle a survey request or response from the Raft log. Must not raise, even on a newer format."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
             self._handle_message(json.loads(payload))
 

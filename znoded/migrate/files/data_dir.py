@@ -47,7 +47,7 @@ class File(NamedTuple):
 
 @dataclass
 class Loaded:
-    """The result of loading a directory. In an ensemble, the one with the highest `rank` has all committed writes."""
+    """A loaded ZooKeeper directory. In an ensemble, the server with the highest `rank` has all committed writes."""
 
     state: ZooKeeperState
     snapshot: Path | None
@@ -168,7 +168,8 @@ class ZooKeeperDirectory:
     def _replay(self, loaded: Loaded, digest: int | None, check_versions: bool) -> tuple[int | None, int]:
         """Replay the logs onto `loaded.state`. Return the expected digest (None if unknown) and the last logged zxid.
 
-        Zxids do not reveal a gap that ends at an election. In logs without digests, a skipped znode version may.
+        Zxids cannot show that the last txns of an epoch are missing. So in logs without digests, `check_versions` looks
+        for skipped znode versions.
         """
         state, logged_zxid, start_epoch = loaded.state, 0, loaded.state.zxid >> EPOCH_SHIFT
         first = max((index for index, log in enumerate(self._logs) if log.zxid <= state.zxid + 1), default=0)

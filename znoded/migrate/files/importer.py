@@ -15,7 +15,7 @@ from znoded.tree.create import CONTAINER
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree
 
-#: A larger snapshot must contain znodes, not just sessions, so it need not be loaded to find that out.
+#: A snapshot above this size is assumed to hold znodes without being loaded: sessions alone are never that large.
 MAX_EMPTY_SNAPSHOT_BYTES = 1 << 20
 
 

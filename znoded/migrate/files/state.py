@@ -163,7 +163,10 @@ class ZooKeeperState:
             self.nodes[parent] = parent_node[:_CVERSION_AT] + INT.pack(cversion) + middle + LONG.pack(txn.zxid)
 
     def _delete(self, path: bytes) -> None:
-        """Delete a znode and its subtree. Children can only stem from later txns, which will create them again."""
+        """Delete a znode and its subtree.
+
+        Any children came from the fuzzy snapshot and belong to a later znode at this path. Later txns recreate them.
+        """
         parent = parent_of(path)
         parent_node = self.nodes.get(parent)
         if parent_node is None or path == ROOT:

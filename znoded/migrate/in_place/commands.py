@@ -21,7 +21,8 @@ from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 #: The pause before the commands are tested, so that clients reconnect after the restart and ZooKeeper syncs its log.
 RECONNECT_S = 2.0
-#: How long ZooKeeper must stay down in that test. The short time is for fewer than three voters, where clients wait.
+#: How long ZooKeeper must stay down when --stop-command is tested. The short time applies with fewer than three voters,
+#: because clients are then blocked during the test.
 DOWN_S, SHORT_DOWN_S = 6.0, 3.0
 
 
@@ -34,16 +35,19 @@ class Commands:
         self._plan, self._work_dir, self._options, self._progress = plan, work_dir, options, progress
         self._files, self._listens = OldFiles(plan, work_dir), listens
         self._proof = os.fsencode(f"{options.stop_command}\0{options.restart_command}")
-        #: The options whose commands this run has not executed.
+        #: The names of the command options that this run has not executed yet.
         self.unused = ["--restart-command", "--stop-command"]
 
     @property
     def is_proven(self) -> bool:
-        """Whether `prove` has succeeded with these same two commands, in any run."""
+        """Whether the current stop and restart commands have passed their test, in this run or an earlier one."""
         return self._work_dir.note_of(Mark.AGREED) == self._proof
 
     def prove(self) -> None:
-        """Test both commands on a ZooKeeper without clients: stop it as after the cutover, start it as in an undo."""
+        """Test the operator's commands: stop ZooKeeper, check that it stays down, and restart it.
+
+        Call this when ZooKeeper has no clients. The cutover depends on the stop, and an undo on the restart.
+        """
         time.sleep(RECONNECT_S)
         try:
             self._stop(may_fail=False)
@@ -87,7 +91,10 @@ class Commands:
             raise MigrationError(f"ZooKeeper still runs {self._options.after_timeout} of --stop-command{output}")
 
     def _is_running(self) -> bool:
-        """Return whether ZooKeeper has a process (seen long before its port) or a port (seen even from a container)."""
+        """Return whether ZooKeeper has a running process or an open client port.
+
+        The process appears long before the port opens, but only the port is visible from inside a container.
+        """
         return find_jvm(self._plan.zoo_cfg) is not NO_JVM or self._listens() is not Listens.NOWHERE
 
     def _run(self, option: str, command: str, may_fail: bool = False) -> str:

@@ -41,7 +41,10 @@ class BoardAccess:
         self._tree, self._availability, self._replica, self._reactor = tree, availability, replica, reactor
 
     async def read_state(self) -> Cluster | None:
-        """Return the migration's state by a linearizable read. None without a leader or below `Level.SAFETY`."""
+        """Return the migration's state by a linearizable read.
+
+        Return None if there is no leader, or if the cluster's feature level is too low to store the machines' progress.
+        """
         if not self._availability.serving:
             return None
         if not self._replica.standalone:
@@ -61,7 +64,10 @@ class BoardAccess:
         return Cluster(phase, tree.zxid, migration.is_up, migration.board)
 
     def propose(self, board: Board) -> None:
-        """Propose a new board to Raft. Only a later `read_state` shows whether it took effect. Raises StepRefused."""
+        """Propose `board`, the machines' updated progress, to Raft. Raises StepRefused.
+
+        Only a later `read_state` shows whether the proposal took effect.
+        """
         if self._tree.migration is None or self._tree.level < Level.SAFETY:
             raise StepRefused("this cluster is not migrating, or not all its members have version 0.4")
         if not (self._availability.serving and self._replica.propose([set_board(wall_ms(), board)])):

@@ -41,7 +41,7 @@ class Member:
         self._log_path = work_dir.path / "member.log"
         #: The file that records the --start-command which last started the member.
         self._started_by = work_dir.path / "start-command"
-        #: The detached member, if this run has started it.
+        #: The member's process, if this run has started it without a supervisor.
         self._child: Process | None = None
 
     # ---- state
@@ -117,7 +117,7 @@ class Member:
             self._start_detached()
 
     def forget_ports(self) -> None:
-        """Make a stopped member start without the client ports."""
+        """Delete the marker file for the client ports, so that the stopped member leaves them closed when it starts."""
         Path(self._plan.data_dir, PORTS_TAKEN).unlink(missing_ok=True)
         Files().sync_directory(self._plan.data_dir)
 
@@ -158,7 +158,7 @@ class Member:
             self._stop(self._visible_pid())
 
     def stop_if_unneeded(self) -> None:
-        """Stop a detached member, unless the machines have agreed to restart ZooKeeper."""
+        """Stop an unsupervised member, unless it has the client ports or the machines have agreed to migrate."""
         if not (self._work_dir.has(Mark.AGREED) or self.has_ports):
             self.stop_detached()
 
@@ -212,7 +212,10 @@ class Member:
         return self._options.start_command is not None and is_unproven
 
     def check_supervisor(self) -> None:
-        """Ensure, at the start of a run, that --start-command is not silently ignored because a member already runs."""
+        """Handle --start-command if the member is already running, so that the option is never silently ignored.
+
+        Call this at the start of a run. Raises MigrationError if a different command started the member.
+        """
         if (command := self._options.start_command) is None:
             return
         self.stop_if_unneeded()  # so that the supervisor is tested before any client depends on it

@@ -59,7 +59,7 @@ class OldFiles:
 
     @property
     def is_original(self) -> bool:
-        """Whether no edit of the configuration is left to restore. While true, the operator may change the files."""
+        """Whether ZooKeeper's configuration is free of the migration's edits. If so, the operator may change it."""
         return not self._work_dir.has(Mark.EDITING) and all(_text_of(edit) != edit.after for edit in self._edits)
 
     def edit(self) -> None:
@@ -102,7 +102,7 @@ class OldFiles:
                 write_file(path, _FENCE_CONTENT, _owner_of(path.parent), _READABLE)
 
     def disable(self) -> None:
-        """Move `myid` aside. Call this once ZooKeeper is fenced and has stopped."""
+        """Disable ZooKeeper by renaming its `myid` file. Call this after `fence`, once ZooKeeper has stopped."""
         if self._myid.exists():
             self._rename(self._myid, self._myid_aside)
 
@@ -134,7 +134,7 @@ class OldFiles:
 
     @property
     def last_zxid(self) -> int:
-        """The highest zxid of a write in the names of ZooKeeper's data files, or 0. An election is not a write.
+        """The highest zxid in the names of ZooKeeper's data files, ignoring zxids that only start an epoch; or 0.
 
         It is at least the zxid of the first write after the oldest snapshot, if there was such a write.
         """
@@ -156,7 +156,7 @@ class OldFiles:
                 Files().sync_directory(str(directory))
 
     def import_export(self, zxid: int, snapshot: Iterable[bytes]) -> None:
-        """Install the exported snapshot as ZooKeeper's only data, leaving ZooKeeper fenced. Raises MigrationError."""
+        """Install the exported snapshot as ZooKeeper's only data, keeping its start blocked. Raises MigrationError."""
         staging, folder = self._work_dir.path / "export", self._folders[0]
         shutil.rmtree(staging, ignore_errors=True)
         path = write_export(str(staging), zxid, snapshot)

@@ -15,7 +15,7 @@ from znoded.migrate.in_place.ports import LOOPBACK, candidates
 
 
 class Peers:
-    """Queries the command on the other machines. `offers` has all machines' addresses, and is empty until discovery."""
+    """Queries `znoded migrate run` on the other machines. `offers` has their addresses once they are discovered."""
 
     def __init__(self, plan: Plan, offers: dict[int, rendezvous.Offer]) -> None:
         self._plan, self.offers = plan, offers

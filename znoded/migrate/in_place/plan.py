@@ -242,7 +242,7 @@ def nearest_existing(path: str) -> Path:
 
 
 def member_numbers(servers: list[int]) -> dict[int, int]:
-    """Map ZooKeeper server ids to member numbers. The two sets are disjoint, or session ids could collide."""
+    """Map ZooKeeper server ids to member numbers. No number equals any server id, or session ids could collide."""
     numbers = (number % MEMBER_COUNT for number in range(FIRST_MEMBER, FIRST_MEMBER + MEMBER_COUNT))
     return dict(zip(sorted(servers), (number for number in numbers if number not in servers), strict=False))
 

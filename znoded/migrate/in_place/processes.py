@@ -68,7 +68,10 @@ def arguments_of(pid: int) -> list[str]:
 
 
 def ends_with_terminal(pid: int) -> bool:
-    """Return whether a process dies with a terminal: it has one, or is a child of version 0.4's `migrate run`."""
+    """Return whether closing a terminal would kill the process `pid`.
+
+    That is so if it has a controlling terminal, or if its parent is the `znoded migrate run` of version 0.4.
+    """
     with suppress(OSError):
         after_name = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2]
         _state, parent, _group, _session, terminal, *_ = after_name.split()

@@ -52,8 +52,7 @@ class Status:
     offer: Offer
     #: The current `srvr` mode of the machine's ZooKeeper; empty if that is down.
     mode: str
-    #: Whether the machine has its verification result. Until then the other members must stay up, even if theirs
-    #: failed.
+    #: Whether the machine has finished its checks. Until then the other members must stay up, whatever their results.
     has_verified: bool
     #: Whether the machine is restarting its member, or is about to.
     claims_restart: bool

@@ -37,7 +37,8 @@ from znoded.migrate.in_place.steps import (
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 RETRY_S = 1.0
-#: The pause before a turn ends: some ZooKeeper releases lose writes if the next server stops before ours syncs its log.
+#: The pause before the next machine may restart its ZooKeeper. Some ZooKeeper releases lose writes if the next server
+#: stops before the local server has synced its log.
 SETTLE_S = 1.0
 #: Checks that fail briefly while a member starts or the link to ZooKeeper reconnects.
 _TRANSIENT_CHECKS = {Check.LINK.label, Check.MEMBERS.label}
@@ -206,7 +207,7 @@ class Run:
         return all(self._public_mode(server) in SERVING_MODES for server in self._peers.offers)
 
     def _public_mode(self, server: int) -> str:
-        """Return a server's `srvr` mode at its original client address. Empty unless all servers' addresses differ."""
+        """Return a ZooKeeper server's `srvr` mode at its original client address; "" if addresses are not unique."""
         offers = self._peers.offers
         binds = {each: offer.plain or offer.secure for each, offer in offers.items()}
         addresses = {each: address_of(bind, host_of(each, offers)) for each, bind in binds.items() if bind}

@@ -58,7 +58,7 @@ def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) 
 def carry_out(
     plan: Plan, work_dir: WorkDir, options: Options, console: Console, connect: Callable[[Plan], Admin]
 ) -> None:
-    """Migrate this machine, or undo the migration. Then stay in the foreground if clients need a detached member."""
+    """Migrate this machine, or undo that. Then stay in the foreground if clients need an unsupervised member."""
     if not work_dir.path.exists():
         work_dir.path.mkdir()
         work_dir.path.chmod(0o755)  # the member may run as another user
@@ -82,7 +82,7 @@ def carry_out(
 
 
 def _drive(run: Run, console: Console) -> bool:
-    """Run the migration and return True. On an error, raise, or warn and return False if the member must stay up."""
+    """Run the migration and return True. If it fails while clients need our child member, warn and return False."""
     try:
         run.drive()
     except KeyboardInterrupt:

@@ -28,9 +28,9 @@ from znoded.tree.migration.state import Board
 SERVING_MODES = ("leader", "follower", "observer")
 #: After more failed steps than this, a run stops trying to restore service.
 MAX_FAILURES = 2
-#: The key of the `Freeze` among the board's stages. No server has this id, so version 0.4 ignores it.
+#: The key under which `Board.stages` stores the `Freeze` state. No server has this id, so version 0.4 ignores it.
 FREEZE_KEY = -1
-#: A machine's `Fence` is stored among the board's stages, at this key minus its server id.
+#: `Board.stages` stores a machine's `Fence` state under this key minus the machine's server id.
 FENCE_KEY = -2
 
 
@@ -55,7 +55,7 @@ class Stage(IntEnum):
 
 
 class Freeze(IntEnum):
-    """The state of an undo's write freeze, which decides whether the cluster may thaw. The numbers are stored."""
+    """The state of the write freeze during an undo. It decides whether writes may resume. The numbers are stored."""
 
     #: Any freeze was started by hand or by version 0.4, so there may be exports anywhere.
     FOREIGN = 0
@@ -70,7 +70,10 @@ class Freeze(IntEnum):
 
 
 class Fence(IntEnum):
-    """The state of a machine's fence (the file that keeps ZooKeeper from starting) before the cutover. Stored."""
+    """The state of a machine's fence before the cutover. The numbers are stored.
+
+    The fence is an invalid snapshot file that keeps ZooKeeper from starting.
+    """
 
     #: The machine may remove the fence, to start ZooKeeper.
     LIFTED = 0
@@ -146,7 +149,10 @@ class Cluster:
 
     @property
     def is_undoing(self) -> bool:
-        """Whether an undo has begun. While the board lists fences, `board.is_undoing` only blocks the cutover."""
+        """Whether an undo of the migration has begun.
+
+        `board.is_undoing` is not enough: while the board has `Fence` entries, that flag only blocks the cutover.
+        """
         return self.board.is_undoing and all(key > FENCE_KEY for key in self.board.stages)
 
 
@@ -165,8 +171,8 @@ class Machine:
     may_leave: bool = False
     #: Whether this run's stop command and restart command have passed their test.
     is_proven: bool = False
-    #: The state of ZooKeeper's configuration. Both are false after a crash in mid-edit, or if somebody else replaced
-    #: it.
+    #: Whether ZooKeeper's configuration is edited, or original. Both are false after a crash in mid-edit, or if
+    #: somebody else has replaced an edited file.
     is_edited: bool = False
     is_original: bool = True
     is_fenced: bool = False
@@ -183,7 +189,7 @@ class Machine:
     #: The other machines on which `znoded migrate run` does not respond.
     unattended: Collection[int] = ()
     observers: Collection[int] = ()
-    #: Whether, for a whole --command-timeout, no leader was reachable or `may_have_left` listed a machine.
+    #: Whether, for a whole --command-timeout, no leader was reachable or another machine seemed to have left.
     is_stalled: bool = False
     #: Whether `is_freeze_active` was true at any poll of this run.
     has_seen_freeze: bool = False
@@ -242,12 +248,12 @@ def may_have_left(modes: Mapping[int, str], unattended: Iterable[int]) -> list[i
 
 
 def is_freeze_active(cluster: Cluster | None) -> bool:
-    """Return whether the cluster is frozen, and the freeze is neither cancelled nor marked `Freeze.SERVED`."""
+    """Return whether writes are frozen for an undo that is not cancelled, with no write by ZooKeeper on record."""
     return cluster is not None and cluster.phase == "frozen" and freeze_of(cluster.board) <= Freeze.PLANNED
 
 
 def _has_thawed(cluster: Cluster) -> bool:
-    """Return whether the cluster accepts writes again while the board still records a freeze."""
+    """Return whether the cluster accepts writes again, although the machines' shared record still shows a freeze."""
     board = cluster.board
     was_frozen = freeze_of(board) > Freeze.PLANNED or max(board.stages.values(), default=0) > Stage.STANDBY
     return cluster.phase == "own" and was_frozen
@@ -286,7 +292,7 @@ def _forward(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _cut_over(machine: Machine, board: Board) -> Step:
-    """Return the next cutover step. All running ZooKeepers are fenced first, so none can start after the cutover."""
+    """Return the next cutover step: first block every running ZooKeeper from starting again, then cut over."""
     fence, text = _fence(board, machine.server), "fencing ZooKeeper: it runs on, but cannot start again"
     if fence is Fence.LIFTED:
         return _set_fence(Fence.PLANNED, machine, board, text)
@@ -316,7 +322,10 @@ def _agree(machine: Machine, board: Board) -> Step:
 
 
 def _take_turn(machine: Machine, board: Board, remaining: list[int]) -> Step:
-    """Return a step that takes or awaits the turn to restart ZooKeeper. `remaining` servers go by id, leader last."""
+    """Return a step that acquires, or waits for, the exclusive right to restart ZooKeeper.
+
+    `remaining` are the servers that have yet to be restarted. They go in order of id, with ZooKeeper's leader last.
+    """
     if board.turn is not None:
         return _wait(f"{_names([board.turn])}, whose turn it is")
     if waiting := _wait_for_quorum(machine, machine.modes):
@@ -334,12 +343,15 @@ def _wait_for_quorum(machine: Machine, servers: Iterable[int]) -> Step | None:
 
 
 def _wait_to_stop(machine: Machine) -> Step | None:
-    """Return a wait step unless all other servers are still in the quorum; the last check may be long ago."""
+    """Return a step that delays stopping ZooKeeper until all other servers are in the quorum, or None if they are.
+
+    The quorum was checked when this machine's turn began, but that may be long ago.
+    """
     return _wait_for_quorum(machine, machine.modes.keys() - {machine.server})
 
 
 def _move(machine: Machine, cluster: Cluster) -> Step:
-    """Return the next step of this machine's turn: move the client ports to the member, then test the commands."""
+    """Return the next step to move the client ports to the member, and then test the stop and restart commands."""
     if machine.zookeeper is Listens.PUBLIC and (waiting := _wait_to_stop(machine)):
         return waiting
     if not machine.is_edited:
@@ -464,7 +476,10 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _keep_running(machine: Machine, board: Board) -> Step | None:
-    """Return a step that keeps ZooKeeper up during an undo, outside this machine's turn; None if none is needed."""
+    """Return a step that keeps ZooKeeper up during an undo, or None if no step is needed.
+
+    This applies while the cluster follows ZooKeeper, and it is not this machine's turn to restart its server.
+    """
     stage = _stage(board, machine.server)
     if stage < Stage.MOVED or machine.zookeeper is Listens.PUBLIC:
         return None
@@ -474,7 +489,7 @@ def _keep_running(machine: Machine, board: Board) -> Step | None:
 
 
 def _prepare_freeze(machine: Machine, board: Board) -> Step:
-    """Return the next step towards the freeze. It blocks writes, so every machine does all that it can beforehand."""
+    """Return the next step towards freezing writes for an undo. All machines prepare first, so the freeze is short."""
     if board.turn is not None:
         return _reset(machine, board, "the cluster was cut over during a turn")
     if step := _stand_by(machine, board, keeps_data=False):
@@ -489,7 +504,10 @@ def _prepare_freeze(machine: Machine, board: Board) -> Step:
 
 
 def _stand_by(machine: Machine, board: Board, keeps_data: bool) -> Step | None:
-    """Return the next step to prepare for the export. None once this machine is ready and all have reached STANDBY."""
+    """Return the next step to prepare for exporting the tree back to ZooKeeper.
+
+    Return None once this machine is ready, and all machines have reached STANDBY.
+    """
     if step := _retire(machine, keeps_data):
         return step
     if not machine.is_edited:
@@ -561,7 +579,10 @@ def _roll_back_turn(machine: Machine, board: Board, is_undo: bool) -> Step:
 
 
 def _cancel_freeze(machine: Machine, cluster: Cluster) -> Step:
-    """Return the next step to cancel a freeze: fence all exports, then thaw, unless ZooKeeper has accepted a write."""
+    """Return the next step to abandon an export to ZooKeeper and resume the cluster's writes.
+
+    Every ZooKeeper with an export is first stopped and disabled. If any has accepted a write, the cluster stays frozen.
+    """
     board = cluster.board
     if freeze_of(board) is Freeze.THAWING:
         return Step(Action.THAW, "thawing the cluster")

@@ -46,7 +46,8 @@ log = Logger()
 
 #: How long a step waits for its command to take effect, and the polling interval.
 TIMEOUT_S, POLL_S = 20.0, 0.01
-#: The leader's digest check interval. It grows with the tree, since a large digest occupies a thread for seconds.
+#: How often the Raft leader compares its tree's digest with ZooKeeper's. The interval grows with the tree, since a
+#: large digest occupies a thread for seconds.
 DIGEST_CHECK_S, DIGEST_ZNODES_PER_S = 30.0, 3_000
 _OPERATOR = Viewer((SUPER,))
 
@@ -182,7 +183,7 @@ class Control:
             self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, probes)), strict=True))
 
     def mask_paths(self, viewer: Viewer | None, response: dict[str, object]) -> dict[str, object]:
-        """Return a status or verify response with the paths masked that `viewer` could not find by listing."""
+        """Return a status or verify response, masking each znode path that `viewer` could not find by listing."""
         shown: dict[str, object] = without_hidden_paths(response, self._tree, viewer)
         return shown
 

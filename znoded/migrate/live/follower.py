@@ -46,7 +46,7 @@ Offload = Callable[[Callable[[], Any]], Deferred[Any]]
 TICK_MS = 50
 #: The delay before redialling an address. The longer delay applies after the cutover, when no client needs the link.
 REDIAL_MS, WATCH_REDIAL_MS = 200, 2_000
-#: The longest reconnect backoff, and the uptime after which a link resets it. Syncs are costly for ZooKeeper's leader.
+#: The longest reconnect backoff. It doubles while links last less than this: syncs are costly for ZooKeeper's leader.
 MAX_BACKOFF_MS = 10_000
 NONCE_BYTES = 24
 _REFUSED = "connection refused"
@@ -161,7 +161,8 @@ class Follower:
     def take_active_sessions(self) -> Iterable[tuple[int, int]]:
         """Return (id, timeout in ms) of the sessions active since the last call, and update the link's idle timeout.
 
-        Skips sessions that may be connected elsewhere: when the cluster resets their timeout, that is no sign of life.
+        Sessions that may be connected to ZooKeeper are skipped. The cluster can reset their timeouts without any
+        contact from their clients, so they would only appear to be active.
         """
         state = self._state
         ensemble = self.ensemble
@@ -226,7 +227,7 @@ class Follower:
         self.flush(connection)
 
     def flush(self, connection: _Connection) -> None:
-        """Send the link's output and react to its stage. Call this after every call into the connection's link."""
+        """Write the pending output of a connection's `Link`, and handle its state. Call this after each use of it."""
         link, transport = connection.link, connection.transport
         if link is None or transport is None:
             return

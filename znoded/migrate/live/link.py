@@ -382,7 +382,10 @@ class Link:
             self._propose()
 
     def _finish_sync(self, catching_up: list[bytes], result: Resync) -> None:
-        """Finish the sync: queue LINK, the catch-up commands, LINK_UP, and then the txns received meanwhile."""
+        """Finish the initial sync with ZooKeeper, and queue the resulting commands to be proposed to Raft.
+
+        Their order is LINK, `catching_up`, LINK_UP, and then the txns received meanwhile.
+        """
         migration, staged, self._staged = self._migration, self._staged, []
         servers = encode_servers(merge_servers(self._ensemble.servers, self.servers, decode_servers(migration.servers)))
         synced = commands.SYNCED.pack(self.epoch, result.zxid, result.stray_writes) + encode_buffer(servers)

@@ -45,7 +45,10 @@ class LinkListener(Protocol):
 
 
 class MigrationListener(TreeObserver):
-    """Applies the tree's migration events to this server's clients and its link. The front end's `Migration` hook."""
+    """Passes the tree's migration events on to this server's clients and to its connection to ZooKeeper.
+
+    Implements the front end's `Migration` hook.
+    """
 
     def __init__(self, state: ServerState, availability: Availability, backend: Backend, reactor: IReactorTime) -> None:
         self._state = state
@@ -57,7 +60,8 @@ class MigrationListener(TreeObserver):
         #: Callbacks for each applied NOTE, a message that a member broadcasts through the log.
         self.notes: list[Callable[[bytes], None]] = []
         self._token = secrets.randbits(62)
-        #: Callbacks for the one barrier in flight, and for the next. Batching shields ZooKeeper from handshake floods.
+        #: The `confirm` callbacks that wait for the one barrier in flight, and those batched for the next barrier.
+        #: Batching keeps a flood of client handshakes from reaching ZooKeeper.
         self._pending: list[Callable[[bool], None]] = []
         self._collecting: list[Callable[[bool], None]] = []
 

@@ -97,7 +97,7 @@ class PacketReader:
         self._walk = self._packets(has_sasl)
 
     def feed(self, data: bytes) -> list[Packet | SaslPacket]:
-        """Add received bytes and return the completed packets. After a ProtocolError, it returns no more packets."""
+        """Add received bytes and return the completed packets. Raises ProtocolError, which ends all parsing."""
         self._buffer += data
         next(self._walk, None)
         found, self._found = self._found, []

@@ -86,7 +86,10 @@ def tree_of(dump: Dump, ours: Tree) -> Tree:
 
 
 def _keep_ours(theirs: Tree, ours: Tree, found: list[Difference]) -> None:
-    """Patch `theirs` to keep our ACLs, and the higher counters and pzxids, so clients see no value go backwards."""
+    """Resolve the differences in `found`, which no write explains, so that clients see no value go backwards.
+
+    This patches ZooKeeper's tree, `theirs`, with the cluster's ACLs, and with the higher counters and pzxids.
+    """
     for kind, path, _ in found:
         if kind is Kind.ACL and path in ours.acls:
             theirs.acls[path] = ours.acls[path]

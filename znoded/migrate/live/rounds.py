@@ -12,7 +12,10 @@ Result = TypeVar("Result")
 
 
 class Rounds(Generic[Result]):
-    """Shares runs of a job among callers, one run at a time. `next` gives the result of a run begun after the call."""
+    """Runs an asynchronous job on demand, one run at a time, and shares each result among the waiting callers.
+
+    A caller of `next` always gets the result of a run that began after its call.
+    """
 
     def __init__(self, work: Callable[[], Coroutine[Deferred[Any], Any, Result]]) -> None:
         self._work = work

@@ -235,7 +235,7 @@ def without_hidden_paths(response: Any, tree: Tree, viewer: Viewer | None) -> An
 
 
 def _may_find(quoted: str, tree: Tree, viewer: Viewer | None) -> bool:
-    """Return whether `viewer` could find the quoted path by listing. False if its parent, with the ACL, is gone."""
+    """Return whether `viewer` could find the quoted path by listing. False if no parent is left to check an ACL on."""
     with suppress(SyntaxError, ValueError):  # the message was truncated
         path = ast.literal_eval(quoted).encode()
         return viewer is not None and parent_of(path) in tree.nodes and viewer.may_find(tree, path)
