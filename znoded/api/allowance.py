@@ -16,7 +16,7 @@ class LargeCall(Exception):
 class Allowance:
     """A budget for the bytes that one run of an API call may touch and return.
 
-    A call that exceeds `limit_bytes` is run again, with None for no limit. The second run skips the read barrier, which
+    A call that exceeds `limit_bytes` is run again without a limit (None). The second run skips the read barrier, which
     the first run has passed.
     """
 

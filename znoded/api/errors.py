@@ -139,7 +139,7 @@ def not_leader() -> ApiError:
 
 
 def withdrawn() -> ApiError:
-    """Return the error for an interrupted or cancelled call that has left no contender in a lock's queue."""
+    """Return the error for an interrupted or cancelled call, confirming that it is not in any lock's queue."""
     error = stopping()
     error.body["withdrawn"] = True
     return error

@@ -49,7 +49,10 @@ class Sessions:
         return self._tree.sessions[live.session_id]
 
     async def keep_alive(self, secrets: list[str], lane: str) -> list[int | None]:
-        """Renew sessions and return their ids. None means unconfirmed by the leader, but not necessarily expired."""
+        """Renew the sessions with these secrets, and return their ids in the same order.
+
+        An entry is None if the leader did not confirm that session, which does not prove that it has expired.
+        """
         touched = await self._touch(secrets, lane)
         await self._backend.read_barrier(lane)
         still = [None if live is None else self._live(secret) for secret, live in zip(secrets, touched, strict=True)]

@@ -27,8 +27,8 @@ class Trait(Flag):
     PATH_READ = auto()
     #: A read whose record starts with a path, and whose reply may be large.
     LARGE = auto()
-    #: Starts only after the session's pending writes are answered. It may be slow, and requests queued after a write
-    #: are answered in one batch with it. Also, an auth must not change the identities of queued requests.
+    #: Starts only after the session's pending writes are answered. Requests queued after a write are answered in one
+    #: batch with it, which a slow op would delay. Also, an auth must not change the identities of queued requests.
     WAITS_ALONE = auto()
     #: Clients do not report this op's errors to the application.
     ERRORS_IGNORED = auto()

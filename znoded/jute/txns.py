@@ -120,7 +120,11 @@ def _multi_item(reader: Reader) -> Change:
 
 
 def _close_session(reader: Reader) -> CloseSession:
-    """Read a closeSession's optional path list. 12 bytes that start with 2 or more are a digest: 2 paths need more."""
+    """Read a closeSession txn, in which both the list of ephemeral paths and the trailing digest are optional.
+
+    Exactly 12 remaining bytes could be either. If their first int is 2 or more they are a digest, because a list of two
+    paths would be longer.
+    """
     is_digest = reader.remaining == _DIGEST.size and _DIGEST.unpack_from(reader.data, reader.position)[0] > 1
     return CloseSession(tuple(reader.strings() or ()) if reader.remaining and not is_digest else ())
 

@@ -24,7 +24,7 @@ from znoded.tree.tree import Tree
 MAX_WAIT_S = 4.0
 #: The maximum size of a connection's throttled calls, so that it can still start a lock release or a keep-alive.
 WAITING_BYTES = ACTIVE_BYTES // 2
-#: The same limit once half of the memory for calls is in use. The rest is left for other tenants.
+#: Replaces `WAITING_BYTES` once half of the memory for calls is in use, to leave the rest for other tenants.
 SMALL_BYTES = 2 * CALL_BYTES
 
 
@@ -148,7 +148,7 @@ def _can_wait(call: Call) -> bool:
 
 
 def _rate_limited(costs: Costs, flow: Flow) -> errors.ApiError:
-    """Build the rate_limited error for the bucket at which `flow` would have to wait longest."""
+    """Build the rate_limited error, naming the rate limit for which the client (`flow`) would wait longest."""
     usage, bucket = max(costs, key=lambda key: key[1].wait_s(flow))
     limit = "reads_per_second" if bucket is usage.reads else "writes_per_second"
     return errors.rate_limited(text_of(usage.name), limit, bucket.rate, bucket.wait_s(flow))

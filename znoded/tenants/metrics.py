@@ -16,7 +16,10 @@ TENANTS_EXPORTED = 200
 
 
 class TenantUsage(NamedTuple):
-    """A tenant's metrics. Only `znodes` and `bytes` are cluster-wide. Requests count only under a rate limit."""
+    """A tenant's metrics. `znodes` and `bytes` are cluster-wide, and the other fields are this member's.
+
+    Reads and writes are counted only if the tenant has a rate limit for them.
+    """
 
     znodes: int
     bytes: int

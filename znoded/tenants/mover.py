@@ -247,7 +247,10 @@ class Mover:
         self._progress.copied(there.total, there.total)
 
     def _switch(self, here: Placement, there: Placement) -> None:
-        """Verify the copy, then release the tenant at the source or, if that is done, activate it at the target."""
+        """Verify the target's copy of the tenant, and take the next step of the handover.
+
+        That step is the release at the source or, once that is done, the activation at the target.
+        """
         name = self._name
         expected = here.checksum if here.has_left else take_step(self._source, "survey", name, here)["checksum"]
         if self._checksum != expected:
@@ -265,7 +268,10 @@ class Mover:
         self._progress.say(f"{name} is writable at {self._target.url}")
 
     def _drain(self, here: Placement) -> None:
-        """Wait until the tenant's lock-holding sessions and lock-delays at the source have all expired."""
+        """Wait until no client can still believe that it holds one of the tenant's locks at the source.
+
+        That is when the sessions with ephemerals in the tenant, and the tenant's lock-delays, have all expired.
+        """
         while here.phase is Phase.RELEASED:
             left = take_step(self._source, "drain", self._name, here)
             if left["sessions"]:
@@ -283,7 +289,10 @@ class Mover:
 
 
 class Aborter:
-    """Aborts a tenant's move. Either cluster may be None, and the target unreachable, if one record suffices."""
+    """Aborts a tenant's move.
+
+    Either cluster may be None, or the target unreachable, if the other cluster's move record is enough to decide.
+    """
 
     def __init__(
         self, name: str, source: Cluster | None, target: Cluster | None, progress: Progress, is_forced: bool = False

@@ -29,8 +29,8 @@ log = Logger()
 #: The interval between token bucket refills. The timer runs only while a bucket is not full or watches need reporting.
 TICK_S = 0.02
 REPORT_MS = 100
-#: When a sender's delayed reports arrive in a burst, only this many ms of them are charged. The refills for the rest
-#: overflowed a full bucket, so their debt would last as long as the tenant keeps using its full rate.
+#: When a sender's delayed reports arrive in a burst, only this many ms of them are charged. The tokens that would have
+#: paid for the rest were lost while the bucket was full, so a tenant at its full rate could never repay that debt.
 BACKLOG_MS = 1000
 WATCH_REPORT_MS = 1000
 #: How long another server's reported watch count stays valid.

@@ -133,7 +133,11 @@ class Throttle:
         return session is not None and all(path in (session.ephemerals or ()) for path in paths)
 
     def _flow(self, connection: ClientConnection, paths: Iterable[bytes]) -> Flow:
-        """Return a request's fair-queueing key. A holder's requests on its own locks get a separate queue."""
+        """Return the key of the queue in which a request waits for rate tokens.
+
+        Requests on the session's own ephemerals get a separate queue, so that other requests do not delay a lock's
+        release.
+        """
         return "own ephemerals" if self._owns(connection, paths) else "ZooKeeper", connection.host, connection
 
     def _hold(
@@ -148,7 +152,7 @@ class Throttle:
             connection.stop_reading()
 
     def _resume(self) -> bool:
-        """Resume connections whose tokens were granted, and answer pings of the rest. Return whether any wait."""
+        """Resume connections that got their tokens, and answer the others' pings. Return whether any still wait."""
         self._leases.enforce()
         now_ms = self._state.monotonic_ms()
         is_keep_alive_due = now_ms - self._kept_alive_ms >= KEEP_ALIVE_MS

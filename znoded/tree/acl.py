@@ -265,7 +265,10 @@ def shown_id(scheme: bytes | None, name: bytes) -> bytes:
 
 
 def public_id(scheme: bytes | None, name: bytes) -> bytes | None:
-    """Return an id that is safe to log or show: no hash, or None if the user name is the secret (it had no colon)."""
+    """Return an ACL id without its password hash, so that it is safe to log or show.
+
+    Returns None for a digest login that had no colon, because its user name is then the whole secret.
+    """
     if not scheme_of(scheme).has_hash:
         return name
     user = name.partition(b":")[0]

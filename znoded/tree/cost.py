@@ -25,9 +25,9 @@ from znoded.tree.txn import MAX_LEVELS
 from znoded.tree.txn_records import Kind, TxnRequest
 from znoded.tree.znode import STAT_BYTES
 
-#: The maximum size of a light write, which may touch up to twice this many bytes of the tree.
+#: The maximum size of a command that counts as light (cheap). It may touch twice this many bytes of the tree.
 SMALL_BYTES = 4096
-#: The fixed cost of each operation in a multi or TXN. A multi can hold an operation in about every 32 bytes.
+#: Each operation of a multi or TXN takes as long as this many bytes of data. A multi can hold one per 32 bytes or so.
 OPERATION_BYTES = 512
 MULTI_FACTOR = 16
 #: The limit on tracked large writes. It is more than a member can have in flight.
@@ -88,7 +88,7 @@ class CommandCosts:
         self._pending: OrderedDict[int, _PendingWrite] = OrderedDict()
 
     def are_light(self, commands: Iterable[bytes]) -> bool:
-        """Return whether all commands are so cheap that the limit on the number of writes in flight is enough.
+        """Return whether all commands are so small that limiting the number of writes in flight also bounds their cost.
 
         Closing a session always counts as light: the cost was charged when its ephemerals were created.
         """
@@ -168,7 +168,7 @@ class CommandCosts:
         return 2 * touched_bytes if op == _SET_ACL else touched_bytes
 
     def _touched_together(self, operations: list[tuple[int, bytes, int]]) -> int:
-        """Return the bytes that a command's operations touch: each written znode once, and a read znode per read."""
+        """Return the total size of the znodes that the operations touch. Repeated reads add up; writes count once."""
         paths = {path for op, path, _ in operations if op not in (CHECK, _GET_DATA)}
         paths.update(parent_of(path) for op, path, _ in operations if op in _CHILD_OPS)
         read = [path for op, path, _ in operations if op == _GET_DATA]

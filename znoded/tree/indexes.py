@@ -37,7 +37,10 @@ class Totals(NamedTuple):
 
 
 class Indexes:
-    """Caches subtree totals and lock queues. Call `update` when a znode's size changes, unless `credit` is 0."""
+    """Caches subtree totals and lock queues.
+
+    Code that changes a znode's size must call `update`. It may skip that while `credit` is 0, as nothing is cached.
+    """
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
@@ -143,7 +146,10 @@ class _Walk:
 
 
 def _contender(path: bytes) -> Contender | None:
-    """Parse a path as a lock contender. For compatibility, a reader's marker counts anywhere in a very long name."""
+    """Parse a path as a lock contender for the lock-delay, or return None if it is not a contender.
+
+    As in earlier releases, the marker of a shared lock is recognized anywhere in the name, even in a very long name.
+    """
     contender = parse(path)
     return contender._replace(is_shared=True) if contender and is_shared(path) else contender
 

@@ -33,10 +33,10 @@ class Gap(NamedTuple):
 
 
 class Jumps(NamedTuple):
-    """The stored record of a cluster's zxid jumps.
+    """The stored record of a cluster's zxid jumps: the ranges of zxids that it skipped, as after a restore.
 
-    `lead` is added to the clock to get a new zxid. It is 0 unless an imported ZooKeeper's zxids were ahead of the
-    clock.
+    A jump goes to the wall clock time in microseconds plus `lead`. `lead` is 0 unless an imported ZooKeeper's zxids
+    were ahead of the clock.
     """
 
     gaps: tuple[Gap, ...] = ()
@@ -44,12 +44,15 @@ class Jumps(NamedTuple):
 
     @classmethod
     def of_format_1(cls, index: int) -> Jumps:
-        """Infer the jumps of storage format 1 from a log index: only a recovery made an index of 2^40 or more."""
+        """Infer past zxid jumps from a log index, because storage format 1 did not record them.
+
+        In that format, only a recovery produced an index of 2^40 or more.
+        """
         jumped = index - index % _FORMAT_1_JUMP
         return cls((Gap(-1, jumped),)) if jumped > 0 else cls()
 
     def after_loss(self, zxid: int, now_us: int) -> tuple[int, Jumps]:
-        """Return the zxid to restart at when the writes after `zxid` are lost, and the record with that gap added."""
+        """Return the zxid to restart at when the writes after `zxid` are lost, and a `Jumps` that records the skip."""
         first = now_us + self.lead
         if first <= zxid:  # the clock is wrong, but still distinguishes one restore from the next
             first = zxid + FALLBACK_JUMP + now_us % FALLBACK_JUMP
@@ -59,7 +62,7 @@ class Jumps(NamedTuple):
         return first, self._replace(gaps=gaps)
 
     def after_import(self, zxid: int, now_us: int) -> tuple[int, Jumps]:
-        """Return the zxid to start at after importing ZooKeeper's data up to `zxid`, and the updated record."""
+        """Return the zxid to start at after importing ZooKeeper's data up to `zxid`, and the updated `Jumps`."""
         first = max(now_us + self.lead, (zxid >> EPOCH_SHIFT) + SPARE_EPOCHS << EPOCH_SHIFT)
         return first, self._replace(lead=first - now_us)
 
@@ -68,11 +71,14 @@ class Jumps(NamedTuple):
         return bool(self.gaps) and zxid < self.gaps[-1].first_new
 
     def is_lost(self, zxid: int) -> bool:
-        """Return whether `zxid` is in a gap, and so may belong to a lost write."""
+        """Return whether a jump skipped `zxid`, which may therefore belong to a lost write."""
         return any(gap.last_kept < zxid < gap.first_new for gap in self.gaps)
 
     def skipped_to(self, zxid: int) -> int | None:
-        """Return the end of the gap that contains `zxid`, or None. Ignores format 1 gaps, whose start is unknown."""
+        """Return the zxid reached by the jump that skipped `zxid`, or None if no jump is known to have skipped it.
+
+        Jumps from storage format 1 are ignored, because their start was not recorded.
+        """
         return next((gap.first_new for gap in self.gaps if 0 <= gap.last_kept < zxid < gap.first_new), None)
 
     def encode(self) -> bytes:

@@ -37,7 +37,8 @@ def check(tree: Tree, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
 
 
-#: Up to this length a multi calls `Tree.pulse` once, above it before each operation. Slow steps call it too.
+#: A multi with more operations calls the heartbeat callback `Tree.pulse` before each of them, and a shorter multi only
+#: once. Slow steps, such as a large copy, also call it.
 SHORT_MULTI_OPERATIONS = 16
 
 _CREATE, _CREATE_CONTAINER, _CONTAINER_FLAGS = int(Op.CREATE), int(Op.CREATE_CONTAINER), int(CreateFlags.CONTAINER)
@@ -47,7 +48,7 @@ _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
 
 
 def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Apply a multi atomically and return its encoded results. A failure shows in those, not in the reply header."""
+    """Apply a multi atomically and return its encoded results. Errors go in the results, not in the reply header."""
     operations = multi_ops(command, at)
     results: list[bytes] = []
     is_long = len(operations) > SHORT_MULTI_OPERATIONS

@@ -34,7 +34,10 @@ def expire_session(time_ms: int, session: int, attach: int, term: int) -> bytes:
 
 
 def commit_probe(time_ms: int) -> bytes:
-    """Build a no-op command, to test that the log commits. It expires session 0, so it suits every feature level."""
+    """Build a no-op command, to test that the log commits.
+
+    It expires session 0, which never exists, so it has no effect at any feature level.
+    """
     return expire_session(time_ms, 0, 0, 0)
 
 

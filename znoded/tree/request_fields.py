@@ -127,7 +127,7 @@ _cached_acl = lru_cache(128)(_acl)
 
 
 def _null(size: int) -> bytes | None:
-    """Return None for the length -1, and raise JuteError for any other length."""
+    """Decode a field with a negative length: return None for -1 (null), and raise JuteError otherwise."""
     if size != -1:
         raise JuteError(f"a length of {size}: only -1 (null) may be negative")
     return None

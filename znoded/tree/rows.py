@@ -43,7 +43,10 @@ def _encoded(table: bytes, values: Mapping[bytes, V], encode: Callable[[V], byte
 
 
 def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
-    """Return the history's rows, newest first: if a segment is dropped before it is read, the copy is just shorter."""
+    """Return about `limit_bytes` of the history as lazily read table rows.
+
+    The newest rows come first, so if a segment is dropped before it is read, the copied history just starts later.
+    """
     history = tree.history
     (segments, blocks), oldest = history.log.kept(), history.oldest
 

@@ -124,7 +124,10 @@ def _new_password(tree: Tree, session_id: int) -> bytes:
 
 
 def password_unless_ended(tree: Tree, session_id: int) -> bytes | None:
-    """Return a session's password, or None if it has ended. An id too new for this tree counts as not ended."""
+    """Return a session's password, or None if the session has ended.
+
+    A session id that is newer than this tree may not be replicated here yet, so its password is derived.
+    """
     session = tree.sessions.get(session_id)
     if session is not None:
         return session.password
@@ -193,7 +196,10 @@ def expire_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def end_session(tree: Tree, session: Session, kept: Set[bytes] = frozenset()) -> None:
-    """Remove a session and its ephemerals, in sorted order for determinism. Those in `kept` stay for a lock-delay."""
+    """Remove a session and its ephemerals. The ephemerals in `kept` are renamed instead, for a lock-delay.
+
+    Paths are handled in sorted order, because every member must fire the same events.
+    """
     del tree.sessions[session.id]
     tree.receipts.pop(session.id, None)
     tree.moves.ending.discard(session.id)

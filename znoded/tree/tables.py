@@ -188,7 +188,10 @@ def meta_of(tree: Tree) -> Changed:
 
 
 def _zxid_mapping(tree: Tree) -> Changed:
-    """Return the `base` and `jumps` entries of `meta`. They are absent if format 1 implies them, for compatibility."""
+    """Return the `meta` entries `base` and `jumps`, which map log indexes to zxids.
+
+    Both are None (absent) while storage format 1 can express the state, so that members of that format store the same.
+    """
     if not tree.base and tree.jumps in (Jumps(), Jumps.of_format_1(tree.zxid)):
         return {b"base": None, b"jumps": None}
     return {b"base": LONG.pack(tree.base), b"jumps": tree.jumps.encode()}

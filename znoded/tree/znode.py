@@ -154,6 +154,6 @@ def with_child_created(node: bytes, zxid: int) -> bytes:
 
 
 def with_creates(node: bytes, creates: int, pzxid: int) -> bytes:
-    """Return a znode, or just its `CHILD_FIELDS`, with `pzxid` and the cversion for `creates` child creations."""
+    """Return `node` (a znode or its `CHILD_FIELDS`) with a new pzxid and a new count of children ever created."""
     _, *middle, count, _ = CHILD_FIELDS.unpack_from(node, -_CHILD_FIELDS_AT)
     return node[BEFORE_CHILD_FIELDS] + CHILD_FIELDS.pack(lead(2 * creates, count), *middle, count, pzxid)

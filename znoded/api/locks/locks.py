@@ -197,7 +197,10 @@ class Locks:
         return sorted(named, key=lambda path: (czxid_of(nodes[path]), path))
 
     def _ephemerals(self, lock: bytes, session_id: int, key: bytes | int) -> list[bytes]:
-        """Return the session's ephemerals below the lock. A long list may be narrowed to the name or token `key`."""
+        """Return the paths of the session's ephemerals below the lock.
+
+        If there are many, the result may hold only those whose contender name or fencing token is `key`.
+        """
         session = self._backend.tree.sessions.get(session_id)
         ephemerals: Collection[bytes] = () if session is None else session.ephemerals or ()
         children = self._backend.tree.children.get(lock, ())
@@ -291,7 +294,10 @@ class Locks:
         return was_queued
 
     async def _record_withdrawal(self, attempt: Attempt) -> None:
-        """Leave a deletion in the history: atomically create and delete a contender key and its missing parents."""
+        """Record a withdrawal in the history, so that a delayed acquire with the same contender name gives up.
+
+        One transaction creates and deletes a key with that name, along with any missing parents.
+        """
         paths = [attempt.path]
         while (parent := parent_of(paths[-1])) not in self._backend.tree.nodes:
             paths.append(parent)

@@ -52,7 +52,10 @@ class LargeCalls:
     async def run(
         self, call: Call, operation: str, fields: Fields, handler: Callable[[Allowance], Awaitable[Fields]]
     ) -> Fields:
-        """Run `handler` with a small byte budget. If it exceeds that, queue it and rerun it unlimited. Raises busy."""
+        """Run `handler` with a small byte budget. If that is exceeded, queue the call and rerun it with no limit.
+
+        Raises busy if the call waits too long.
+        """
         channel = call.channel
         allowance = Allowance(lambda: call.size_bytes + (0 if channel.is_blocked else SMALL_BYTES))
         gets = max(sum(op["op"] == "get" for op in fields.get(branch, ())) for branch in ("then", "else"))
@@ -70,7 +73,10 @@ class LargeCalls:
             return await handler(Allowance())
 
     async def _acquire(self, turns: AsyncExitStack, channel: Channel, kind: str, cost_bytes: int) -> None:
-        """Acquire a large call's semaphores. Waits for the client to read first, so a slow one cannot block others."""
+        """Acquire the semaphores that limit concurrent large calls, and add them to `turns`.
+
+        The client must read its earlier responses first, so a slow reader holds no semaphore that other clients need.
+        """
         await turns.enter_async_context(self._turns.take(channel))
         await channel.drained()
         await turns.enter_async_context(self._turns.take(kind, self._capacity_bytes, cost_bytes))
@@ -82,7 +88,10 @@ class LargeCalls:
         self._backpressure_deadline_s = self._reactor.seconds() + BACKPRESSURE_TIMEOUT_S
 
     async def _wait(self, channel: Channel, taking: Coroutine[Any, Any, None]) -> None:
-        """Await `taking`, or raise busy on timeout. Holds back the connection's later calls to keep writes in order."""
+        """Wait for `taking` to acquire its semaphores, or raise busy on timeout.
+
+        The connection starts no other call meanwhile, so its writes stay in order.
+        """
         taken = Deferred.fromCoroutine(taking)
         if taken.called:
             return await taken

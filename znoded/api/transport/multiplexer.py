@@ -385,7 +385,7 @@ class MultiplexedSink:
     abort = finish
 
     def cut(self) -> int:
-        """Abort the stream to free its unread output. Return how many streams were aborted, as for `SlowConsumer`."""
+        """Abort the stream and any that share its unread output, to free that memory. Return how many were aborted."""
         return self._stream.cut()
 
     def _release(self) -> None:

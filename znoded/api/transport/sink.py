@@ -65,7 +65,7 @@ class StreamSink:
         self._transport.abortConnection()
 
     def cut(self) -> int:
-        """Abort the stream to free its unread output. Return how many streams were aborted, as for `SlowConsumer`."""
+        """Abort the stream and any that share its unread output, to free that memory. Return how many were aborted."""
         return self._stream.cut()
 
     def _write(self) -> None:

@@ -21,7 +21,10 @@ class ChangeGroup(Group):
     _feed: Feed
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Queue the readable changes as one line. If access must be checked per stream, switch to replay instead."""
+        """Queue a revision's readable changes as one message for all streams of the group.
+
+        If access must be checked for each stream, the streams replay the revision from the history instead.
+        """
         if any(change.needs_replay for change in changes):
             self.catch_up()
             return
@@ -31,7 +34,7 @@ class ChangeGroup(Group):
             self._feed.count_events(self, [change.path for change in changes if change.is_visible_to(self.identities)])
 
     def catch_up(self) -> None:
-        """Switch every stream to replaying missed changes from the history. It fails if they have been compacted."""
+        """Make every stream replay its missed changes from the history. A stream fails if they have been compacted."""
         for stream in self.streams:
             stream.fall_behind()
         self._feed.time_events(self, 1)

@@ -71,7 +71,10 @@ class LeaderGroup(Group):
         self.changed(self._feed.position)
 
     def _announce(self, first: Contender | None, position: int) -> None:
-        """Queue a line if the leader or its value has changed. A large line is instead fetched by each stream later."""
+        """Notify the observers if the election's leader or its value has changed.
+
+        A small message is queued for the whole group. A large message is fetched by each stream when it next writes.
+        """
         tree, leader, node = self._tree, None, b""
         if first is not None:
             leader = first, tree.may_read(first.path, tree.acls.get(first.path), self.identities)

@@ -123,7 +123,10 @@ class Replay:
         return self._chunks.get(key)
 
     def _one_at_a_time(self, builder: Generator[None, None, BuiltChunk]) -> Generator[None, None, BuiltChunk | None]:
-        """Run `builder`. If it needs several steps while another build runs, drop it, wait, and return None."""
+        """Run `builder` and return its chunk, allowing only one multi-step build at a time.
+
+        If `builder` would be a second such build, close it, wait for the first to finish, and return None.
+        """
         try:
             next(builder)
         except StopIteration as done:

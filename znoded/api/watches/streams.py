@@ -129,7 +129,10 @@ class Stream:
             self._sink.finish()
 
     def cut(self) -> int:
-        """Abort this stream, even mid-line, and its group's blocked streams that lag as far. Return their number."""
+        """Abort this stream, even in the middle of a line, and return the number of streams aborted.
+
+        The group's blocked streams that lag at least as far are aborted too, since they keep the same lines in memory.
+        """
         cut = {self: None}
         if self._group is not None and self.is_live and not self._has_ended:
             cut |= dict.fromkeys(self._group.blocked_streams(self.next_line))

@@ -101,7 +101,10 @@ def _pack_authors(authors: Sequence[bytes], lifetimes: Sequence[int | None]) -> 
 
 
 class Touched(NamedTuple):
-    """The paths that a block affects: `absent` before the block, otherwise `changed`, or changed only in children."""
+    """The paths that a history block affects, in three disjoint groups.
+
+    `absent` znodes did not exist before the block, and `changed` znodes did. `of_children` only gained or lost a child.
+    """
 
     absent: Collection[bytes]
     changed: Collection[bytes]
@@ -135,7 +138,7 @@ class Block:
         return [head, *columns, self.kinds, numbers, *path_list, *acl_list, parent_ends, *nodes, authors]
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
-        """Return the "znode after" column to store. If paths repeat often, only each path's last value is kept.
+        """Return the new znode value to store for each change. If paths repeat often, only each path's last is kept.
 
         The other values can be rebuilt from the next change. That fails for quota stats, which change without a record.
         """

@@ -391,7 +391,10 @@ class History:
         self.check(revision - 1)
 
     def may_have_protected(self, after: int, is_wanted: Callable[[bytes], bool]) -> bool:
-        """Return whether a wanted path may have gained an ACL after a revision. True if a short scan cannot tell."""
+        """Return whether any path that `is_wanted` accepts may have been given an ACL since the revision `after`.
+
+        Only a few blocks are read. The result is True if they do not rule it out.
+        """
         if after < max(self.last_acl_revision, self.oldest):
             return True
         for count, block in enumerate(self.log.blocks_after(after)):

@@ -47,7 +47,7 @@ TAIL = b"history_tail"
 #: Changes are buffered unpacked, which makes appending cheap, until they reach this count or size.
 BLOCK_CHANGES = 512
 BLOCK_BYTES = 128 * 1024
-#: A longer ACL counts as this many bytes of a block, whatever its size: a block stores each ACL only once.
+#: An ACL above this size adds exactly this many bytes towards `BLOCK_BYTES`, once: a block stores each ACL only once.
 LONG_ACL_BYTES = 4096
 #: In idle time, a block is packed early once it is this full. The rest is headroom for the next large batch, so that
 #: `add` rarely has to pack.
@@ -190,7 +190,7 @@ class HistoryLog:
         self.compact()
 
     def _pack_newest(self) -> None:
-        """Pack the newest changes. The records of each block are freed before the next one is packed."""
+        """Serialize the buffered changes into blocks. Each block's records are freed before the next is packed."""
         blocks = deque(self._newest_blocks())
         self._clear_newest()
         while blocks:
@@ -351,7 +351,10 @@ class HistoryLog:
         return min(self._untaken_bytes, self._tail_bytes) + newest_bytes
 
     def take(self, now_ms: int) -> Changes:
-        """Return the table updates for the next checkpoint. The previous ones count as stored, unless `restore` ran."""
+        """Return the table updates that the next checkpoint must write.
+
+        The result of the previous call is assumed to be stored by now, unless `restore` was called.
+        """
         self.stored()
         self.pack_if_long()
         self.compact()

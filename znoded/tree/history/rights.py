@@ -105,7 +105,10 @@ class PastRights:
 
 
 def _summary(block: Block) -> DeletionSummary:
-    """Summarize the ACLs of a block's deletions. If too many or too long, use NOBODY, so searches read the block."""
+    """Return each ACL of the znodes that a block deletes, with the common prefix of their paths.
+
+    Too many or too long ACLs are replaced by NOBODY, which denies everyone and so makes searches read the block itself.
+    """
     acls: dict[int, Acls] = {}  # by id, since a long ACL is slow to hash
     paths: dict[int, list[bytes]] = {}
     for index, acl in block.with_acl(DELETED):

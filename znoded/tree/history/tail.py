@@ -41,7 +41,7 @@ class TailBlock(NamedTuple):
 
 
 class SealedSegment(NamedTuple):
-    """A complete segment that is not yet known to be in the checkpoint. Its `blocks` are also in the log's tail."""
+    """A complete segment that may not be in the checkpoint yet. Its `blocks` also start `HistoryLog._tail`."""
 
     segment: Segment
     blocks: Sequence[TailBlock]

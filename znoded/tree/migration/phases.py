@@ -105,7 +105,10 @@ def diverge(tree: Tree, migration: Migration, listener: Listener, reason: bytes)
 
 
 def take_over(tree: Tree, migration: Migration, listener: Listener, time_ms: int, may_lack_writes: bool) -> None:
-    """Start ordering writes in this cluster. The zxid jumps so far that ZooKeeper will refuse its clients."""
+    """Make this cluster order writes in place of ZooKeeper.
+
+    The zxid jumps far ahead, so that ZooKeeper's servers refuse any client that has seen this cluster's new zxids.
+    """
     zxid = max(tree.zxid >> EPOCH_SHIFT, migration.epoch) + SPARE_EPOCHS << EPOCH_SHIFT
     if migration.restored_zxid:
         zxid, may_lack_writes = max(zxid + FALLBACK_JUMP, migration.restored_zxid), True

@@ -104,7 +104,10 @@ class Migration:
 
     @property
     def serves_clients(self) -> bool:
-        """Whether clients may be served, even pings. Without a link, ZooKeeper may be expiring their sessions."""
+        """Whether clients may be served in the current state of the migration.
+
+        While ZooKeeper is unreachable it may be expiring their sessions, so not even pings may be answered.
+        """
         return self.phase is Phase.OWN or self.is_up or self.is_holding
 
     @property

@@ -133,9 +133,10 @@ def _begin(tree: Tree, step: Step, phase: Phase, **fields: Any) -> None:
 
 
 def _raise_zxid(tree: Tree, step: Step) -> None:
-    """Raise the zxid above the source cluster's, and adopt its clock offset so that a restore stays above too.
+    """Raise this cluster's zxid above that of the tenant's source cluster.
 
-    No write is lost, so the jump is not recorded as a gap.
+    The source's clock offset (`Jumps.lead`) is adopted too, so that zxids stay higher even after a restore. No write is
+    lost, so the jump is not recorded as a gap.
     """
     tree.move_zxid(max(tree.zxid, step.zxid + 1))
     tree.jumps = tree.jumps._replace(lead=max(tree.jumps.lead, step.lead))

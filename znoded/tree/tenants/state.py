@@ -102,7 +102,7 @@ class Tenants:
         return self.by_name.get(path[1:].partition(b"/")[0])
 
     def charged_for(self, path: bytes) -> Tenant | None:
-        """Return the tenant that is charged for a znode's overhead, also for its quota and lock-delay znodes."""
+        """Return the tenant that owns `path`, or whose quota or lock-delay setting is stored there; otherwise None."""
         return self.by_name.get(tenant_of(path)) if is_setting(path) else self.of(path)
 
     # ---- roles

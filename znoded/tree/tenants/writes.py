@@ -50,8 +50,9 @@ def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: 
 def check_overhead(
     tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
 ) -> None:
-    """Raise Refused if a write exceeds a tenant's limits on paths, ACLs and other bytes outside `max_bytes`.
+    """Raise Refused if a write exceeds a tenant's limit on overhead, such as paths and ACLs.
 
+    `max_bytes` does not count these bytes, so a tenant could otherwise fill the cluster with them.
     `added_memory_bytes` is the growth of `Tree.overhead_bytes`.
     """
     if found := exceeded_overhead(tree, path, added_nodes, added_acl_bytes, value_bytes, added_memory_bytes):
