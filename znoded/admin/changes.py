@@ -18,7 +18,8 @@ from znoded.tree.history.segment import OF_CHILDREN, first_revision
 
 PAGE_CHANGES = 100
 MAX_PAGE_CHANGES = 1_000
-#: The hard limit on a page, as one multi can change a znode tens of thousands of times. Its first change is kept.
+#: The most changes on a page. One multi can change a znode tens of thousands of times; beyond this limit, only the
+#: multi's earliest change is listed.
 MAX_LISTED = 5_000
 #: A page ends once its values total this many bytes.
 PAGE_BYTES = 4 * 1024 * 1024

@@ -175,9 +175,10 @@ class _PathFilter:
 
 
 def _redact(client: NamedClient) -> NamedClient:
-    """Redact a client for non-operators: drop the login, and an API caller's address. `/sessions` shows the rest.
+    """Remove the client details that only operators may see: the login, and the address of an HTTP API caller.
 
-    Even the viewer's own login is dropped: with another password, anybody can be a digest user of any name.
+    A session's address stays, since `/sessions` shows it to anybody. Even the viewer's own login is removed: with
+    another password, anybody can be a digest user of any name.
     """
     return client._replace(login="", host=client.host if client.session_id else "")
 

@@ -142,6 +142,6 @@ def _session_fields(session: Session) -> Answer:
 
 
 def expire_error(error: RouteError) -> RouteError:
-    """Reword a proxy's `not_a_member` error to say that it cannot expire sessions, since it does list them."""
+    """Reword a `not_a_member` error to say that a proxy cannot expire sessions. Return other errors unchanged."""
     message = "this is a proxy, which may not expire sessions; use the admin listener of a member"
     return RouteError(error.status, error.code, message) if error.code == "not_a_member" else error

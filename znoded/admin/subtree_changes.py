@@ -229,7 +229,7 @@ class _Deletions:
         self.count += 1
 
     def began_after(self, block: Block, index: int) -> bool:
-        """Return whether this run of deletions began after an older change by the same author.
+        """Return whether the same author's older change at `index` is a boundary that this run of deletions stops at.
 
         That is so if the change is from another revision, and is a create or precedes a long pause.
         """
@@ -262,7 +262,7 @@ class _Page:
         is_operator: bool,
         fields: Callable[[Block, int], Answer],
     ) -> None:
-        """Create a page. `shown` maps an author to the revision back to which earlier pages covered its deletions."""
+        """Create a page. `shown` maps each author to the oldest revision of its deletions that earlier pages listed."""
         self._start = self._revision = start
         self._to_skip = self._taken = taken
         self._shown = shown
@@ -332,7 +332,7 @@ class _Page:
         return deletions
 
     def _mark_full(self) -> None:
-        """Mark the page as full, and choose which unfinished mass deletions to complete: the latest and largest."""
+        """Stop adding entries, and choose which runs of deletions to keep counting: the latest and the largest."""
         self._is_full = True
         self._shown = {author: first for author, first in self._shown.items() if first <= self._revision}
         largest = sorted(

@@ -447,7 +447,7 @@ class _Retries:
         self._failures: Counter[Member] = Counter()
 
     def least_failed(self, members: list[Member]) -> Member:
-        """Return the first of the members that have failed this request least often.
+        """Choose the member for the next attempt: the first of `members` with the fewest failures for this request.
 
         The client's current member is a poor choice: other tasks skip members that fail fast, and stop at a hung one.
         """

@@ -19,16 +19,17 @@ from znoded.common.forks import Origin
 
 #: HTTP statuses of a temporarily failed upgrade. They do not show whether the member supports multiplexing.
 UNAVAILABLE = frozenset((429, 502, 503, 504))
-#: The default for `max_plain_waits`. With the other lanes it stays below 250 connections and 256 descriptors.
+#: The default for `max_plain_waits`. It keeps a client's total below 250 connections and 256 file descriptors.
 PLAIN_WAITS = 180
 #: The number of lock-wait slots that streams may never take.
 RESERVED_LOCK_SLOTS = 32
 
 
 class Lane(NamedTuple):
-    """A category of calls with its own concurrency limit. Only lanes with the same `channel` share a connection.
+    """A category of calls with its own concurrency limit, so that they never wait for another category's slots.
 
-    `multiplexed` limits the calls in flight if the member multiplexes, and `plain` if each call needs a connection.
+    Only lanes with the same `channel` share a connection. `multiplexed` limits the calls in flight if the member
+    multiplexes, and `plain` if each call needs a connection.
     """
 
     name: str
@@ -132,7 +133,10 @@ class Connections:
         return self._pool(member)
 
     def _link(self, member: Member, channel: str) -> Link:
-        """Return the channel's busy connection, else an idle one, else a new one. So sequential calls share one."""
+        """Choose a multiplexed connection to `member`: the one in use for `channel`, else an idle or a new one.
+
+        A client that makes one call at a time therefore has only one connection.
+        """
         links = self._links[member] = [link for link in self._links.get(member, ()) if link.is_usable()]
         candidates = [link for link in links if link.channel == channel and not link.is_idle]
         candidates += [link for link in links if link.is_idle]

@@ -20,12 +20,16 @@ if TYPE_CHECKING:
 
 
 class LockDelays:
-    """Looks up the lock-delays of a lost session's locks, and ends each early when the application releases it."""
+    """Manages a lost session's lock-delays, the times for which its locks stay blocked after it expires.
+
+    A delay is ended early when the application releases that lock.
+    """
 
     def __init__(self, client: Client) -> None:
         self._client = client
         self._origin = Origin()
-        #: The keys that this client left to expire. If the session had already expired, it must not end their delays.
+        #: The lock keys whose delays this client may end early, because it deliberately let their session expire. Keys
+        #: of a session that had already expired are not included.
         self.keys: set[str] = set()
 
     async def find_ms(self, key: str) -> int:

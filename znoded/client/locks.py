@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from znoded.client.sessions import Session
     from znoded.client.txn import Txn
 
-#: The error codes that prove the contender is not queued. Other errors may come from a member that is unaware of it.
+#: The error codes that prove that a failed acquire has left the lock's queue. Any other error may come from a member
+#: that is unaware of an earlier, still queued attempt.
 NOT_QUEUED = frozenset(("lock_timeout", "lock_lost", "session_expired"))
 MAY_HAVE_EXPIRED = {
     "code": "session_expired",
@@ -180,7 +181,8 @@ async def _request_lock(
 ) -> Fields:
     """Send `lock/acquire`, and return the response.
 
-    Resend it if an earlier, interrupted attempt arrives late and supersedes it. That attempt gives up when it loses.
+    Resend the request if an earlier, interrupted attempt arrives late and supersedes it. The two cannot alternate
+    forever, since the interrupted attempt is never resent.
     """
     while True:
         try:

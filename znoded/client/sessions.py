@@ -123,7 +123,7 @@ class Session:
         self.held_keys.mark_unconfirmed()
 
     def _close(self) -> Cleanup:
-        """Start closing the session at the cluster, which may have kept it through an outage."""
+        """Start asking the cluster to close the session. Even a lost session may still exist there after an outage."""
         stop_delaying, self._stop_delaying = self._stop_delaying, None
         if stop_delaying:
             stop_delaying()
@@ -134,9 +134,9 @@ class Session:
         return await self.lock_delays.free("session/close", {"session": self.secret}, list(self.lock_delays.keys))
 
     async def _close_after_delays(self) -> None:
-        """Close a lost session, but first give it time to expire and its lock-delays time to pass, if it has any.
+        """Close a lost session. If its locks have lock-delays, first wait for the session timeout and those delays.
 
-        The close is still needed then, because any request in the session keeps it alive.
+        The close is still needed then, because a request in the session may have kept it from expiring.
         """
         with suppress(ForkError):
             delays_ms = [await self.lock_delays.find_ms(key) for key in list(self.held_keys)]

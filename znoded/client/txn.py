@@ -87,7 +87,11 @@ class Txn:
     def put(
         self, key: str, value: bytes, *, ephemeral: bool = False, parents: bool = False, acl: Acl | None = None
     ) -> Self:
-        """Set or create a key. With `ephemeral`, an existing key that the session does not own gives `key_exists`."""
+        """Add an operation that sets or creates a key.
+
+        An `ephemeral` key is deleted when the session ends. Such a put fails with `key_exists` if the key exists and
+        the session does not own it.
+        """
         # Servers before 0.6 refuse the field even if it is false.
         return self._op("put", key, value=encoded(value), ephemeral=ephemeral or None, parents=parents, acl=acl)
 

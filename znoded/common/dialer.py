@@ -23,7 +23,7 @@ class Dialer:
 
     def __init__(self, first_timeout_s: float = inf) -> None:
         self.first_timeout_s = first_timeout_s
-        #: Limits the doubling. It never shortens the first timeout.
+        #: The maximum to which a connect timeout doubles. It never shortens the first timeout.
         self.max_timeout_s = inf
         #: How often each address has timed out.
         self.timeouts: Counter[tuple[str, int]] = Counter()

@@ -9,8 +9,8 @@ from typing import Generic, NamedTuple, TypeVar
 
 Item = TypeVar("Item")
 
-#: Caps the cost by which an item is scheduled, so it waits for at most this much of each other flow. Otherwise a flood
-#: of writes could keep an operator from emptying the tree.
+#: The highest cost that counts when an item is scheduled: each other flow is served at most this much before the item.
+#: Without the cap, a flood of writes could starve an operator's request to empty the tree.
 MAX_TURN_COST = 256 << 10
 #: Caps the cost that a flow is charged for an item. The part above MAX_TURN_COST delays the flow's next item.
 MAX_CHARGED_COST = 16 << 20
@@ -26,9 +26,10 @@ class _Head(NamedTuple):
 
 
 class FairQueue(Generic[Item]):
-    """A queue that serves its flows equally by cost, each in FIFO order. A light flow overtakes heavy ones.
+    """A weighted fair queue: items are grouped by key into FIFO flows, which each get an equal share of the cost.
 
-    `cost_of` is called once per item, just before it is dequeued, since its cost may depend on earlier items.
+    A light flow therefore overtakes heavy flows. `cost_of` is called once per item, just before the item is dequeued,
+    since its cost may depend on earlier items.
     """
 
     def __init__(self, cost_of: Callable[[Item], int]) -> None:

@@ -72,7 +72,7 @@ def is_shared(path: bytes) -> bool:
 
 
 def recipe_of(path: bytes) -> str | None:
-    """Identify the lock recipe from a znode's name, or return None. Parents of such ephemerals are listed as locks."""
+    """Return the lock recipe that a znode's name belongs to, or None. Lock listings use this to recognize locks."""
     name = path.rpartition(b"/")[2][-_NAME_END_BYTES:]
     return next((recipe for pattern, recipe in _RECIPES if pattern.search(name)), None)
 

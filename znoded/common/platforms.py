@@ -24,7 +24,10 @@ class UnsupportedPlatform(RuntimeError):
 
 
 def needs_posix(what: str) -> UnsupportedPlatform:
-    """Return the error that `what` needs Linux or macOS, for callers that test `sys.platform` themselves for mypy."""
+    """Return the error that the feature `what` needs Linux or macOS.
+
+    Use this instead of `require_posix` where mypy must see the caller's own `sys.platform` check.
+    """
     return UnsupportedPlatform(f"{what} needs Linux or macOS; on Windows, use WSL")
 
 

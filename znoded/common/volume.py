@@ -12,7 +12,8 @@ _SYSTEM_ENTRIES = frozenset(
 
 #: Marks the data directory of a member that is catching up (`member/monitors.py`). The dot hides it from `contents_of`.
 CATCHING_UP_FILE = ".catching-up"
-#: Marks a data directory that also holds the log. `log.dir` would not outlive the container, and is only imported from.
+#: A marker file that keeps the log in the data directory, because `log.dir` would not outlive the container. `log.dir`
+#: is then read only for an import.
 KEEP_LOG_FILE = ".keep-log-here"
 
 

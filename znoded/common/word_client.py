@@ -12,7 +12,7 @@ if TYPE_CHECKING:  # a container's health check must start quickly
     import ssl
 
 MAX_RESPONSE_BYTES = 1 << 26
-#: Requests for a znoded server's `Directory`, without or with the other members. Other servers treat them as `srvr`.
+#: Discovery requests, which ask znoded to describe itself, or also the other members. Other servers see only `srvr`.
 IDENTITY_REQUEST, MEMBERS_REQUEST = b"srvr znoded identity\n", b"srvr znoded members\n"
 
 

@@ -165,7 +165,7 @@ class _PostgreSQL:
 
 
 class _Layout(NamedTuple):
-    """Describes which counter rows fit the token table's column types.
+    """The format of the counter rows (see `_Counter`) that the token table's column types can store.
 
     `key_width` is the length of a counter's key, or `_NUMERIC_KEY`, or `_NO_KEY`. For `sign`, see `_Counter`.
     """
@@ -211,7 +211,7 @@ class _MariaDB:
         self._may_have_snapshot = True
         schema, _, name = table.rpartition(".")
         self._in_catalog = f"table_schema = {repr(schema) if schema else 'DATABASE()'} AND table_name = '{name}'"
-        #: A statement prefix that turns off innodb_snapshot_isolation, if on. That would fail the holder's own checks.
+        #: A statement prefix that turns off innodb_snapshot_isolation, which would reject the holder's own checks.
         self._lenient = ""
 
     async def literal(self, object_name: object) -> str:
@@ -313,7 +313,10 @@ class _MariaDB:
         await self._run(self._update_sql(counter.key, counter.value + 1))
 
     async def _advance_without_counter(self, name: str, token: int, highest: int, can_verify: bool) -> None:
-        """Store the token, and fail on a stale snapshot. `can_verify`: the server has innodb_snapshot_isolation."""
+        """Store the token in a table that cannot hold counter rows. Fail if the transaction's snapshot is stale.
+
+        `can_verify` says whether the server supports innodb_snapshot_isolation.
+        """
         if not can_verify and await self._is_repeatable_read():
             raise ValueError(
                 f"{self._table} admits no counter row, so this server could lose an update under REPEATABLE READ:"
@@ -473,7 +476,7 @@ def _select(table: str, name: str) -> str:
 
 
 def _empty_write(table: str, name: str) -> str:
-    """Return a no-op UPDATE. It triggers any implicit BEGIN before a write, as in sqlite3, or COMMIT after one."""
+    """Return an UPDATE that changes nothing, to trigger a driver's implicit BEGIN (as in sqlite3) or COMMIT."""
     return f"UPDATE {table} SET token = token WHERE object = {name} AND 1 = 0"
 
 

@@ -38,7 +38,7 @@ class FencingGuard:
         self._table = _Table(table, strict, immediate)
 
     def create_table(self, connection: Any) -> None:
-        """Create the token table unless it exists. The caller must commit, except in MariaDB and MySQL."""
+        """Create the token table unless it exists. The caller commits, but MariaDB and MySQL commit implicitly."""
         _run_sync(self._table.create(connection))
 
     def check(self, connection: Any, object_name: str, token: Token) -> None:

@@ -207,7 +207,7 @@ class Attempt:
     # ---- waiting
 
     def _await_end_of(self, name: str, session: int | None) -> None:
-        """Wait until the znode `name` or the session changes. Reconnects renew the watch without waking this thread."""
+        """Wait for a change of the znode `name`, or for a new session. A mere reconnect only renews the watch."""
         watcher, node = per_client(self._client, Watching), f"{self._spec.path}/{name}"
         changed, latest = Reply(), Reply()
 

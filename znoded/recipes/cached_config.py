@@ -31,7 +31,7 @@ Znodes = Mapping[str, bytes]
 
 #: How long `start` waits for the cluster's value if a saved value is available as a fallback.
 SAVED_TIMEOUT_S = 2.0
-#: The delay before a failed refresh is retried. No watch may fire when the cause goes away.
+#: The delay before a failed refresh is retried. A timer is needed, since the cause may end without a watch event.
 RETRY_S = 2.0
 #: How long the client may be disconnected before `error` reports an outage. Longer than a failover.
 OUTAGE_S = 5.0
@@ -133,7 +133,7 @@ class CachedConfig(Generic[T]):
         self.close()
 
     def _new_follower(self) -> _Follower[T]:
-        """Create a follower. In a forked child, it starts with the value that the parent had."""
+        """Create the background refresher of the value. In a forked child, it starts with the parent's value."""
         accepted = self._follower.accepted if self._follower and self in _started else None
         validate = self._validate or cast("Callable[[Znodes], T]", lambda znodes: znodes)
         connection = Connection(self._client, replace_inherited=True)

@@ -63,9 +63,9 @@ def send_request(client: KazooLike, op: int, body: bytes, decode: Callable[[byte
 
 
 def cap_backoff(client: KazooLike) -> None:
-    """Cap Kazoo's default pause between reconnects, which outlasts the session after a long outage.
+    """Cap Kazoo's default reconnect backoff, which grows beyond the session timeout during a long outage.
 
-    Kazoo's thread has its own copy of the retry policy, which is reachable only as an argument.
+    This wraps `_connect_attempt`, whose argument is the only way to reach the Kazoo thread's copy of the retry policy.
     """
     connect = client._connection._connect_attempt
 

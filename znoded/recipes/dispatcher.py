@@ -24,7 +24,8 @@ from znoded.recipes.clock import Event
 
 #: The maximum number of requests in flight. Lease confirmations may exceed it.
 WINDOW = 48
-#: The poll interval: Kazoo calls no listener when a disconnected client is closed. Also the thread's idle timeout.
+#: How often the dispatcher checks for a closed client, since Kazoo calls no listener when a disconnected client is
+#: closed. The dispatcher's thread also exits after being idle for this long.
 POLL_S = 1.0
 
 log = logging.getLogger("znoded.recipes")

@@ -87,7 +87,10 @@ class Holding:
             self.read()
 
     def read(self) -> None:
-        """Read and watch the lock's znodes. All must exist, since each excludes a different kind of contender."""
+        """Check that all of the lock's znodes still exist, and watch them. The lock is lost if any is missing.
+
+        Each znode is needed, since each excludes the contenders of a different lock recipe.
+        """
         with self._guard:
             if self._is_reading or self._standing(self._clock.now_s()) is Standing.LOST:
                 return

@@ -22,7 +22,7 @@ from znoded.recipes.session import SessionTimeout
 
 #: The number of lease confirmations per session timeout.
 CONFIRMATIONS = 4
-#: The minimum pause between two scans of all leases, per lease. It bounds the work when all deadlines differ.
+#: The minimum pause between scans of all leases is this times their number. It bounds the work if all deadlines differ.
 REVIEW_PAUSE_S = 20e-6
 #: The delay before the session timeout query is retried. The query fails at once if no thread can be started.
 RETRY_PAUSE_S = 0.1
@@ -146,7 +146,10 @@ class Keeper:
         reply.then(self._wake_up)
 
     def _confirm(self, granted: Reply) -> None:
-        """Confirm all leases with a sync and one znode read. A partitioned member may answer reads, but no sync."""
+        """Renew all leases with one sync and one znode read. `granted` is the reply with the session timeout.
+
+        The sync is needed because a partitioned member may still answer reads.
+        """
         if isinstance(granted.error, SessionTimeoutUnknown):
             log.warning("leases are not confirmed: %s", granted.error)
             self._confirm_s = self._clock.now_s() + RETRY_PAUSE_S

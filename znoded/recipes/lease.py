@@ -21,7 +21,7 @@ from znoded.recipes.removal import remove_in_background
 from znoded.recipes.workers import Workers
 
 RELEASE_TIMEOUT_S = 5.0
-#: A sentinel default for required arguments. They need a default because `connection` may be passed as `client`.
+#: A sentinel default for required arguments that follow `connection`, which is optional because of its alias `client`.
 _REQUIRED: Any = object()
 
 log = logging.getLogger("znoded.recipes")
@@ -68,7 +68,7 @@ class Lease:
         self._grace_s = tenure.grace_s
         self._guard = threading.Lock()
         self._reported = Standing.SAFE
-        #: Whether JEOPARDY must still be reported, even if it has passed. SAFE is reported only while it is true.
+        #: Whether JEOPARDY must still be reported, even if it has passed. A past SAFE state is never reported.
         self._jeopardy_pending = False
         self._is_notifying = False
         self._is_released = False
@@ -146,7 +146,10 @@ class Lease:
         self._await_removal()
 
     def abandon(self) -> None:
-        """End the lease as lost, for interrupted work. Unlike `release`, this keeps others out for the lock-delay."""
+        """Give up the lock after interrupted work, and mark the lease as lost.
+
+        Unlike after `release`, other clients cannot take the lock until its configured lock-delay has passed.
+        """
         if not self._origin.is_inherited:
             self._delay.promised_s = -math.inf
             self._holding.end()
@@ -178,7 +181,10 @@ class Lease:
         per_client(self._client, Workers).run(self._notify_all)
 
     def _notify_all(self) -> None:
-        """Pass each pending state change to `on_standing`. After LOST, the znodes keep others out until it returns."""
+        """Pass each pending state change to `on_standing`.
+
+        A lost lease's znodes are deleted only after the callback returns, so they block other contenders until then.
+        """
         try:
             while (standing := self._next_to_notify()) is not None:
                 self._notify(standing)

@@ -11,7 +11,7 @@ from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.names import Queue
 
-#: To parse only new names, the last queue is cached for CACHED_QUEUES paths with more than LONG_QUEUE children.
+#: Up to CACHED_QUEUES lock queues with more than LONG_QUEUE znodes are cached, so that only new names need parsing.
 CACHED_QUEUES, LONG_QUEUE = 8, 100
 
 

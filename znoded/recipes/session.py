@@ -133,7 +133,10 @@ def _connect(client: KazooLike) -> socket.socket:
 
 
 def connect(client: KazooLike, host: str, address: tuple[str, int], timeout_s: float) -> socket.socket:
-    """Open a socket with the client's TLS settings. `client.command` would match the certificate against the port."""
+    """Open a socket with the client's TLS settings.
+
+    Kazoo's `client.command` cannot be used: it checks the certificate against the port instead of the host name.
+    """
     return client.handler.create_connection(
         address,
         hostname=host,

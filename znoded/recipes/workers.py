@@ -12,7 +12,7 @@ IDLE_S = 1.0
 
 
 class Workers:
-    """A thread pool that grows on demand: the last idle thread starts a spare before its job. Idle threads time out."""
+    """A thread pool that grows on demand, keeping a spare thread ready while jobs run. Idle threads time out."""
 
     def __init__(self, client: KazooLike) -> None:
         self._handler = client.handler

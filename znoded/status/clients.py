@@ -74,7 +74,7 @@ class Clients:
         self._sources += sources
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the client metrics, each combined over the worker processes in the way that it declares."""
+        """Yield the metrics about clients, aggregated over this process and its workers."""
         stats = self.stats
         yield gauge("avg_latency", stats.latency_avg_ms, "ms", "Mean request latency", POOLED)
         yield gauge("max_latency", int(stats.latency_max_ms), "ms", "Highest request latency", POOLED)
@@ -126,7 +126,7 @@ class Clients:
         return Report(*counts, stats, summed, self._namespaces.take_reads(), self.deadlines())
 
     def lists_for(self, query: str) -> Lists:
-        """List this worker's connections or watches for one of `QUERIES`. Send the rows at once: they are live."""
+        """List this worker's connections or watches for `query`. The rows share live objects, so send them at once."""
         rows = list(map(self._row, self._connections)) if query == "cons" else []
         if query not in ("wchc", "wchs"):
             return Lists(rows, [], [], 0)

@@ -226,7 +226,10 @@ class ClusterSurvey:
             self._begin(request.topic, request.query, timeout_ms, source, reply)
 
     def _rejection(self, source: Neighbour, topic: _Topic | None) -> str:
-        """Return why a query is rejected, or "" to accept it. Unknown topics may be members-only, so they fail."""
+        """Return why a query is rejected, or "" to accept it.
+
+        A query on an unknown topic is rejected instead of forwarded, since that topic might be restricted to members.
+        """
         if topic is None:
             return TOO_OLD
         if source.place is Place.ABOVE:

@@ -273,7 +273,7 @@ def _zab_state(words: Words) -> Answer:
 
 
 def _addresses(peer: Peer, port: int) -> Answer:
-    """Return a peer's single address in all the forms that ZooKeeper reports for a member with several."""
+    """Return a peer's address in ZooKeeper's multi-address JSON format. A znoded member has only one address."""
     address = str(Address(peer.host, port))
     return {
         "empty": False,

@@ -28,7 +28,7 @@ MAX_ARGUMENT_BYTES = 32
 TELNET_CLOSE = b"\xff\xf4\xff\xfd"
 #: ZooKeeper's default. The mask has no effect here; it is kept for tools that set it and read it back.
 DEFAULT_TRACE_MASK = 306
-#: Words that work without a quorum, since operators need them then. Monitors detect quorum loss through the others.
+#: Words that work without a quorum, since operators need them then. The other words fail, which alerts monitoring.
 WITHOUT_QUORUM = frozenset(
     (b"conf", b"cons", b"crst", b"dirs", b"dump", b"isro", b"ruok", b"srst", b"wchc", b"wchp", b"wchs")
 )

@@ -86,7 +86,7 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
 
 
 def _scheduled_backups(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Yield warnings of failed, overdue or missing scheduled backups. Only the leader takes them, so only it counts."""
+    """Yield warnings of failed, overdue or missing scheduled backups, as reported by the leader, which takes them."""
     scheduled = [each.name for each in servers if each.number("backup_interval_seconds")]
     for leader in (each for each in servers if each.leads and "backup_interval_seconds" in each.values):
         interval_s, due_s = leader.number("backup_interval_seconds"), leader.number("scheduled_backup_due_seconds")
@@ -147,7 +147,10 @@ def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
 
 
 def _missing_lists(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Yield a warning for each trusted CA without a revocation list. Keys hold its subject, URL-encoded with `_`."""
+    """Yield a warning for each trusted CA without a revocation list.
+
+    The metric's key holds the CA's subject, percent-encoded with `_` in place of `%`.
+    """
     for key in sorted({key for each in servers for key in each.values if key.endswith(_NO_LIST)}):
         subject = "".join(filter(str.isprintable, unquote(key.removesuffix(_NO_LIST).replace("_", "%"))))
         names = ", ".join(each.name for each in servers if key in each.values)
@@ -163,7 +166,10 @@ def _disk(server: ServerMetrics) -> Iterator[str]:
 
 
 def _memory(newest: ServerMetrics, servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Yield warnings of a tree near its memory capacity. The smallest voter, even if down, represents all voters."""
+    """Yield warnings that the tree has nearly filled the memory available to it.
+
+    One warning about the voter with the least memory, even if that voter is down, covers all voters.
+    """
     if (share := newest.share("tree_memory_bytes", "tree_memory_limit_bytes")) >= NEARLY_FULL:
         yield (
             f"the tree takes {share:.0%} of what {newest.smallest_voter() or 'the server'} has for it, "

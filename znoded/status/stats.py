@@ -56,7 +56,10 @@ class RequestStats:
 
 
 class ServerStats(RequestStats):
-    """Adds server-wide counters and histograms. `srst` does not reset those, since Prometheus expects them to grow."""
+    """Request statistics plus server-wide counters and histograms.
+
+    The four-letter word `srst` resets only the request statistics, since Prometheus expects counters to grow.
+    """
 
     __slots__ = (
         "auth_failures",

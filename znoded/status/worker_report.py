@@ -16,7 +16,8 @@ QUERIES = {
     **dict.fromkeys((b"wchc", b"wchp"), "wchc"),
     **{word.encode(): word for word in ("wchs", "srst", "crst")},
 }
-#: Bounds the cost of `wchs`, which anybody may send. A worker's paths are deduplicated only up to this number.
+#: The most watched paths that a worker sends for deduplication, which bounds the cost of the unauthenticated `wchs`. If
+#: a worker has more, a path that another process also watches is counted twice.
 MAX_COMPARED_PATHS = 10_000
 
 

@@ -22,7 +22,7 @@ SASL_SETTINGS = {"auth": {"sasl_users": {"super": "super_secret", "jaasuser": "j
 
 
 class ManagedServer:
-    """One server for Kazoo's tests, made of processes that start and stop together. Clients connect to the last."""
+    """A server for Kazoo's tests. Its `processes` start and stop together, and clients connect to the last process."""
 
     def __init__(self, processes: Sequence[Process], secure_client_port: int) -> None:
         self.processes = processes

@@ -12,7 +12,7 @@ from functools import cache
 from znoded.common.platforms import IS_POSIX, lock_byte, needs_posix
 
 HOST = "127.0.0.1"
-#: Below the ephemeral range, where an outgoing connection could take a port before the server listens on it.
+#: The ports to reserve from. They lie below the ephemeral range, so that no outgoing connection takes one first.
 PORTS = range(15_000, 25_000)
 
 #: Each process starts at a different port, so that it seldom has to skip other processes' reservations.

@@ -50,7 +50,10 @@ class TreeViews:
         }
 
     def _roles(self, path: bytes, call: Call) -> Answer | None:
-        """Describe the tenant roles that protect `path`, if any. Only readers of the policy see who holds them."""
+        """Describe the tenant roles that protect `path`, or return None if there are none.
+
+        The roles' holders are included only if the caller may read the tenant's policy.
+        """
         tree, viewer = self.reads.tree, call.viewer
         tenant = None if tree.tenants is None else tree.tenants.of(path)
         if tenant is None or (roles := tenant.policy.roles_at(path)) is None:

@@ -25,7 +25,10 @@ Views = TypeVar("Views", bound=_Reader)
 
 
 def tree_view(view: Callable[[Views, Call], Awaitable[Answer]]) -> Callable[[Views, Call], Awaitable[Answer]]:
-    """Decorate a handler to wait for the read barrier. Without a quorum in time, it runs anyway and sets `stale`."""
+    """Decorate a handler to wait until the local tree is confirmed up to date (the read barrier).
+
+    If no quorum responds in time, the handler runs anyway, and its response is marked `stale`.
+    """
 
     @wraps(view)
     async def confirmed_if_possible(views: Views, call: Call) -> Answer:

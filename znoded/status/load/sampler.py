@@ -16,7 +16,7 @@ SAMPLES = 250
 DETAILED_SAMPLES = 2000
 #: The stride grows by this factor when a period has many more items than the one before.
 STRIDE_GROWTH = 4
-#: The most parts that are sampled of one item, such as a large multi.
+#: The most parts that are sampled of one item, such as the operations of a large multi.
 MAX_PARTS = 128
 
 
@@ -54,7 +54,10 @@ class Sampler:
         return weight
 
     def parts_of(self, parts: Sequence[T], weight: int) -> tuple[Sequence[T], int]:
-        """Subsample the parts of a sampled item, counting each as an item. Return (chosen parts, weight of each)."""
+        """Sample the parts of an item, such as a multi's operations. Return (chosen parts, weight of each).
+
+        Each part counts as one item when the sampling rate is adapted.
+        """
         if len(parts) > MAX_PARTS:
             step = ceil(len(parts) / MAX_PARTS)
             indexes = (start + self._random.randrange(step) for start in range(0, len(parts), step))
@@ -80,7 +83,7 @@ class Sampler:
         self._draw()
 
     def end_period(self, elapsed_s: float, is_detailed: bool = False) -> None:
-        """Adapt the sampling rate to the period that just ended. A period of twice `PERIOD_S` counts as idle."""
+        """Adapt the sampling rate to the last period's load, taken as zero if it lasted twice `PERIOD_S` or more."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
         self._stride = ceil(count / (DETAILED_SAMPLES if is_detailed else SAMPLES)) if count > EXACT else 1
         self._spent = self._estimate = 0
