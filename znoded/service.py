@@ -59,7 +59,10 @@ class Options(FrontEndOptions):
 
 
 def _hold_level(text: str) -> int:
-    """Parse the value of HOLD_VARIABLE, or raise ConfigError. Quotes are allowed, since `--env-file` keeps them."""
+    """Parse $ZNODED_HOLD_FEATURE_LEVEL, the feature level that the cluster must not rise above. Raises ConfigError.
+
+    The number may be in quotes, since a container's `--env-file` passes them on as part of the value.
+    """
     number = re.fullmatch("['\"]?([0-9]{1,9})['\"]?", text)
     table = {"hold_feature_level": int(number[1]) if number else text}
     return parse(table, source="the environment", origins={"hold_feature_level": HOLD_VARIABLE}).hold_feature_level

@@ -42,7 +42,10 @@ log = Logger()
 def assemble_cells(
     config: Config, reactor: Reactor, next_hosting: Callable[[], Hosting], assemble: Callable[[Config, Hosting], Proxy]
 ) -> tuple[Router, dict[str, Proxy]]:
-    """Build the router and a proxy for each cell. `next_hosting()` must return the same listeners each time."""
+    """Build a proxy for each cell (cluster), and the router that assigns client connections to those proxies.
+
+    `next_hosting()` is called once per cell. It must return the same listeners each time, as all cells share the ports.
+    """
     proxies: dict[str, Proxy] = {}
     occupancy = Occupancy(config.limits.connections)
 

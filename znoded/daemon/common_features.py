@@ -1,4 +1,4 @@
-"""The features that members and proxies both have."""
+"""The components (`Feature`s) that both members and proxies run, such as the HTTP API and worker processes."""
 
 from __future__ import annotations
 
@@ -144,9 +144,9 @@ class Workers:
         start: Callable[[], Any],
         api_connections: Callable[[], Iterable[Drainable]],
     ) -> list[Feature]:
-        """Return the features that run the front ends and the workers.
+        """Return the components that start, drain and stop the client-serving front ends and the worker processes.
 
-        Workers start first and also stop first, because the front ends must answer their writes in flight.
+        Workers start first. They also stop first, because the front ends must still answer the workers' pending writes.
         """
         first, *others = front_ends
         serving = Feature(start, partial(stop_all, front_ends), lambda: first.drain(api_connections(), others))

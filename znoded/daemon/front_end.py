@@ -80,7 +80,10 @@ class ClientPorts(NamedTuple):
 
 @final
 class FrontEnd(Generic[BackendT]):
-    """Builds, starts and stops the parts that serve ZooKeeper clients. Packages outside `daemon` get single parts."""
+    """Builds, starts and stops the parts that serve ZooKeeper clients: handshake, requests, watches and sessions.
+
+    Code outside `daemon` is given only the parts that it needs, never this object.
+    """
 
     def __init__(
         self,
@@ -323,7 +326,7 @@ class FrontEnd(Generic[BackendT]):
 
     @property
     def _report_s(self) -> float:
-        """The interval between session reports. It also fits the minimum session timeout, which a proxy inherits."""
+        """The interval between session reports to the leader. A short tick or minimum session timeout shortens it."""
         return report_interval_ms(min(self.config.tick_ms, self.config.session_timeout_min_ms // 2)) / 1000
 
     def update_report_interval(self) -> None:
@@ -355,7 +358,10 @@ class FrontEnd(Generic[BackendT]):
 def _receiver(
     stats: ServerStats, catch_up: Callable[[], None] | None, serve: Callable[[Received], None]
 ) -> Callable[[Received], None]:
-    """Wrap `serve` to count received bytes and call `catch_up` first. The pipeline would count buffered bytes twice."""
+    """Return a function that counts the received bytes, calls `catch_up` if given, and passes the input to `serve`.
+
+    The bytes are counted here because the pipeline sees buffered input again, and would count it twice.
+    """
 
     def receive(received: Received) -> None:
         for _, data in received:

@@ -198,10 +198,11 @@ def member_features(
     extra: Callable[[Replica], list[Feature]] = lambda _replica: [],
     is_installed: bool = False,
 ) -> list[Feature]:
-    """Build a member and return its features in start order. The admin listener opens before recovery.
+    """Build a member and return its components in start order. The admin listener opens before recovery.
 
     `zoo_cfg` is the path of the configuration file, if that is a zoo.cfg.
-    In a cluster, `extra(replica)` returns more features, which already run while the member waits for its peers.
+    In a cluster, `extra(replica)` returns more components, which already run while the member waits for its peers.
+    `is_installed` means that the installer set this member up, so an empty data directory may mean lost data.
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)

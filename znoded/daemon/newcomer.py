@@ -1,4 +1,4 @@
-"""Chooses the features of `twistd znoded`: a member's, or a proxy's while the cluster does not list this server."""
+"""Decides whether `twistd znoded` runs as a member or, while it is not in the cluster's membership, as a proxy."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class MemberOrProxy:
         self._is_proxy = False
 
     def features(self, process: Process) -> list[Feature]:
-        """Return the features of the current mode. In proxy mode the server inherits no settings, just as a member."""
+        """Return the components to run, a member's or a proxy's. In both modes the server keeps its own settings."""
         if self._is_proxy:
             proxy_process = replace(process, config=as_proxy(process.config))
             return proxy_features(proxy_process, INHERITED, partial(self._watch_proxy, process))

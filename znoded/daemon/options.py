@@ -68,5 +68,8 @@ class FrontEndOptions(usage.Options):
             prepare_process(self.parent)
 
     def load(self, overrides: dict[str, object]) -> None:
-        """Set `config`, `notes` and `reread`. `overrides` are the keys that options set. Raises ConfigError."""
+        """Load the configuration into `config`, with `overrides` from the command line. Raises ConfigError.
+
+        Subclasses also set `notes`, the messages to log at startup, and `reread`, which loads the file again.
+        """
         raise NotImplementedError

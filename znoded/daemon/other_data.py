@@ -27,7 +27,7 @@ from znoded.zab_raft.storage.directory import read_meta
 
 
 def other_data(config: Config, tree: Tree, replica: Replica) -> Iterator[OtherData]:
-    """Yield data that serving an empty tree could hide: ZooKeeper's files and other clusters' data directories."""
+    """Yield data on disk that the operator may have meant this member to serve: ZooKeeper's, or another cluster's."""
     if config.migrate is not None:
         return  # `Availability` has its own check for a live migration
     if found := find_zookeeper_data(config.data_dir, config.log.dir):
@@ -43,7 +43,7 @@ def other_data(config: Config, tree: Tree, replica: Replica) -> Iterator[OtherDa
 
 
 def _foreign_directories(data_dir: str, replica: Replica) -> Iterator[str]:
-    """Yield other clusters' data directories that are one level from `data_dir`, or were set aside on joining."""
+    """Yield other clusters' data directories: a parent or child of `data_dir`, or old data moved aside on joining."""
     set_aside = (
         path for each in ("unused-seed-*", f"{rejoin.FOLDER}/*") for path in glob(f"{escape(data_dir)}/{each}")
     )
@@ -54,9 +54,9 @@ def _foreign_directories(data_dir: str, replica: Replica) -> Iterator[str]:
 
 
 def unimported_metric(config: Config, tree: Tree) -> Iterator[Metric]:
-    """Yield a gauge for ZooKeeper files that were never imported, about which `znoded status` warns.
+    """Yield a gauge that is 1 if this member's directories hold ZooKeeper files that were never imported.
 
-    An import raises the zxid base. If the base is 0, the cluster did not adopt any import that this member made.
+    An import counts only if the cluster adopted it, which makes `tree.base` (the zxid offset) greater than 0.
     """
     try:
         is_there = query_disk(find_zookeeper_data, config.data_dir, config.log.dir or config.data_dir)

@@ -47,7 +47,7 @@ log = Logger()
 
 @dataclass(frozen=True)
 class Proxy:
-    """An assembled proxy: a server plus the proxy-specific parts. It is the `UpstreamListener` of its back end."""
+    """Holds the parts of a proxy, and passes the commands, snapshots and settings from its upstream on to them."""
 
     server: Server[Upstream]
     health: ProxyHealth
@@ -143,7 +143,7 @@ def assemble_proxy(
     )
 
     def tick() -> None:
-        """Disconnect a worker's clients while the cluster follows ZooKeeper: cutover counts only members' sessions."""
+        """Disconnect a worker's clients during a migration from ZooKeeper: the cutover would miss their sessions."""
         if is_worker and availability.follows:
             state.admission.abort(lambda connection: connection.live is not None)
 

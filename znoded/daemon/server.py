@@ -1,4 +1,4 @@
-"""Assembles what members, proxies and workers all have: a front end, with tenants, moves, migration and the feed."""
+"""Assembles the parts that every member, proxy and worker needs to serve the clients of one cluster."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _plain_words(state: ServerState, _availability: Availability, _feed: Feed, s
 
 @dataclass(frozen=True)
 class Hosting:
-    """The resources, such as listeners, that a server shares with other cells in its process, its workers or parent."""
+    """The ports and callbacks that a server shares with its parent, its workers or other servers in its process."""
 
     listeners: Listeners
     #: False if the server's connections come through another cell's ports.
@@ -70,7 +70,11 @@ class Hosting:
 
 
 class Server(Generic[BackendT]):
-    """A front end together with the features that hook into it: tenants, tenant moves, migration and the proxy feed."""
+    """Builds the parts of a member, proxy or worker that serve one cluster's clients, and connects them.
+
+    These are the ZooKeeper protocol server (`front_end`), tenant limits, moves of tenants between clusters, live
+    migration from ZooKeeper, and the stream of committed commands to proxies (`feed`).
+    """
 
     def __init__(
         self,
@@ -129,7 +133,7 @@ class Server(Generic[BackendT]):
         self.edits = Edits(api_backend(self), partial(require_cell, router, hosting.cell_name) if router else None)
 
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:
-        """Start the proxy feed and the front end. See `FrontEnd.start`."""
+        """Start streaming commands to proxies, start the back end, and serve clients. Fails with any startup error."""
         self.feed.start(self.tenancy)
         return self.front_end.start(start_backend)
 

@@ -134,7 +134,7 @@ class ServerService(Service):
         return process_limit(process_count(self._config), stated_bytes, map_bytes=map_bytes)
 
     def _failed(self, failure: Failure) -> None:
-        """Exit after a failed start. Only built-in errors other than OSError, likely bugs, get a traceback."""
+        """Exit after a failed start. Log a traceback only for a likely bug: a built-in exception other than OSError."""
         if failure.check(CancelledError):
             return  # cancelled by a stop or a restart
         if failure.type.__module__ == "builtins" and not failure.check(OSError):

@@ -223,7 +223,10 @@ class _Process:
 
 
 def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: Relay, hosting: Hosting) -> Proxy:
-    """Build a worker's proxy for one cell. `config` is the parent's, and all inheritable keys follow the parent."""
+    """Build the proxy that a worker process runs for one cluster. `config` is the parent process's configuration.
+
+    Committed commands come from the parent through `feed`, and four-letter words go to the parent through `relay`.
+    """
     hosting = replace(hosting, make_words=lambda _state, _availability, _feed, status: _RelayedWords(status, relay))
     route, shows_members = Route(feed.connect), not config.is_proxy
     return assemble_proxy(

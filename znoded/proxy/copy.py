@@ -30,10 +30,10 @@ from znoded.zab_raft.storage.table_digests import state_digest
 
 
 class CopyDigest:
-    """Computes the copy's state digest incrementally, from its tables as of the last `update` and their checksums.
+    """Maintains the state digest (a sum of row checksums) of a proxy's tree, at a cost proportional to the changes.
 
-    The cost is proportional to the changes, not to the tree's size. Paths and znodes are shared with the tree.
-    For a large znode only the checksum is kept, so its memory is freed when the tree drops it.
+    It keeps the rows as of the last `update`, to subtract their checksums when they change. Those rows share memory
+    with the tree. For a large znode only the checksum is kept, so its memory is freed when the tree drops it.
     """
 
     def __init__(self) -> None:

@@ -88,7 +88,10 @@ class UnlistedMonitor:
 
 
 class RejoinMonitor:
-    """Calls `then(why)` when a temporary proxy should become a member again: it was added, or has no upstream."""
+    """Calls `then(why)` when a server that is a proxy while it waits to join the cluster should restart as a member.
+
+    That is when the membership lists it, or when it has long been unable to reach a member that has a leader.
+    """
 
     def __init__(
         self, number: int, reactor: Reactor, tree: Tree, upstream: Upstream, then: Callable[[str], None]

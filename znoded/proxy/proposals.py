@@ -27,9 +27,9 @@ _NO_SESSION = bytes(24)
 
 
 def _key(command: bytes) -> bytes:
-    """Return a key that identifies a command even after a member restamps it or the leader rewrites a reconfig.
+    """Return a key that identifies a command even after a member changes its time or the leader rewrites a reconfig.
 
-    The key is session id, attach and sequence number. For a command without a session, it is everything but the time.
+    The key is the session id, ownership token and sequence number. Without a session, it is everything but the time.
     """
     key = command[_SESSION_KEY]
     return command[TIME_BYTES:] if key == _NO_SESSION else key

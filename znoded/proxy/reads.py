@@ -37,7 +37,7 @@ class Reads:
         self.unanswered_since_s: float | None = now_s
 
     def start_round(self, now_s: float, *, with_collected: bool) -> int:
-        """Start a round and return its number. It includes the `collected` callbacks if `with_collected` is true."""
+        """Record that a READ frame is being sent, and return its number. `with_collected` adds the waiting reads."""
         waiting: list[ReadCallback] = []
         if with_collected:
             waiting, self.collected = self.collected, waiting

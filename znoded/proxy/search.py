@@ -40,7 +40,7 @@ class Addresses:
 
     @property
     def warning(self) -> str:
-        """A warning if this proxy knows too few upstreams; otherwise empty, as it is with a standalone server."""
+        """A warning if this proxy knows too few upstreams to fail over; else empty. Empty for a standalone upstream."""
         if not self._members:
             return ""
         findings = []
@@ -59,7 +59,7 @@ class Addresses:
         self._has_met_member = True
 
     def avoid(self, left_behind: Iterable[str]) -> None:
-        """Set the addresses that `learn` ignores because they may belong to the original of this copied cluster."""
+        """Set member addresses not to dial: if this cluster was copied from another, that one may still run there."""
         if self.left_behind != (addresses := frozenset(left_behind)):
             self.left_behind, self._membership = addresses, b""
 
@@ -123,11 +123,14 @@ class Search:
 
     @property
     def candidates(self) -> list[Link]:
-        """The links whose upstream has a leader."""
+        """The open connections whose upstream has reported that it has a leader."""
         return [link for link in self._links.values() if link.welcome is not None and not link.closing]
 
     def dial_next(self) -> None:
-        """Drop stale links and dial the next due address. The address in use is last: it may lead elsewhere now."""
+        """Close connections that stayed unused or unanswered too long, and dial the next address that is due.
+
+        The address in use is tried too, but last: it may lead to another server by now.
+        """
         now_s = self._reactor.seconds()
         for link in self.candidates:
             if now_s - link.welcomed_s > SPARE_S:

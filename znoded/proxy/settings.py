@@ -56,7 +56,7 @@ class InheritedSettings:
         self._withdraw_rights(before.auth, config.auth)
 
     def _withdraw_rights(self, before: AuthConfig, auth: AuthConfig) -> None:
-        """Close the connections whose rights the new auth settings may revoke. At a member, its restart does that."""
+        """Close the connections whose rights the new auth settings may revoke, so that their clients log in again."""
         if not auth.skip_acl and _WHO_IS_SUPER(auth) != _WHO_IS_SUPER(before):
             self._state.access_changes += 1
             self._state.admission.abort(lambda each: SUPER in each.identities)

@@ -88,7 +88,10 @@ class ProxyIdentity:
 
 
 class UpstreamStatus:
-    """A proxy's `BackendView`, for status reports. With several cells, `cells()` returns the view of each by name."""
+    """Describes a proxy's upstream and lag, for four-letter words, metrics and the web page.
+
+    At a proxy for several clusters, `cells()` returns each cluster's `UpstreamStatus` by name.
+    """
 
     #: ZooKeeper's mode for a server without a vote, which its tools recognize.
     mode = "observer"
@@ -139,7 +142,10 @@ class UpstreamStatus:
         return listed_proxies(self._feed.proxies(), None)
 
     def statuses(self, laxer: str) -> list[ProxyStatus]:
-        """Return the status report for the upstream: this proxy first, then its downstream proxies."""
+        """Return this proxy's status, then its downstream proxies', to report to the upstream.
+
+        `laxer` names the settings in which this proxy is less strict than its upstream.
+        """
         name, address, connections = self._identity.name, self._identity.address, len(self._state.clients.connections())
         lag_ms, warning = self._upstream.lag_ms, self._upstream.addresses.warning
         own = ProxyStatus(name, address, __version__, connections, lag_ms, "", laxer, warning)

@@ -242,7 +242,8 @@ class Upstream:
     def propose_attach(self, command: bytes) -> bool:
         """Propose the command that moves a session to a new connection. Return False if it is rejected.
 
-        With a full disk, a standalone server may still accept it, whereas a cluster's client should go elsewhere.
+        If the upstream's disk is full, it is rejected so that the client tries another server. A standalone upstream
+        has no alternative and may still accept the command, so it is sent there anyway.
         """
         return (self.writable or not self._state.tree.membership) and self._propose(Kind.ATTACH, [command])
 
@@ -273,7 +274,8 @@ class Upstream:
     def confirm_reports(self, then: ReadCallback) -> None:
         """Call `then(True)` once the leader has all session reports sent so far, or `then(False)` on failure.
 
-        The report link is skipped if the copy is older than `proxy.max_lag_ms`: a stale proxy must lose its clients.
+        It asks on the main connection and, if open, on the extra one for reports. The extra one is skipped while the
+        proxy lags by more than `proxy.max_lag_ms`, so that a stale proxy's leases lapse and its clients leave.
         """
         if self._reports.is_open and not self._is_too_old:
             then = first_success(then)
@@ -289,7 +291,7 @@ class Upstream:
         self._send(wire.encode(Kind.USAGE, payload))
 
     def neighbour(self) -> Neighbour:
-        """Return the upstream as a target of cluster-wide queries. Messages are dropped once the link is replaced."""
+        """Return the upstream as a target of cluster-wide queries. After a reconnect, messages to it are dropped."""
         link = self._link
 
         def send(message: bytes) -> None:
@@ -315,7 +317,7 @@ class Upstream:
         """Send the frames of this reactor iteration in one write.
 
         Session reports precede the read, because a client that gets a reply relies on a full session timeout.
-        While the upstream is late, the only reads sent are probes: the others wait until the reports are resent.
+        While the upstream is overdue with its confirmations, clients' reads wait until the reports have been resent.
         """
         self._flush_is_due = False
         link = self._link
@@ -388,7 +390,10 @@ class Upstream:
         return order
 
     def _avoid_delays(self, unanswered_s: float) -> None:
-        """Adapt the proposal window and the report link to the read latency, which large frames can raise."""
+        """React to slow read confirmations: allow fewer proposals in flight, and open a second connection for reports.
+
+        The limit on proposals grows again once reads are fast. `unanswered_s` is how long a read has been waiting.
+        """
         delay_s = max(self._reads.took_s, unanswered_s)
         is_delayed = delay_s > 1.5 * self._probe_s
         if is_delayed:
@@ -413,12 +418,12 @@ class Upstream:
 
     @property
     def _drawbacks(self) -> tuple[bool, ...]:
-        """The current upstream's drawbacks (see `_drawbacks_of`); empty unless it is confirming reads."""
+        """The current upstream's sort key for finding a better one (lower is better); empty if it confirms no reads."""
         welcome = None if self._is_late or self._link is None else self._link.welcome
         return self._drawbacks_of(self.grade, welcome.zone) if welcome else ()
 
     def _drawbacks_of(self, grade: int, zone: str) -> tuple[bool, ...]:
-        """Return an upstream's sort key, (is unfit, is in another zone, is graded far). Lower is better."""
+        """Return an upstream's sort key: (is unhealthy, is in another zone, is far from a quorum). Lower is better."""
         return grade >= UNFIT, self.config.zone not in ("", zone), grade == FAR
 
     def _extend_grace(self) -> None:
@@ -434,7 +439,11 @@ class Upstream:
         self._grace_until_s = self._reactor.seconds() + elections * self._election_s
 
     def _frame_advanced(self, link: Link) -> None:
-        """Extend the grace period because a large frame made progress, but allow one try for a faster upstream."""
+        """Handle progress on a large incoming frame: postpone switching upstreams, which would discard the frame.
+
+        One switch is still allowed, since another upstream may be faster. That exception does not apply while a
+        snapshot is awaited, or if only one address is known.
+        """
         if self._failed_switches or self._copy.awaits_snapshot or len(self.addresses.all) == 1:
             self._extend_grace()
         if self._copy.awaits_snapshot:  # an empty report as a keepalive: the upstream drops a silent proxy
@@ -600,9 +609,9 @@ class Upstream:
         self._probe()
 
     def _set_grade(self, grade: int) -> None:
-        """Record the upstream's health grade, capped at UNFIT so that the proxy moves and its clients stay.
+        """Record the upstream's health. FAILING is stored as UNFIT: the proxy switches upstreams but keeps its clients.
 
-        A worker cannot leave its parent, so it keeps the full grade and its clients have to move.
+        A worker cannot leave its parent, so it stores FAILING, which disconnects its clients.
         """
         if self.grade < UNFIT <= grade:
             self._search_backoff.reset()

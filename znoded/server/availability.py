@@ -39,7 +39,7 @@ class Availability:
 
     @property
     def lacks_link(self) -> bool:
-        """Whether a live migration has no link to ZooKeeper, which owns the sessions and may be expiring them."""
+        """Whether a live migration has no connection to ZooKeeper, which owns the sessions and may be expiring them."""
         migration = self._tree.migration
         return self.missed_migration if migration is None else not migration.serves_clients
 

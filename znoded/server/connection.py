@@ -163,7 +163,7 @@ class Host(typing.Protocol):
 
 @implementer(IHandshakeListener)
 class ClientConnection(Protocol):
-    """The Twisted protocol for one ZooKeeper client. It also acts as a watcher, and as the owner of its session."""
+    """The Twisted protocol for one ZooKeeper client: holds its session, identities, and buffered input and output."""
 
     __slots__ = (
         "prepaid", "prepaid_at",
@@ -251,7 +251,7 @@ class ClientConnection(Protocol):
         self.add_identities(certificate_identities(self.transport, self.server.config.auth))
 
     def move_to(self, server: Host) -> None:
-        """Move this connection, before its first request, to another front end of the process and its settings."""
+        """Hand this connection, before its first request, to another cluster's `server` in the same proxy process."""
         self.server.admission.leave(self)
         self.server = server
         auth = server.config.auth
@@ -383,7 +383,7 @@ class ClientConnection(Protocol):
         return buffered
 
     def serve_rest(self, data: bytes) -> None:
-        """Serve or buffer the input that arrived after the held requests that were just served, and resume reading."""
+        """Serve or buffer `data`, which arrived while earlier requests were waiting, and then resume reading."""
         if data and self.buffered is not None and self.is_held:  # held again, as after a skipped oversized frame
             self.buffered += data
         elif data and self.is_stalled() and not self._skip_bytes:  # bytes to be skipped are never buffered
@@ -406,7 +406,8 @@ class ClientConnection(Protocol):
     def stop_reading(self) -> None:
         """Stop serving this client's requests until `resume_reading`.
 
-        Input stays in the socket, unless the client is slow to read its replies: then it is buffered, to notice pings.
+        New input normally stays in the socket. If the client is slow to read its replies, the input is buffered
+        instead, so that the server still notices its pings.
         """
         if self.state is ENDED:
             return

@@ -17,7 +17,7 @@ from znoded.server.state import ServerState
 
 
 class Connections:
-    """Implements `Host`, the interface through which client connections call their front end."""
+    """Admits new client connections, cleans up after closed ones, and gives each access to the server's parts."""
 
     def __init__(
         self,

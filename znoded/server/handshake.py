@@ -156,7 +156,7 @@ class Handshake:
         return data[4 + length :]
 
     def answer_probe(self, first_bytes: bytes) -> bytes:
-        """Return the confirmation if `first_bytes` are this cluster's probe for its own ports, else empty bytes."""
+        """Return the reply if `first_bytes` are a member asking whether this port is its cluster's; else no bytes."""
         return probe_response(first_bytes, lambda: self._backend.cluster_id)
 
     def _run_word(self, connection: ClientConnection, data: bytes) -> None:
@@ -278,7 +278,7 @@ class Handshake:
             _refuse(connection, 0, "no session id was assigned")
 
     def open_unconnected(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """Propose a new session that has no connection, for the HTTP API. See `OpenSession`."""
+        """Propose a session for an HTTP API client, and return whether it was accepted. `assigned` gets its id."""
         return self._open_session(self._first_attach, timeout_ms, assigned)
 
     def _next_attach(self, attach: int) -> int:

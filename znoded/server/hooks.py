@@ -52,9 +52,9 @@ class TreeObserver:
 
 
 class Observers:
-    """The observers of a tree, in the order in which they are called.
+    """An ordered list of the `TreeObserver`s to call when the tree changes.
 
-    For each per-batch callback, an attribute of the same name lists only the methods that override it.
+    `committed`, `before_replies` and `after_replies` list the observers' methods of that name, without the no-op ones.
     """
 
     def __init__(self, *observers: TreeObserver) -> None:

@@ -87,7 +87,8 @@ class Limiter:
     def share_of_writes(self, connection: ClientConnection) -> tuple[int, int]:
         """Return how many requests and bytes a connection may have pending once the server-wide limit is reached.
 
-        The HTTP API's connection carries the writes of many clients, so the write window does not reduce its share.
+        Connections get equal shares of the adaptive limit on writes. The HTTP API's connection carries the writes of
+        many clients, so its share is taken from the full `limits.outstanding` instead.
         """
         limits, connections = self._state.limits, max(1, len(self._state.admission))
         writes = limits.outstanding if connection.is_own else self._max_writes
@@ -158,9 +159,9 @@ class Limiter:
                 self.hit(limit, "a client", effect, count - self.hits[limit])
 
     def _report_window(self) -> None:
-        """Log and count a hit of `limits.outstanding` if writes in flight are at their limit in two reports in a row.
+        """Log and count a hit of `limits.outstanding` if writes in flight were at their limit in two calls in a row.
 
-        One report is not enough: any burst reaches the adaptive limit briefly, until that limit has grown.
+        Once is not enough: the limit adapts to the load, so any burst reaches it briefly before it has grown.
         """
         host, self._host_at_window = self._host_at_window, ""
         is_full = bool(host) and self._backend.outstanding >= self._max_writes and not self._availability.has_storm

@@ -34,7 +34,10 @@ from znoded.watches.table import Watches
 
 
 def namespace_metrics(state: ServerState) -> Iterator[Metric]:
-    """Return the metrics per top-level znode, naming only tenants (already public) and znodes anyone can list."""
+    """Return the load metrics per top-level znode. Labels show only names that are public anyway.
+
+    Those are tenant names, and the other top-level names if a client without a login may list the root.
+    """
     tree, config = state.tree, state.config
     serves_anybody = not needs_certificate(config.client, None) and (
         IP.text in config.auth.require or logins.has_required((), config.auth)
@@ -161,7 +164,7 @@ class TreeMetrics:
 
     @property
     def data_bytes(self) -> int:
-        """The total size of all paths and data. Anyone can request it, so it is cached in proportion to its cost."""
+        """The total size of all paths and data. It is cached, since it takes a full scan and anyone can request it."""
         began_ms = self._monotonic_ms()
         if began_ms >= self._data_bytes_good_until_ms:
             nodes = self._tree.nodes

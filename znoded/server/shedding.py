@@ -52,7 +52,7 @@ class ApiConnections(Protocol):
 
 
 class Shedding:
-    """Counts and closes client connections, to rebalance or to relieve this member. The HTTP API sets `api`."""
+    """Counts client connections, and closes some to rebalance the cluster or to move clients off a failing member."""
 
     def __init__(
         self, state: ServerState, availability: Availability, backend: Backend, reactor: Reactor, survey: ClusterSurvey

@@ -51,9 +51,10 @@ class ServerState:
         cell_name: str = "",
         occupancy: Occupancy | None = None,
     ) -> None:
-        """Create the state, with an empty tree. `read_stored` and `leads` come from the back end.
+        """Create the state, with an empty tree.
 
-        `pulse` is called during long work, to send heartbeats. A proxy's cells share connection limits by `occupancy`.
+        `read_stored(table, key, part)` reads a slice of a stored value. `leads()` returns whether this is the leader.
+        `pulse` is called during long work, to send heartbeats. `occupancy` counts connections across a proxy's cells.
         """
         #: A proxy replaces both when it inherits settings.
         self.config, self.limits = config, config.limits

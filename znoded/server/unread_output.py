@@ -64,7 +64,7 @@ class UnreadOutput:
             self.wake_next()
 
     def wait(self, then: Callable[[], None]) -> None:
-        """Queue `then` until unread output is below the limit. It must call `wake_next` after producing its output."""
+        """Call `then` once unread output is below the limit. `then` must produce its output and call `wake_next`."""
         self._waiting.append(then)
 
     def wake_next(self) -> None:

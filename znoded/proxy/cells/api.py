@@ -227,9 +227,10 @@ class _CellChooser:
         return self._router.cell_of(self._target)
 
     def _cell_of_key(self, key: bytes) -> Cell:
-        """Return the cell of the key's tenant, or the connection's own cell if the key belongs to no tenant.
+        """Return the cell (cluster) of the key's tenant, or the connection's own cell if the key has no tenant.
 
-        An unknown top-level name may be a new tenant elsewhere, so it raises RoutingError until the copies are current.
+        An unknown top-level name may be a tenant that another cell has just created. So this raises RoutingError until
+        the proxy's copies of the other cells' trees are confirmed to be current.
         """
         name = tenant_of(key)
         home = self._router.placements.home(name) if name else None
@@ -246,7 +247,10 @@ class _CellChooser:
         return own
 
     async def _cell_of_session(self, secret: str, preferred: Cell | None) -> Cell:
-        """Return the cell that issued a session, even an ended one. Ids can collide, so the password decides."""
+        """Return the cell (cluster) that issued the session `secret`, even if the session has ended.
+
+        Two cells can issue the same session id, so the session's password is checked too.
+        """
         while True:
             cells = [cell for cell in self._router.cells.values() if cell.availability.serving]
             holders = [cell for cell in cells if is_open(cell.state.tree, secret)]

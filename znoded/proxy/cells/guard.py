@@ -33,7 +33,7 @@ RecordRefusal = Callable[[str, str, str], None]
 
 
 class Guard:
-    """Checks the paths of one cell's requests against the other cells' tenants, before the throttle sees them."""
+    """Rejects requests for a path whose tenant lives in another cell (cluster) than the client's session."""
 
     def __init__(
         self,
@@ -57,9 +57,9 @@ class Guard:
     def admit(
         self, tenants: Tenants | None, connection: ClientConnection, op: int, data: bytes, start: int, end: int
     ) -> Verdict:
-        """Reject a request for another cell's tenant with an error reply, and pass other requests to the throttle.
+        """Reject a request for another cell's tenant with an error reply, and pass the others to the rate limiter.
 
-        A create of a possible tenant root is HELD until the copies of the other cells are current.
+        A create of what may be a tenant's root znode waits until the copies of the other cells' trees are current.
         """
         waited, self._confirmed = self._confirmed, None
         unconfirmed = waited[1] if waited and waited[0] is connection else None

@@ -44,7 +44,7 @@ class ByCell(Collector):
 
 
 class CellsOperators(OperatorListeners):
-    """The admin listeners of a multi-cell proxy. `cell_metrics` adds per-cell metrics, and `sources` process ones."""
+    """The admin listeners of a multi-cluster proxy. `cell_metrics` yields a cluster's metrics, `sources` the rest."""
 
     def __init__(
         self, router: Router, reactor: Reactor, cell_metrics: Callable[[Cell], Iterator[Metric]], *sources: MetricSource

@@ -1,7 +1,7 @@
-"""Finds the cell of a tenant: the cell whose tree holds the tenant's active policy. There is no separate directory.
+"""Finds the cell (cluster) of a tenant, by looking for the tenant's active policy in the copy of each cell's tree.
 
-A stale copy may name the cell that the tenant is leaving. That is safe: the old cell rejects writes once the tenant is
-frozen, and linearizable reads once it is released.
+A stale copy may name the cell that the tenant is moving out of. That is safe: the old cell rejects the tenant's writes
+from the start of the move, and its linearizable reads once it has released the tenant to the new cell.
 """
 
 from __future__ import annotations
@@ -71,9 +71,10 @@ class Placements:
         return self._decide(tenant, claims) if len(claims) > 1 else next(iter(claims), None)
 
     def _decide(self, tenant: bytes, claims: Claims) -> Cell:
-        """Of several cells that claim a tenant, return the one with the highest move generation.
+        """Of several cells that each hold a tenant's policy, return the one that the tenant moved to last.
 
-        An older claim counts as stale until its copy has caught up. After that, or on a tie, raise RoutingError.
+        `claims` has each cell's generation, a counter that moves raise. Raises RoutingError on a tie, or if a cell with
+        a lower generation still holds the policy after the proxy's copy of its tree has caught up.
         """
         now_s = self._seconds()
         before, since_s = self._disputed.get(tenant, ({}, now_s))

@@ -144,7 +144,7 @@ class Router:
             self._log_changes()
 
     def _close_strays(self, cell: Cell) -> None:
-        """Close the cell's connections that were routed by a tenant that has since left."""
+        """Close the connections that were routed to `cell` for a tenant that has since moved out of it."""
         has_left = cache(partial(self.has_left, cell))
         strays = [each for each in cell.state.admission if each.tenant and not each.has_ended and has_left(each.tenant)]
         for connection in strays:
@@ -168,7 +168,7 @@ class Router:
             log.error("{twins}", twins=twins)
 
     def _describe_twins(self) -> Iterator[str]:
-        """Yield an error message for each cell that has another cell's secret, which makes sessions ambiguous."""
+        """Yield an error for each cell with the same session password key as another, so their sessions look alike."""
         firsts: dict[bytes, Cell] = {}
         for cell in self.cells.values():
             first = firsts.setdefault(cell.state.tree.cell_secret, cell) if cell.availability.serving else cell

@@ -102,12 +102,15 @@ class Downstream:
         return f"{printable(self._statuses[0].name)} ({where})" if self._statuses else where
 
     def statuses(self) -> list[ProxyStatus]:
-        """Return the last reported status of the proxy and of its downstream proxies. An overdue report adds lag."""
+        """Return the last reported status of the proxy and of those behind it. If that is overdue, `lag_ms` grows."""
         overdue_ms = max(0, self._state.monotonic_ms() - self._reported_ms - 2_000)
         return [status._replace(lag_ms=status.lag_ms + overdue_ms) for status in self._statuses]
 
     def neighbours(self) -> list[Neighbour]:
-        """Return this proxy as a target of cluster-wide queries. If it cannot answer, list its downstreams too."""
+        """Return this proxy as a target of cluster-wide queries.
+
+        If it cannot answer, the proxies that follow it are returned too, marked as unreachable.
+        """
         own = self._neighbour()
         below = self._statuses[1:] if own.fault else []
         return [own, *(own._replace(name=each.name, fault=f"is behind a proxy that {own.fault}") for each in below)]
@@ -269,9 +272,9 @@ class Downstream:
             raise JuteError(f"the proxy sent a frame of the unknown kind {kind}")
 
     def _handle_statuses(self, statuses: list[ProxyStatus]) -> None:
-        """Store a status report, in which the proxy's own status comes first, and warn if its settings are laxer.
+        """Store a proxy's status report (its own status first), and warn if its settings are less strict than here.
 
-        Inherited settings are fixed for the life of a connection, so one warning is enough.
+        Only the first report can cause a warning, since a proxy's settings are fixed for the life of its connection.
         """
         is_first = not self._statuses
         self._statuses, self._reported_ms = statuses, self.last_contact_ms
@@ -289,9 +292,9 @@ class Downstream:
             self._feed.confirm_reports(partial(self._read_confirmed, reader.long()))
 
     def _handle_subscribe(self, reader: Reader) -> None:
-        """Handle a SUBSCRIBE frame: confirm a read, then start the stream at the proxy's position.
+        """Handle a SUBSCRIBE frame: catch up with the leader, then stream commands from the proxy's log position.
 
-        A proxy may be ahead of a follower. If it is still ahead after the read, it has a different history.
+        A proxy may be ahead of a lagging follower. If it is still ahead after the catch-up, its history is different.
         """
         cluster, index, checksum, history_bytes = reader.unpack(wire.SUBSCRIBE)
         self._got_subscribe = True
@@ -337,7 +340,7 @@ class Downstream:
         self._propose_held()
 
     def _propose_held(self) -> None:
-        """Propose the buffered commands until one is rejected. They are restamped: a proxy's clock is not trusted."""
+        """Propose the proxy's queued commands until one is rejected. Each gets this server's time, not the proxy's."""
         backend = self._feed.backend
         while self._held:
             kind, commands = self._held[0]

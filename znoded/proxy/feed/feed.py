@@ -235,6 +235,6 @@ def feed_metrics(feed: Feed) -> Iterator[Metric]:
 
 
 def sync_metrics(feed: Feed, from_log: int = 0, from_snapshot: int = 0) -> Iterator[Metric]:
-    """Yield the counts of syncs with and without a snapshot: the proxies', plus the given counts for members."""
+    """Yield how many servers caught up with and without a snapshot. The arguments count members; proxies are added."""
     yield counter("diff_count", from_log + feed.resumed_count, "syncs", "Servers synced without a snapshot", PARENT)
     yield counter("snap_count", from_snapshot + feed.snapshot_count, "syncs", "Servers synced by a snapshot", PARENT)

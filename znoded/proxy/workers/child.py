@@ -37,7 +37,10 @@ class ChildEvents(Protocol):
 
 
 class Child(ProcessProtocol):
-    """One worker process. Sockets sent to `mailbox` queue in `inbox` until the worker or the parent takes them."""
+    """Spawns one worker process, passes client sockets to it, and receives its heartbeats and log output.
+
+    Sockets sent to `mailbox` wait in `inbox` until the worker picks them up or the parent takes them back.
+    """
 
     transport: Any
 

@@ -28,7 +28,7 @@ HEARTBEAT_S = 0.5
 
 
 class Start(NamedTuple):
-    """The first message to a worker. `member_number` and the random id `mark` identify it as a session's owner."""
+    """The first message to a worker, with its settings. `member_number` and the random `mark` tag its sessions."""
 
     config: Config
     member_number: int
@@ -63,7 +63,7 @@ class Heartbeat(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """Asks a worker for the data that a four-letter word needs. `message` is the encoded survey request."""
+    """Asks a worker for the data that a four-letter word needs. `message` is the encoded query."""
 
     cell: int
     message: bytes

@@ -1,4 +1,4 @@
-"""Starts, monitors, restarts and stops a server's worker processes, and connects them to its feed."""
+"""Starts, monitors, restarts and stops a server's worker processes, and lets them follow its committed commands."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ class _Cell(NamedTuple):
 
 
 class Pool:
-    """Supervises the worker processes. Front ends use its `listeners` and `mark`, and are added before `start`."""
+    """Starts, monitors and restarts the worker processes. Call `add_cell` for each cluster served, then `start`."""
 
     def __init__(self, reactor: Reactor, config: Config) -> None:
         self._reactor = reactor
@@ -116,7 +116,7 @@ class Pool:
         self.cpu_s = 0.0
 
     def next_publisher(self) -> Callable[[int], None]:
-        """Return a function that shares the newest log index with the workers, for the next cell to be added."""
+        """Return a function that tells the workers the newest log index of the cluster that `add_cell` adds next."""
         cell = len(self._cells)
 
         def publish(index: int) -> None:
@@ -318,7 +318,7 @@ class Pool:
         ]
 
     def _refresh(self, cell: int, word: bytes, then: Callable[[], None]) -> None:
-        """Fetch the workers' data for a four-letter word, then call `then`. Lists are valid only during that call."""
+        """Fetch the workers' data for a four-letter word, then call `then`. The data is discarded after that call."""
 
         def answer(replies: list[Reply]) -> None:
             clients = self._servers[cell].clients

@@ -66,7 +66,7 @@ class ParentFeed:
         return succeed(transport.protocol)
 
     def catch_up(self, applied_index: Callable[[], int]) -> None:
-        """Block until the parent's newest command is applied here: at most `CATCH_UP_S`, and once per log index."""
+        """Block until the parent's newest command is applied here, for at most `CATCH_UP_S` per log index."""
         index = self._newest_index[0]
         if index == self._awaited_index:
             return

@@ -227,7 +227,7 @@ class Delivery:
                 self._flusher.flush_later(watcher)
 
     def _queue_bundle(self, bundle: Bundle) -> None:
-        """Queue a bundle's notification frames on each watcher's connection, checking its output limit only once."""
+        """Queue the same notification frames on each watcher's connection, checking each output limit only once."""
         *pieces, last = bundle.pieces
         size_bytes, packets = sum(map(len, pieces)), len(bundle.frames) - 1
         watchers = [watcher for watcher in bundle.watchers if not watcher.has_ended]

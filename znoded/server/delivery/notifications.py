@@ -26,7 +26,7 @@ _DIGITS_TO_FLAGS = bytes.maketrans(b"01", b"\0\1")
 
 
 class Bundle(NamedTuple):
-    """Notification frames that all go to the same watchers. `pieces` are the `frames` to send, possibly joined."""
+    """Notification frames that all go to the same watchers. `pieces` has the same bytes, maybe in fewer strings."""
 
     pieces: list[bytes]
     frames: list[bytes]

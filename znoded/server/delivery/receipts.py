@@ -54,7 +54,10 @@ class Mark(NamedTuple):
 
 
 def pings_in_read_timeout(timeout_ms: int) -> int:
-    """Return how many ping intervals exceed a client's read timeout. Java pings early, and at least every 10 s."""
+    """Return the fewest ping intervals that together last longer than a client's read timeout (2/3 of `timeout_ms`).
+
+    It assumes the Java client's interval: up to 1 s less than a third of the session timeout, and at most 10 s.
+    """
     third_ms = max(1, timeout_ms // 3)
     interval_ms = min(third_ms, max(1000, third_ms - 1000), 10_000)
     return timeout_ms * 2 // 3 // interval_ms + 1
@@ -162,8 +165,8 @@ class Receipts:
     def renew(self) -> None:
         """Record that clients with no watch event in flight are up to date at the current zxid, if a renewal is due.
 
-        Call this several times a second. It does not wait for pings, since a busy history can be shorter than the ping
-        interval. Only a znode change outdates a receipt, so an idle cluster writes nothing.
+        Call this several times a second. It does not wait for pings: under load, the change history may drop a client's
+        recorded zxid between two pings. Nothing is proposed unless a znode has changed, so an idle cluster stays idle.
         """
         tree, history, now_ms = self._tree, self._tree.history.log, self._state.monotonic_ms()
         step_ms = tree.options.history_retention_ms * RENEWAL_SHARE

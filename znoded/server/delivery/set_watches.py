@@ -30,7 +30,7 @@ BEFORE_ALL_ZXID = -1
 
 
 class ClientTreeView:
-    """The `TreeView` for finding missed events: the tree and its history, with one client's permissions."""
+    """Reads the tree and its change history with one client's permissions, to find the watch events that it missed."""
 
     def __init__(self, tree: Tree, identities: tuple[Identity, ...]) -> None:
         self._tree = tree

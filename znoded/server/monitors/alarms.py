@@ -15,7 +15,10 @@ RETRY_S = 1.0
 
 
 class Alarms:
-    """The divergence alarms. A new alarm is held locally until it is replicated, which needs feature level 4."""
+    """Raises, lists and clears the alarms that report a process whose tree differs from the cluster's.
+
+    A new alarm is kept in local memory until it is replicated, which needs feature level 4.
+    """
 
     def __init__(self, reactor: Reactor, backend: Backend, tree: Tree) -> None:
         self._reactor = reactor

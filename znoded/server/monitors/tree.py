@@ -32,7 +32,7 @@ log = Logger()
 
 @dataclass(slots=True)
 class _Namespace:
-    """The summed usage and limits of the quotas under one top-level znode. `limits` omits kinds that no quota sets."""
+    """The summed usage and limits of the quotas under one top-level znode. An unset limit has no key in `limits`."""
 
     usage: Counter[str] = field(default_factory=Counter)
     limits: Counter[str] = field(default_factory=Counter)

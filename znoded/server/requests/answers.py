@@ -84,7 +84,7 @@ class Answers:
         return reply
 
     def _read(self, op: int, connection: ClientConnection, record: bytes) -> SplitReply:
-        """Handle exists, getData or getChildren. Decodes inline, since every read queued after a write uses this."""
+        """Handle exists, getData or getChildren. Decodes by hand for speed: every read behind a write comes here."""
         path_end = INT.size + int.from_bytes(record[: INT.size])  # unsigned, so a null path (-1) fails the check
         if path_end >= len(record):
             raise JuteError("a read without a path or a watch flag")

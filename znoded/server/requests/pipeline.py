@@ -169,10 +169,11 @@ class Pipeline:
     ) -> None:
         """Parse and serve the input of each connection, then send all replies together.
 
-        `confirmed`: every command committed before the input arrived is applied here, so reads skip the read gate.
-        `held_s`: how long the input waited at the read gate and in the request queue.
-        `from_lane`: the scheduler queue that it left. Its first request waits again only if long, in its op's queue.
-        `was_held`: it waited for some other reason. Input that has waited anywhere does not keep its session alive.
+        `confirmed`: every command committed before the input arrived is applied here, so reads need not wait.
+        `held_s`: how long the input waited for the leader's confirmation and in the request queue.
+        `from_lane`: the scheduler queue that the input has just left. Its first request is not queued again, unless it
+        is expensive and has yet to wait in the queue for its op.
+        `was_held`: the input waited for another reason. Input that has waited anywhere does not keep its session alive.
         """
         clock, tree, load, gate, batch = self._scheduler.clock, self._tree, self._load, self.gate, self._batch
         ends_s = clock() + self._scheduler.left_s
@@ -312,8 +313,8 @@ class Pipeline:
     ) -> bool:
         """Hold a long-silent session's input until the leader confirms that the session is alive. Return True if held.
 
-        A lease covers a silence of only half the session timeout, so the session may be expiring. Input that is already
-        confirmed passes, unless it has itself waited for more than half the timeout.
+        After a silence of more than half its timeout, the session may already be expiring at the leader. Input that the
+        leader has confirmed passes, unless it has itself waited for more than half the timeout.
         """
         if self.gate is None:
             return False
@@ -325,7 +326,7 @@ class Pipeline:
         return False
 
     def _count_if_unread(self, connection: ClientConnection, size_bytes: int) -> None:
-        """If the socket is full, count reply bytes as unread output, exempt from the per-connection output limit."""
+        """If the client's socket is full, count reply bytes against the server-wide limit on unread output only."""
         if connection.is_blocked:
             connection.waiting_bytes += size_bytes
             self.unread.add(connection, size_bytes)
@@ -333,8 +334,9 @@ class Pipeline:
     def _waits_for_writes(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> bool:
         """Return whether to leave the request in `data[start:end]` unparsed until its session's writes are answered.
 
-        A read that is queued after a write escapes the time budget, so connections share `MAX_QUEUED_READS` in
-        proportion to their writes in flight. A list counts as uncached, since its cache entry may be gone by then.
+        A read that is parsed behind a write is answered when that write is applied, however busy the server is. So
+        connections share `MAX_QUEUED_READS` such reads, in proportion to their writes in flight. A large read counts at
+        its full cost even if its reply is cached, since the cache entry may be gone by then.
         """
         if op in WAITS_ALONE:
             return True
@@ -562,7 +564,7 @@ class Pipeline:
         self._reply_in_order(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
 
     def _decline_write(self, connection: ClientConnection, xid: int) -> None:
-        """Reject a write that the log cannot accept: with an error if the disk is full, by closing at shutdown."""
+        """Reject a write that the log cannot accept: send an error if the disk is full, or disconnect at shutdown."""
         if self._availability.serving:
             # There is no error code for a full disk. Every client knows this one, and none disconnects on it.
             self.refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
@@ -592,7 +594,7 @@ class Pipeline:
     # ---- authentication
 
     def _auth(self, connection: ClientConnection, xid: int, record: bytes) -> None:
-        """Handle an auth request. The identity applies at once, but the reply keeps request order, for Kazoo."""
+        """Handle an auth request. The identity applies at once, but the reply waits its turn, as Kazoo expects."""
         try:
             request = AuthRequest.decode(Reader(record))
             if request.scheme == auth.ENSEMBLE and not self._is_own_ensemble(connection, request):
@@ -630,7 +632,10 @@ class Pipeline:
             raise
 
     def _is_own_ensemble(self, connection: ClientConnection, request: AuthRequest) -> bool:
-        """Return whether the client named this ensemble. If not, disconnect: AuthFailed would stop its failover."""
+        """Return whether the ensemble name that the client sent is acceptable, and disconnect the client if not.
+
+        An AuthFailed reply would stop the client from trying its other servers.
+        """
         result = auth.check_ensemble(request, self._state.config.auth)
         self._stats.ensemble_checks[result] += 1
         if result == "fail":

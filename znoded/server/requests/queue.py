@@ -33,7 +33,7 @@ Serve = Callable[[Received, bool, float, Hashable], None]
 
 
 class HeldPings:
-    """Answers the pings in a connection's buffered input ahead of other requests, which their fixed xid allows."""
+    """Answers the pings in a connection's buffered input out of order. Clients match them by their reserved xid."""
 
     __slots__ = ("_connection", "_searched", "_walked", "mark")
 
@@ -47,7 +47,8 @@ class HeldPings:
     def answer(self, zxid: int, is_due: bool) -> bool:
         """Reply to the buffered pings, and return whether any reply was sent.
 
-        A paused connection's pings cannot be read from its socket. If `is_due`, it gets one ping reply anyway.
+        `is_due` means that the client needs a reply soon or it will time out. A paused connection, whose pings are
+        still unread in its socket, then gets one ping reply even if no ping is buffered.
         """
         connection = self._connection
         count = self._take() or int(is_due and not connection.is_reading and not connection.is_blocked)
@@ -107,7 +108,10 @@ class RequestQueue:
     def hold(
         self, serve: Serve, lane: Hashable, connection: ClientConnection, data: bytes, confirmed: bool, held_s: float
     ) -> None:
-        """Queue `data` and the connection's later input in the scheduler's `lane`. Confirmed reads stay confirmed."""
+        """Queue `data` and the connection's later input in the scheduler queue `lane`, to be passed to `serve` later.
+
+        `confirmed` means that the reads in `data` need no further confirmation. `held_s` is the time already waited.
+        """
         now_ms = self._state.monotonic_ms()
         connection.buffer(data, UNTIL_CONFIRMED)
         connection.is_queued = True

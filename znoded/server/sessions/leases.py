@@ -39,7 +39,7 @@ SLOT_MS = 50
 
 
 def silent_at_ms(live: LiveSession, standalone: bool = False) -> int:
-    """Return when to disconnect a silent client: 1/16 before its session timeout, for late timers and slow clocks."""
+    """Return when to disconnect a silent client: at 15/16 of its session timeout, in case timers or clocks lag."""
     return (live.silent_since_ms if standalone else live.contact_ms) + live.timeout_ms - live.timeout_ms // 16
 
 
@@ -114,7 +114,7 @@ class Leases:
         sessions: SessionTracker,
         connections: Iterable[ClientConnection],
     ) -> None:
-        """Create the tracker. Reports empty `sessions.unreported`. `connections` must allow closing while iterating."""
+        """Create the tracker. Each report clears `sessions.unreported`. `connections` may be closed while iterated."""
         self._reactor = reactor
         self._clock_ms = clock_ms
         self._backend = backend
@@ -158,7 +158,7 @@ class Leases:
             self._send_report(self._take_unreported())
 
     def report_last(self) -> None:
-        """Send the final report at shutdown, after which nothing is answered. Clients get a full timeout to move."""
+        """Send the leader the final session report at shutdown, so that clients have a full timeout to reconnect."""
         self.report()
         self._backend.send_to_leader(report_of((), self._id, END_OF_TIME_MS))
 
@@ -178,7 +178,8 @@ class Leases:
     def renew(self, is_regular: bool = False) -> None:
         """Renew the leases: send a session report, even an empty one, and request a read that confirms it.
 
-        A regular renewal is confirmed with the leader's next heartbeat, if all leases are long and none is overdue.
+        `is_regular` marks the periodic call. To save messages, its confirmation waits for the leader's next heartbeat,
+        if all leases are long enough and no earlier confirmation is outstanding.
         """
         self._send_report(self._take_unreported())
         uplink = self._uplink

@@ -24,7 +24,7 @@ MAX_OUTAGES = 4
 
 @dataclass
 class Reporter:
-    """When a process's last session report reached the leader, and when it was sent, by the sender's clock."""
+    """The times of a process's last session report: its arrival at the leader, and its sending (sender's clock)."""
 
     arrived_ms: int
     sent_ms: int = 0
@@ -108,8 +108,8 @@ class SessionTracker:
     def touch(self, live: LiveSession, now_ms: int) -> None:
         """Record contact with a session's client, which restarts its timeout.
 
-        A lease covers a silence of at most half the timeout. After a longer one, the contact counts only once the
-        leader has confirmed a request of the connection (see the pipeline), since this report may never arrive.
+        If a connected client was silent for over half its timeout, the leader may expire the session before it learns
+        of this contact. So outside the leader, such a contact counts only once the leader has confirmed a request.
         """
         self.unreported.add(live.session_id)
         is_late = now_ms - live.contact_ms > live.timeout_ms >> 1
@@ -203,8 +203,9 @@ class SessionTracker:
     def restart_clock(self, now_ms: int, stopped_ms: int | None = None) -> bool:
         """Give sessions a full timeout again after an outage, and return whether that saved an overdue session.
 
-        With `stopped_ms`, the outage's length, only sessions with a short enough timeout are restarted. A restart does
-        not count as contact, since another process may be timing the client's silence.
+        With `stopped_ms`, the outage's length, a session is skipped if the outage was short relative to its timeout, or
+        if it was silent through `MAX_OUTAGES` outages. The time of last contact is unchanged, since another process may
+        be timing the client's silence.
         """
         has_saved = False
         for live in self._sessions.values():
@@ -232,8 +233,9 @@ class SessionTracker:
     def _deadline_ms(self, live: LiveSession) -> int:
         """Return when a session may expire: one timeout after the last request that any server may have answered.
 
-        After a silence of half the timeout, a server reports before it answers. If its reports stopped sooner, it may
-        have answered until its lease lapsed or it was cut off. Reports are relayed at once, so hops add no time.
+        A server may answer a client without first telling the leader, for half a timeout after the last contact. If the
+        server's reports stopped within that time, the timeout starts when it must have disconnected the client: when
+        the lease lapsed or it gave up on the leader. Proxies relay reports at once, so they add no time.
         """
         since_ms, reporter, half_ms = live.silent_since_ms, live.reporter, live.timeout_ms // 2
         if reporter and reporter.sent_ms + live.reporter_offset_ms <= live.contact_ms + half_ms:

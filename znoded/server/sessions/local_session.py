@@ -254,7 +254,7 @@ class LocalSession:
         return write
 
     def _send(self) -> None:
-        """Send queued writes until the connection pauses. Each is parsed synchronously, under its own identities."""
+        """Send queued writes until the connection pauses. Each is parsed at once, with its HTTP client's identities."""
         while self._waiting and self._is_open and self._transport is not None and self._transport.accepts_input:
             write = self._take()
             self._sent.append(write)

@@ -19,7 +19,10 @@ def report_interval_ms(tick_ms: int) -> float:
 
 
 def report_of(session_ids: Collection[int], sender: int, sent_ms: int) -> bytes:
-    """Encode a report that these sessions are active. znoded 0.6 and older read `sender` as an unknown session id."""
+    """Encode a report to the leader that these sessions are active. `sender` is the reporting process's random id.
+
+    `sender` follows the session ids, so znoded 0.6 and older take it for the id of an unknown session.
+    """
     return struct.pack(f">{len(session_ids)}qq", *session_ids, sender) + sent_ms.to_bytes(7)
 
 

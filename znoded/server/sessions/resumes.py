@@ -53,8 +53,9 @@ class Resumes:
     def admit(self, connection: ClientConnection, live: LiveSession, timeout_ms: int, is_writable: bool) -> bool:
         """Register an authenticated request to resume a session, and return whether it may proceed.
 
-        It may not if the leader's last confirmation is too old to keep the client connected. The leader is notified at
-        once, or an expiry could overtake the resume. Retries are not reported, because they may all fail.
+        Outside a reconnect storm, it may not if the leader's last confirmation is too old to keep the client connected.
+        The first attempt is reported to the leader at once, so that the session does not expire while it is resumed.
+        Retries are not reported: a client whose attempts all fail must not keep its session alive.
         """
         has_lease = self._leases.covers(timeout_ms)
         if not has_lease and not self._storm_covers(live, self._state.monotonic_ms()):
@@ -81,7 +82,7 @@ class Resumes:
         self._waiting.pop(connection, None)
 
     def confirm(self, confirm: Callable[[Callback], None], then: Callback) -> None:
-        """Call `then` with the result of the read barrier `confirm`, which runs only once per reactor iteration."""
+        """Call `then` with the result of the read barrier `confirm`. Calls in one reactor iteration share a barrier."""
         self._unconfirmed.setdefault(confirm, []).append(then)
         self._send_soon()
 
