@@ -79,14 +79,14 @@ class Backups:
         return self._one_at_a_time.run(self._to_archive)
 
     async def next_piece(self, archive: ArchiveWriter) -> bytes:
-        """Read the archive's next piece in a thread. At the end, record the backup as complete and return b""."""
+        """Read the archive's next chunk of bytes in a thread. At the end, record the backup as done and return b""."""
         piece: bytes = await self._in_thread(archive.next).addErrback(self._failed)
         if not piece:
             self.done(f"sent as an archive of {archive.size_bytes} bytes")
         return piece
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the number of failed backups, and the times of the last success and the last failed request."""
+        """Yield the number of failed backups, and when a backup last succeeded and an on-demand backup last failed."""
         yield counter("backup_failures", self._failure_count, "backups", "Backups that failed at this member", PARENT)
         if self._last_done_s is not None:
             text = "When this member last finished a backup"
@@ -96,7 +96,7 @@ class Backups:
             yield gauge("failed_backup_timestamp_seconds", self._request_failed_s, "seconds since 1970", text, PARENT)
 
     def note_existing(self, time_s: float) -> None:
-        """Advance the last-backup time to that of a backup found in the store, which any member may have made."""
+        """Advance the last-backup metric to `time_s`, the time of a stored backup that any member may have made."""
         self._last_done_s = max(time_s, self._last_done_s or 0)
 
     def done(self, how: str) -> None:

@@ -1,7 +1,8 @@
 """Scheduled backups. The leader takes one when the newest backup in the store is older than the interval.
 
-The store is the only record, so a restart or a failover neither skips a backup nor takes two. Retention counts only
-this cluster's backups: a cluster that was started empty by mistake must not rotate out its predecessor's backups.
+Only the stored backups show when the last one was taken, so a restart or a failover neither skips a backup nor takes
+two. Retention counts only this cluster's backups: a cluster that was started empty by mistake must not rotate out its
+predecessor's backups.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ class Schedule:
         self._checks.start(CHECK_S, now=False)
 
     async def stop(self) -> None:
-        """Stop the schedule and abort a running backup. Waits for the checkpoint's release, but never for the store."""
+        """Stop the schedule and abort a running backup. Waits for its local cleanup, but not for a hung upload."""
         self._checks.stop()
         if self._store_call is not None and not self._store_call.called:
             self._store_call.errback(BackupError(_STOPPING))
@@ -127,7 +128,7 @@ class Schedule:
         self._store.drop_unfinished(cell)
 
     def _in_thread(self, call: Callable[..., Any], *arguments: object) -> Deferred[Any]:
-        """Run a store call in a daemon thread. A store may hang forever, and an exit waits for the reactor's pool."""
+        """Call the backup store in a daemon thread. A call that hung in the reactor's pool would block the exit."""
         if not self._checks.running:
             raise BackupError(_STOPPING)
         result: Deferred[Any] = Deferred()

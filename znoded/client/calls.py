@@ -28,7 +28,7 @@ class Call(Protocol):
         """End the call, and cancel the request at the member if the response is incomplete. Call it exactly once."""
 
     async def is_withdrawn(self) -> bool:
-        """Return whether the member confirms that this closed lock request left no contender in the lock's queue.
+        """After `close`, return whether the member confirms that this lock request left no entry in the lock's queue.
 
         If possible, this waits until the member has finished with the request.
         """

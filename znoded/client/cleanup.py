@@ -58,7 +58,7 @@ class Cleanup:
 
 
 def _is_transient(outcome: Fields | Exception) -> bool:
-    """Return whether a failure may be temporary: outage, overload, full disk, tenant move or missing permission."""
+    """Return whether a failure is worth a retry: no response, or HTTP 5xx, 429 or 403 (permissions can change)."""
     if isinstance(outcome, ApiError):
         return outcome.status >= 500 or outcome.status in (403, 429)
     return isinstance(outcome, Unavailable)

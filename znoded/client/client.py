@@ -52,7 +52,8 @@ class Client:
     """A client for one cluster's HTTP API, with automatic failover between members.
 
     `members` are the API addresses: "HOST:PORT,...", or a list of such strings or of (host, port). `patience_s` is how
-    long a request is retried. It counts from the first failure, so another member is tried even after a long wait.
+    long a request is retried. That time starts at the first failure, so a request that fails after a long wait for a
+    lock is still retried.
 
     Any number of tasks may share the client: their calls use up to three connections to a member. If a member does not
     multiplex, each lock wait and stream needs its own connection, and at most `max_plain_waits` lock waits get one.
@@ -213,9 +214,10 @@ class Client:
     ) -> Session:
         """Open a session, and keep it alive in the background until it is closed or lost.
 
-        It is lost one timeout after its last confirmed keep-alive, or after `grace_s` in jeopardy (without contact).
-        With `survive_outage` only `grace_s` counts, by default 45 s, and its lock holders must pause in jeopardy.
-        A proxy for several clusters opens it in the cluster of `tenant`. Raises ValueError if `grace_s` is negative.
+        The session is in jeopardy while the client has no contact with the cluster. It is lost after `grace_s` in
+        jeopardy, or `timeout_ms` after its last confirmed keep-alive. With `survive_outage`, only `grace_s` applies
+        (default 45 s), and lock holders must pause their work during jeopardy.
+        `tenant` tells a proxy for several clusters which cluster to use. Raises ValueError if `grace_s` is negative.
         """
         if grace_s is not None and not grace_s >= 0:
             raise ValueError(f"grace_s is {grace_s:g}; it must be 0 or more")
@@ -252,7 +254,7 @@ class Client:
         shared: bool = False,
         on_standing: OnStanding | None = None,
     ) -> Held:
-        """Acquire a lock, waiting up to `timeout_s` (at most 600). A cancelled call leaves the lock's queue.
+        """Acquire a lock, waiting up to `timeout_s` (at most 600). If cancelled, stop queueing for the lock.
 
         `shared` takes a read lock. `on_standing(held, standing)` is called on each change to JEOPARDY, SAFE or LOST.
         Raises ApiError with lock_timeout if the lock was not free in time, or with session_expired if the session may
@@ -449,7 +451,8 @@ class _Retries:
     def least_failed(self, members: list[Member]) -> Member:
         """Choose the member for the next attempt: the first of `members` with the fewest failures for this request.
 
-        The client's current member is a poor choice: other tasks skip members that fail fast, and stop at a hung one.
+        The client's current member is not simply reused, because it tends to be a hung one: other requests move the
+        client past members that fail fast, but stay on a hung member until they time out.
         """
         return min(members, key=self._failures.__getitem__)
 

@@ -26,9 +26,9 @@ RESERVED_LOCK_SLOTS = 32
 
 
 class Lane(NamedTuple):
-    """A category of calls with its own concurrency limit, so that they never wait for another category's slots.
+    """A category of calls, such as keep-alives, with its own concurrency limit so that other calls cannot delay it.
 
-    Only lanes with the same `channel` share a connection. `multiplexed` limits the calls in flight if the member
+    Only categories with the same `channel` share a connection. `multiplexed` limits the calls in flight if the member
     multiplexes, and `plain` if each call needs a connection.
     """
 
@@ -73,7 +73,7 @@ class Connections:
     async def open(
         self, member: Member, lane: Lane, timeout_s: float, queue_s: float | None = None
     ) -> tuple[Call, float] | None:
-        """Wait for a slot under the concurrency limit of `lane`, and open a call. Return (call, seconds queued).
+        """Open a call once the concurrency limit of its category, `lane`, allows it. Return (call, seconds queued).
 
         Returns None if `queue_s` runs out, or if the client switched members meanwhile. Raises OSError, ProtocolError
         or TimeoutError if it cannot connect within `timeout_s`.
@@ -104,7 +104,8 @@ class Connections:
     async def open_stream(self, timeout_s: float) -> Call:
         """Open a call for a streaming request. Raises the same errors as `open`.
 
-        It takes a spare lock-wait slot if there is one, but never queues, since no slot may ever become free.
+        A stream counts against the limit on waiting lock requests if that limit has room to spare. Otherwise it opens
+        uncounted instead of queueing, since there might never be room.
         """
         route = await self._route(self._current(), WAIT, timeout_s)
         leave = self._gate(route, WAIT).take_spare(RESERVED_LOCK_SLOTS)

@@ -1,4 +1,4 @@
-"""Tracks the keys of the locks that a session holds. Keep-alives check, round-robin, that they still exist."""
+"""Tracks the keys of a session's held locks. Each keep-alive asks whether some of these keys still exist."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class HeldKeys:
         return list(islice(self._reports, KEYS_PER_KEEP_ALIVE))
 
     def mark_unconfirmed(self) -> None:
-        """Mark every key as unconfirmed, and notify its lock."""
+        """Mark every key as not known to exist until a keep-alive confirms it, and run each key's callback."""
         self.unconfirmed = set(self._reports)
         for report in list(self._reports.values()):
             report()

@@ -23,7 +23,7 @@ BATCH_KEYS = 1000
 
 
 class Batch:
-    """A batch of keep-alives. After `done`, `alive` has the live sessions' secrets, and `missing` the deleted keys."""
+    """Keep-alives sent as one request. The response fills `alive` (session secrets) and `missing` (deleted keys)."""
 
     def __init__(self, done: Signal, until_s: float) -> None:
         self.done = done
@@ -53,8 +53,8 @@ class KeepAlives:
     ) -> set[str]:
         """Keep a session alive, and return the lock keys that no longer exist. Raises ApiError, Unavailable.
 
-        If a batch does not confirm the session, a request for this session alone decides. That fallback also covers
-        servers of version 0.4, and a session in another cluster behind a proxy.
+        With many sessions, keep-alives are sent in batches. If the batch does not confirm this session, its keep-alive
+        is resent alone. A 0.4 server needs that, as does a session that a proxy routes to another cluster.
         """
         io = self._client.io
         until_s = io.now_s() + within_s
@@ -80,7 +80,7 @@ class KeepAlives:
         return set(response.get("missing", ()))
 
     async def _call(self, path: str, fields: Fields, keys: list[str], within_s: float) -> Fields:
-        """Send a keep-alive request. If the server rejects `keys`, as before 0.6, resend it without them."""
+        """Send a keep-alive with the lock `keys` to check. If rejected, as before 0.6, resend it without them."""
         self._origin.check("this keep-alive")
         if keys:
             try:

@@ -33,9 +33,10 @@ class LockDelays:
         self.keys: set[str] = set()
 
     async def find_ms(self, key: str) -> int:
-        """Return the lock-delay of the lock held through `key`, and remember the key if a delay applies.
+        """Return the lock-delay of the lock whose holder is `key`. If there is a delay, add `key` to `self.keys`.
 
-        It retries until the cluster responds. An unreadable setting counts as the maximum, and a deleted key gives 0.
+        It retries until the cluster responds. Returns the maximum delay if the lock's delay setting cannot be read, and
+        0 if `key` has been deleted.
         """
         delay_ms = MAX_DELAY_MS
         with suppress(ApiError):

@@ -64,7 +64,7 @@ class Held:
         return standing is Standing.SAFE
 
     def check(self) -> None:
-        """Raise LockLost if another client may hold the lock. Passing is no guarantee: only the token protects."""
+        """Raise LockLost if another client may hold the lock. It can be lost right after, so writes need the token."""
         if self.session.origin.is_inherited:
             raise LockLost(f"{self.lock} belongs to the process from which this one was forked")
         if self.session.is_lost or self._client.io.now_s() >= self.session.lost_at_s:
@@ -87,14 +87,15 @@ class Held:
     def guard(self, txn: Txn) -> Txn:
         """Make `txn` conditional on this lock still being held when the server applies it.
 
-        After a release, the comparison fails. After the session ends, the commit raises session_expired, even if a
-        lock-delay keeps the contender for longer. Raises ValueError if `txn` belongs to another session.
+        If the lock was released, the transaction's condition is false. If the session has ended, the commit raises
+        ApiError with session_expired, even during a lock-delay. Raises ValueError if `txn` belongs to another session.
         """
         return txn.in_session(self.session).when_create_revision(self.key, "=", self.token)
 
     async def release(self) -> bool:
-        """Release the lock, and return whether it was still held. False also if an interrupted attempt released it.
+        """Release the lock, and return whether it was still held.
 
+        The result is also False if the request was retried and its first try had already released the lock.
         If this raises or is cancelled, the release continues in the background.
         In a forked child it does nothing, and returns False.
         """
@@ -133,9 +134,10 @@ async def acquire(
     tries_first: bool,
     on_standing: OnStanding | None,
 ) -> Held:
-    """Wait until the lock is held and safe. Retries reuse one contender id, and so keep their queue position.
+    """Queue for a lock, and return it once it is held and its session is not in jeopardy (out of contact).
 
-    With `tries_first`, begin with a non-blocking attempt. On failure, leave the queue in the background.
+    Retries reuse one contender id, and so keep their queue position. With `tries_first`, begin with a non-blocking
+    attempt. On failure, leave the queue in the background.
     """
     fields = {**fields, "contender": secrets.token_hex(16)}
     deadline_s = client.io.now_s() + timeout_s
@@ -181,8 +183,8 @@ async def _request_lock(
 ) -> Fields:
     """Send `lock/acquire`, and return the response.
 
-    Resend the request if an earlier, interrupted attempt arrives late and supersedes it. The two cannot alternate
-    forever, since the interrupted attempt is never resent.
+    The server answers `superseded` if an earlier, interrupted copy of this request arrives late and takes its place.
+    The request is then resent. That cannot repeat forever, since the interrupted copy is never resent.
     """
     while True:
         try:
@@ -199,7 +201,8 @@ async def _request_lock(
 async def _withdraw(client: Client, session: Session, fields: Fields, sent: list[Call]) -> Fields:
     """Remove an abandoned contender from the lock's queue, unless the members confirm that it is already gone.
 
-    First wait for the `sent` requests to end: one that ran after the withdrawal would take the lock for nobody.
+    First wait for the acquire requests in `sent` to end. If one of them ran after the removal, it would take the lock
+    with no caller left to release it.
     """
     if all([await call.is_withdrawn() for call in sent]) or session.origin.is_inherited:
         return {}

@@ -45,10 +45,10 @@ class Link:
         return not self._users and not self._calls
 
     def is_usable(self) -> bool:
-        """Return whether a new call can use this connection. Drop it if it is idle, and too old or closed.
+        """Return whether a new call can use this connection. If idle, it is first dropped if too old or closed.
 
-        A request on a connection that the member has closed never arrives, but the client cannot tell that from the
-        error, and so could not retry a transaction.
+        This is checked before sending because, once a send has failed, the client cannot tell whether the request
+        arrived, and so cannot safely retry a transaction.
         """
         is_old = self.io.now_s() - self._used_s >= MAX_IDLE_S
         if self.is_idle and (is_old or (self._stream is not None and self._stream.is_closed())):

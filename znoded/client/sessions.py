@@ -31,8 +31,9 @@ log = logging.getLogger("znoded.client")
 class Session:
     """A session that is kept alive in the background until `close`, or the end of its `async with` block.
 
-    `secret` authorizes requests in the session; `id` is public. `lost_at_s` is the earliest time at which it may end,
-    on the `io` clock. It counts from the send time of the last answered request, since the member received that later.
+    `secret` authorizes requests in the session; `id` is public. `lost_at_s` is the earliest time at which the session
+    may end, on the client's clock. It is computed from when the last answered request was sent, which is safe because
+    the member restarted the session timeout later, on receiving that request.
     """
 
     def __init__(
@@ -86,7 +87,7 @@ class Session:
         return self._closing is not None
 
     def leave(self, key: str) -> None:
-        """Record that the application released the lock with this key. A lost session is closed after its last lock."""
+        """Forget the key of a released lock. If the session is lost and this was its last lock, close the session."""
         self.held_keys.remove(key)
         if self._stop_delaying and not any(self.held_keys):
             self._close()
@@ -136,7 +137,7 @@ class Session:
     async def _close_after_delays(self) -> None:
         """Close a lost session. If its locks have lock-delays, first wait for the session timeout and those delays.
 
-        The close is still needed then, because a request in the session may have kept it from expiring.
+        The session has usually expired by then. It is closed anyway, since another request may have kept it alive.
         """
         with suppress(ForkError):
             delays_ms = [await self.lock_delays.find_ms(key) for key in list(self.held_keys)]

@@ -49,7 +49,7 @@ class Txn:
     # ---- comparisons; `relation` is one of = != < >
 
     def when_value(self, key: str, relation: str, value: bytes) -> Self:
-        """Add a condition that compares the key's value with `value`, bytewise. A missing key equals no value."""
+        """Add a condition that compares the key's value with `value`, bytewise. For a missing key only "!=" holds."""
         self._compares.append({"target": "value", "key": key, "is": relation, "value": encoded(value)})
         return self
 

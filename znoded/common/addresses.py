@@ -54,7 +54,7 @@ def is_wildcard(address: str) -> bool:
 
 
 def dial_address(address: str, peer: str) -> str:
-    """Return a member's `address` for clients to connect to: a wildcard host is replaced by the host of `peer`."""
+    """Return a member's `address` for clients, with a wildcard host replaced by the host of its `peer` address."""
     return with_port(peer, Address.parse(address).port) if is_wildcard(address) else address
 
 
@@ -94,7 +94,7 @@ def is_port(text: str) -> bool:
 
 
 def is_ip_address(host: str) -> bool:
-    """Return whether `host` is a literal IP address. A DNS name might not resolve to any local interface."""
+    """Return whether `host` is a literal IP address, with or without brackets, rather than a DNS name."""
     try:
         ipaddress.ip_address(host.strip("[]"))
     except ValueError:

@@ -1,4 +1,4 @@
-"""A queue that shares its output equally between flows, by cost (weighted fair queueing)."""
+"""A weighted fair queue: items are grouped by key, and each group gets an equal share of the total cost dequeued."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ class _Head(NamedTuple):
 class FairQueue(Generic[Item]):
     """A weighted fair queue: items are grouped by key into FIFO flows, which each get an equal share of the cost.
 
-    A light flow therefore overtakes heavy flows. `cost_of` is called once per item, just before the item is dequeued,
-    since its cost may depend on earlier items.
+    So a flow with few or cheap items does not wait behind the backlog of another flow. `cost_of` is called once per
+    item, just before the item is dequeued, since its cost may depend on earlier items.
     """
 
     def __init__(self, cost_of: Callable[[Item], int]) -> None:

@@ -47,7 +47,7 @@ _RECIPES = tuple(
 
 
 def parse_delay_ms(text: bytes) -> int:
-    """Parse a lock-delay from a znode's data; 0 if it is not a number. Replicated state depends on the result."""
+    """Parse a lock-delay from a znode's data; 0 if not a number. All versions must agree, or replicas diverge."""
     if not text.isdigit():
         return 0
     digits = text.lstrip(b"0")  # `int` rejects thousands of digits
@@ -66,7 +66,7 @@ def distance(sequence: int, origin: int) -> int:
 
 
 def is_shared(path: bytes) -> bool:
-    """Return whether `path` is a read-lock znode of Kazoo, znoded or Curator. Replicated lock-delays depend on it."""
+    """Return whether `path` names a read lock of Kazoo, znoded or Curator. All replicas must decide this alike."""
     name = path.rpartition(b"/")[2]
     return b"__rlock__" in name or b"__READ__" in name
 
@@ -145,7 +145,7 @@ class LockQueue:
         return self.around(self._all[0].position if self._all else 0)
 
     def around(self, origin: int, only_writers: bool = False) -> Iterator[Contender]:
-        """Iterate over the contenders in queue order, resolving wraparound relative to the sequence number `origin`."""
+        """Iterate over the contenders in queue order. Sequence numbers wrap, so each is compared with `origin`."""
         contenders = self._writers if only_writers else self._all
         start = bisect_left(contenders, ((origin + _SEQUENCES // 2) % _SEQUENCES,))
         return map(contenders.__getitem__, range(start - len(contenders), start))

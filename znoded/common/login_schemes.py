@@ -154,7 +154,7 @@ _UNKNOWN = Scheme(b"")
 
 
 def scheme_of(name: bytes | None) -> Scheme:
-    """Look up a scheme by name. An unknown name, as an ACL from ZooKeeper can have, gives an all-defaults Scheme."""
+    """Look up a scheme by name. An unknown name, as in an imported ACL, gives a Scheme with default fields."""
     return SCHEMES.get(name or b"", _UNKNOWN)
 
 

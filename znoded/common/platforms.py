@@ -26,7 +26,8 @@ class UnsupportedPlatform(RuntimeError):
 def needs_posix(what: str) -> UnsupportedPlatform:
     """Return the error that the feature `what` needs Linux or macOS.
 
-    Use this instead of `require_posix` where mypy must see the caller's own `sys.platform` check.
+    Raise this instead of calling `require_posix` when the caller tests `sys.platform` itself, which mypy needs in order
+    to skip POSIX-only code on Windows.
     """
     return UnsupportedPlatform(f"{what} needs Linux or macOS; on Windows, use WSL")
 

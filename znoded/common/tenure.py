@@ -56,7 +56,7 @@ class Tenure:
 
     @property
     def certain_until_s(self) -> float:
-        """The time until which the lock is surely held. `contact_lost` may shorten it by starting the grace period."""
+        """The time until which the lock is surely held: the end of the session timeout or, if sooner, of `grace_s`."""
         return min(self._confirmed_s + self._session_timeout_s, self._grace_ends_s)
 
     @property
@@ -92,7 +92,7 @@ class Tenure:
             self._contact_lost_s = None
 
     def confirm_session(self, sent_s: float, now_s: float) -> None:
-        """Record that the session was confirmed, but not the lock's znodes.
+        """Record that a request sent at `sent_s` proved the session alive, but not that the lock's znodes still exist.
 
         A lease in jeopardy stays in jeopardy, but its grace period restarts.
         """

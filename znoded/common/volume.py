@@ -1,4 +1,4 @@
-"""Lists a member's directories while ignoring entries such as `lost+found`, since each may be a volume's root."""
+"""Lists a member's directories. Any of them may be a mount point, so entries such as `lost+found` are ignored."""
 
 from __future__ import annotations
 

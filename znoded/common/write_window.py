@@ -1,7 +1,8 @@
-"""Bounds the writes in flight by the time that they take to apply.
+"""Limits the writes in flight to as many as the cluster can apply in a short, fixed time.
 
-Reads, session reports and resumes wait behind the writes that are in the log. A fixed limit that keeps a fast cluster
-busy would outlast every lease on one with little CPU time, so the limit follows the measured throughput.
+Reads, reports of live sessions and reconnecting clients all wait behind the writes that are already in the log. A fixed
+limit high enough for a fast cluster would make that wait longer than any lease on a cluster that is short of CPU. So
+the limit follows the measured throughput.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ class WriteWindow:
     def update(self, total_applied: int) -> int:
         """Update the window from the running total of applied writes, and return its new size.
 
-        Writes applied since the previous call decay as if they were applied right after that call.
+        The size follows a count of recent writes that decays over time. Newly applied writes are counted as if they
+        were applied right after the previous call, so they have already decayed by the time since then.
         """
         now_s = self._clock_s()
         self._recently_applied += total_applied - self._total_applied

@@ -92,7 +92,7 @@ async def statements_on(connection: Any, resolve: Resolve) -> AsyncIterator[Stat
 
 
 def _on_cursor(cursor: Any, resolve: Resolve) -> Statements:
-    """Wrap a DB-API cursor. Fetch all rows, as an unbuffered cursor requires, even if a wrapper has only `fetchone`."""
+    """Wrap a DB-API cursor as `Statements`. Queries fetch every row, because an unbuffered cursor requires that."""
 
     def rows(_: object) -> Any:
         return cursor.fetchall() if hasattr(cursor, "fetchall") else list(iter(cursor.fetchone, None))

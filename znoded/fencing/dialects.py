@@ -1,8 +1,9 @@
 """The fencing guard's SQL for SQLite from 3.24, PostgreSQL from 9.5, MariaDB and MySQL.
 
 The dialect and the transaction state are queried from the database, since drivers and frameworks may report them
-wrongly or not at all. Statements have no parameters, because placeholders depend on the driver and its configuration. A
-token is an integer, and `literal` encodes a name so that no connection setting changes how it is read.
+wrongly or not at all. Statements have no parameters, because placeholders depend on the driver and its configuration.
+Values are written into the SQL instead, which is safe: a token is an integer, and `literal` encodes an object's name so
+that no connection setting changes how it is read.
 
 A name that is not a `str` is stored as the driver would store it as a parameter, to match rows from release 0.4.
 """
@@ -55,7 +56,7 @@ class Dialect(Protocol):
     async def advance(self, name: str, token: int) -> int | None:
         """Lock the object's row for the transaction, store `token` if it is higher, and return the stored token.
 
-        Raises OutsideTransaction, and stores nothing, if the lock would not outlast the statement.
+        Raises OutsideTransaction, and stores nothing, if no open transaction would keep the row locked.
         Raises StaleSnapshot, or the database's own error, if the transaction misses a write that it must see.
         """
 
@@ -130,7 +131,8 @@ class _PostgreSQL:
     async def literal(self, object_name: object) -> str:
         """Return the name as an SQL literal, or as a hex expression if it has special characters.
 
-        A literal takes the column's type. The expression needs an explicit collation, or no index would be used.
+        A literal is preferred because it adapts to the column's type. The hex expression names its collation, since
+        PostgreSQL would otherwise not use the index.
         """
         if isinstance(object_name, _Binary):
             object_name = f"\\x{object_name.hex()}"
@@ -165,9 +167,10 @@ class _PostgreSQL:
 
 
 class _Layout(NamedTuple):
-    """The format of the counter rows (see `_Counter`) that the token table's column types can store.
+    """Describes which counter rows, the extra rows that detect stale snapshots, fit the token table's column types.
 
-    `key_width` is the length of a counter's key, or `_NUMERIC_KEY`, or `_NO_KEY`. For `sign`, see `_Counter`.
+    `key_width` is the length of such a row's key, or `_NUMERIC_KEY` for a numeric column, or `_NO_KEY` if no key fits.
+    `sign` is the sign of a counter's initial value, or 0 if the `token` column is too narrow for that value.
     """
 
     key_width: int
@@ -177,7 +180,8 @@ class _Layout(NamedTuple):
 class _Counter(NamedTuple):
     """An extra row per object that changes with every token check, so that a stale snapshot can be detected.
 
-    `sign` is the sign of the values from `start`, or 0 if the column is too narrow for them.
+    For each new token the counter restarts from a 60-bit hash. `sign` (1 or -1) is the sign given to that hash, or 0 if
+    the column is too narrow for it.
     """
 
     key: str
@@ -198,8 +202,9 @@ class _MariaDB:
     state includes a counter in a second row. If the table cannot hold a counter row, each check rewrites the object's
     own row, and asks MariaDB whether the snapshot has the latest version.
 
-    A transaction must also see earlier writes with its own token, unless it read before its first check. If it has no
-    snapshot yet, a check avoids taking one, so that the transaction sees those writes without a retry.
+    A transaction must also see what earlier transactions wrote with the same token. Without `strict`, this is waived if
+    it read data before its first token check. If it has no snapshot yet, the check avoids taking one, so that the
+    transaction sees those writes without a retry.
     """
 
     def __init__(self, sql: Statements, table: str, strict: bool, follows_read: bool, note: Note) -> None:
@@ -272,7 +277,7 @@ class _MariaDB:
         return counts
 
     async def _examine_transaction(self, counts: Counts) -> _Layout | None:
-        """Determine whether the transaction may already have a snapshot, and which writes it must see.
+        """Record whether the transaction may already have a snapshot, and must see earlier writes with its own token.
 
         Returns the table's layout if there is certainly no snapshot yet, else None.
         """
@@ -335,15 +340,18 @@ class _MariaDB:
         await self._rewrite(name, token)
 
     async def _refuse_snapshot(self, *keys: str) -> NoReturn:
-        """Raise StaleSnapshot, or with innodb_snapshot_isolation the server's own error, which retry loops expect."""
+        """Fail for a stale snapshot: raise StaleSnapshot, or the server's own error under innodb_snapshot_isolation.
+
+        Locking the rows at `keys` provokes the server's error, which applications' retry loops already handle.
+        """
         for key in keys:
             await self._sql.value(f"{_select(self._table, key)} FOR UPDATE")
         raise StaleSnapshot(_OLD_SNAPSHOT)
 
     async def _look_up_layout(self) -> _Layout | None:
-        """Read the table's layout from the catalog; None unless it is an InnoDB table with both columns.
+        """Read from the catalog which counter rows fit the token table; None unless it is InnoDB and has both columns.
 
-        Types and foreign keys are looked up, since a failed trial insert would leave gap locks.
+        Finding that out by a trial insert would leave gap locks behind if the insert failed.
         """
         rows = await self._sql.rows(
             "SELECT column_type, COALESCE(character_maximum_length, numeric_precision - COALESCE(numeric_scale, 0), 0),"
@@ -463,7 +471,8 @@ def _utf8(object_name: object) -> bytes:
 def _upsert(table: str, name: str, token: int) -> str:
     """Return SQL that stores `token` unless a higher token is stored.
 
-    It rewrites an equal token too, so that PostgreSQL fails the checks of transactions with older snapshots.
+    It also rewrites an equal token. The new row version makes PostgreSQL raise a serialization error in any other
+    transaction that checks this object from an older snapshot.
     """
     return (
         f"INSERT INTO {table} AS known (object, token) VALUES ({name}, {token})"
@@ -481,7 +490,7 @@ def _empty_write(table: str, name: str) -> str:
 
 
 async def _use_savepoint(sql: Statements, table: str, name: str) -> None:
-    """Check that a transaction is open: set a savepoint, write and release it, which fails in autocommit mode."""
+    """Raise the database's error unless a transaction is open. In autocommit mode, using a savepoint fails."""
     await sql.run("SAVEPOINT fencing_savepoint")
     await sql.run(_empty_write(table, name))
     await sql.run("RELEASE SAVEPOINT fencing_savepoint")

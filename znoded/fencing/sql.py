@@ -29,7 +29,8 @@ class FencingGuard:
     A `connection` is a connection or cursor of the DB-API or of Django, or a Connection or Session of SQLAlchemy. Its
     exceptions propagate. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
 
-    With `strict`, a transaction that read before its first check must also see all earlier writes with the same token.
+    `strict` also rejects a transaction that read data before its first `check`, if its snapshot lacks an earlier write
+    with the same token.
     """
 
     def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens", *, strict: bool = False) -> None:

@@ -44,13 +44,13 @@ class Counts(NamedTuple):
         return cls(total(_BOUNDARIES), total(_READS), total("Com_savepoint"), total("Handler_savepoint"), nested)
 
     def shows_unused_transaction(self, before_savepoint: Counts) -> bool:
-        """Return whether the savepoint since `before_savepoint` was set in a transaction that had used no table yet."""
+        """Return whether the transaction has used no table yet, judging by the counts before and after a SAVEPOINT."""
         is_counted = self.savepoints > before_savepoint.savepoints
         return is_counted and self.engine_savepoints == before_savepoint.engine_savepoints
 
 
 class Note(NamedTuple):
-    """The state that a token check saves in a user variable for the next check. The defaults match no transaction."""
+    """What a token check saves in a MySQL user variable for the next check. The defaults mean "no earlier check"."""
 
     table: str = ""
     boundaries: int = -1

@@ -54,7 +54,10 @@ class Installation:
         run("install", "-d", "-m", "755", paths.etc, paths.record)
 
     def restore(self, backup: str, identity: Path | None) -> None:
-        """Restore a backup. The unit stays disabled until that has succeeded, so no reboot starts the member empty."""
+        """Restore a backup, decrypting it with the key file `identity` if given.
+
+        The systemd unit stays disabled until the restore has succeeded, so that a reboot cannot start an empty member.
+        """
         paths, endpoint = self._paths, self._machine.bundle.configuration.s3_endpoint
         options = [f"--identity={identity}"] * bool(identity) + [f"--s3-endpoint={endpoint}"] * bool(endpoint)
         if paths.unit.exists():
@@ -172,7 +175,8 @@ class Installation:
     def _prepare_data(self) -> None:
         """Set up the files that control whether the member may bootstrap a new cluster.
 
-        The marker that allows one bootstrap, if planned, is written before DEPLOYED_RECORD, which forbids any other.
+        If the plan allows one bootstrap, write the marker file for that first. Then write DEPLOYED_RECORD, after which
+        the member does not bootstrap without such a marker.
         """
         if self._changes.mark:
             made = [each for each in (self._data, *self._data.parents) if not each.exists()]

@@ -13,7 +13,7 @@ FORCE = "To install it all the same, give --force, or to the playbook -e force=t
 
 
 class Mode(StrEnum):
-    """How much of the bundle is installed: see `install.sh --help`."""
+    """What to install: only keys (KEYS), also the configuration and unit (UPDATE), or those despite edits (REPLACE)."""
 
     KEYS = auto()
     UPDATE = auto()
@@ -103,14 +103,14 @@ def check_identity(machine: Machine) -> None:
 
 
 def is_older(bundle: Files, installed: Files) -> bool:
-    """Return whether the bundle is stale: its history lacks the installed version. False for unrelated histories."""
+    """Return whether the files to install are outdated, judging by their version histories; False if unrelated."""
     if not installed.history or installed.history[-1] in bundle.history:
         return False
     return not bundle.history or bundle.history[0] in installed.history
 
 
 def reverts_settings(machine: Machine) -> bool:
-    """Return whether the bundle to install would revert exactly one update, which changed nothing but settings."""
+    """Return whether the files to install would undo just the last update, and that update changed only settings."""
     bundle, installed = machine.bundle, machine.installed
     if installed is None or not is_older(bundle, installed) or set(installed.history[-2:]).isdisjoint(bundle.history):
         return False
@@ -195,7 +195,7 @@ def _trust_objection(machine: Machine, installed: Files, mode: Mode) -> str:
 
 
 def _has_current_members(machine: Machine, installed: Files) -> bool:
-    """Return whether the bundle's member list equals the installed or the live list, or is a later version of it.
+    """Return whether the member list to install is current: the installed list, the running cluster's, or newer.
 
     A changed list changes the membership at the next restart, so a stale one must not be installed.
     """

@@ -1,7 +1,7 @@
 """Keeps two installers, or two roll-outs, from changing a machine at the same time.
 
 A roll-out takes a lease, called a claim, on each machine, and every step checks and renews it. A killed roll-out stops
-renewing, so the next roll-out takes its claims over. If it was only slow, its next step then fails.
+renewing, so the next roll-out takes its claims over. If the first roll-out was only slow, its next step fails.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _RELEASED = "released"
 
 
 class Claims:
-    """Manages the lease that reserves this machine for one roll-out. `run` is its id, or empty for a manual install."""
+    """Manages the lease that reserves this machine for one roll-out. `run` is the roll-out's id; "" if run by hand."""
 
     def __init__(self, paths: Paths, run: str) -> None:
         self._stage, self._run = paths.stage, run
@@ -34,7 +34,7 @@ class Claims:
         self._locked_directory = paths.unit.parent  # exists before the first installation and after a removal
 
     def wait(self) -> Claim:
-        """Wait up to WAIT_S for any other roll-out or installer to finish, and return the machine's current claim."""
+        """Wait up to WAIT_S for other roll-outs and installers to end. Return the machine's latest roll-out lease."""
         deadline_s = time.monotonic() + WAIT_S
         while (self._holder() not in ("", self._run) or self._is_installing()) and time.monotonic() < deadline_s:
             time.sleep(0.5)
@@ -45,7 +45,8 @@ class Claims:
     def take(self, seen: str) -> None:
         """Reserve the machine for this roll-out, and delete the temporary files of killed roll-outs.
 
-        `seen` is the run id in the claim that the caller last saw. Raises InstallError if another run has replaced it.
+        `seen` is the id of the roll-out that had last reserved the machine when the caller looked. Raises InstallError
+        if another roll-out has reserved it since.
         """
         with self._exclusive():
             if self._last_run() not in (seen, self._run):
@@ -64,7 +65,7 @@ class Claims:
 
     @contextmanager
     def step(self) -> Iterator[None]:
-        """Hold the installer lock for the block, then renew the claim. Raises InstallError if the claim was lost."""
+        """Lock out other installers for the block, then renew the roll-out's lease. Raises InstallError if lost."""
         with self._exclusive():
             if self._run and self._holder() != self._run:
                 raise InstallError("Another roll-out has taken this machine over. Run this again when it has ended.")

@@ -1,4 +1,4 @@
-"""The data types in which a machine reports its state and the bundle to install. Secrets appear only as checksums."""
+"""Data types that describe what a machine has installed and what is to be installed. Secrets appear as checksums."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ class Member:
 
 
 def members_text(members: Iterable[Member]) -> str:
-    """Serialize a member list to one line, in the format of a bundle's history and the installer's record."""
+    """Serialize a member list to one line, `NUMBER=PEER/ROLE/CLIENT,...`, for storing and comparing."""
     return ",".join(f"{each.number}={each.peer}/{each.role}/{each.client}" for each in members)
 
 
 @dataclass(frozen=True)
 class Deployment:
-    """The file `deployed`, which ties the operator's directory to one cluster. Releases before 0.8 left it empty."""
+    """The file `deployed`, which names the cluster that the operator's files were rolled out to. Empty before 0.8."""
 
     cluster_id: str = ""
     peers: tuple[str, ...] = ()
 
     @classmethod
     def parse(cls, text: str) -> Deployment:
-        """Parse the file `deployed`. Invalid content gives the defaults, which say only that the cluster has run."""
+        """Parse the file `deployed`, which names the cluster rolled out to. If invalid, the id and peers are empty."""
         try:
             fields = json.loads(text)
             return cls(str(fields["cluster_id"]), tuple(map(str, fields["peers"])))
@@ -48,7 +48,8 @@ class Deployment:
     def check(self, name: str, cluster_id: str, peers: Iterable[str]) -> None:
         """Raise InstallError if the server `name` belongs to a different cluster than the recorded one.
 
-        A different id passes if a peer address matches, since a restore or a recovery gives the same members a new id.
+        A different `cluster_id` is accepted if one of `peers` is a recorded peer address, since a restore or a
+        quorum-loss recovery gives the same members a new cluster id.
         """
         if self.peers and cluster_id not in ("", self.cluster_id) and set(self.peers).isdisjoint(peers):
             raise InstallError(

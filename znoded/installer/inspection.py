@@ -43,7 +43,7 @@ CONNECT_TIMEOUT_S = 5.0
 
 
 def inspect(name: str, paths: Paths, program: Program, backup: str) -> Machine:
-    """Collect the facts needed to install the server `name` here. `backup` is the backup to restore, if any."""
+    """Report the files, data and service state of the server `name` here. `backup` is the backup to restore, if any."""
     content = as_installed(read(paths.bundle / CONFIG_FILE), paths)
     bundle = _files(name, paths.bundle, content, paths.bundle / UNIT_FILE)
     installed = _files(name, paths.etc, read(paths.etc / CONFIG_FILE), paths.unit)
@@ -73,7 +73,7 @@ def inspect(name: str, paths: Paths, program: Program, backup: str) -> Machine:
 
 
 def read_deployment(directory: Path) -> Deployment | None:
-    """Read the file `deployed` of a bundle or of the cluster's directory."""
+    """Read the file `deployed`, which names the cluster that `directory` was rolled out to; None if it is missing."""
     path = directory / DEPLOYED
     return Deployment.parse(read(path).decode("utf-8-sig", "replace")) if path.exists() else None
 
@@ -87,7 +87,8 @@ def plain_files(paths: Paths) -> list[str]:
 def last_configuration(paths: Paths) -> bytes:
     """Return the configuration as the installer last wrote it.
 
-    Release 0.6 kept no record, so this falls back to the bundle's `znoded.toml.adopted`.
+    Release 0.6 kept no copy. The fallback is `znoded.toml.adopted`, the old configuration that `znoded init --update`
+    keeps beside the files to install.
     """
     return read(paths.record / CONFIG_FILE) or as_installed(read(paths.bundle / f"{CONFIG_FILE}.adopted"), paths)
 
@@ -138,7 +139,7 @@ def _data(data_dir: str, paths: Paths) -> Data:
 
 
 def _is_installed(name: str, paths: Paths) -> bool:
-    """Return whether a bundle's file is installed with the same content. The installed ca.crl may have extra lists."""
+    """Return whether the file `name` is already installed unchanged. ca.crl may also hold further revocation lists."""
     new, old = read(paths.bundle / name), read(paths.etc / name)
     has_lists = name == LIST_FILE and set(pem.lists_as_pem(new).split()) <= set(old.split())
     return (paths.etc / name).exists() and (new == old or has_lists)
@@ -165,7 +166,7 @@ def _reachable_peers(peers: list[str]) -> tuple[str, ...]:
 
 
 def _live_members(name: str, installed: Configuration, paths: Paths) -> str:
-    """Query the installed server for its member list; "" on failure. Release 0.6 needs the explicit options."""
+    """Ask the running server for its member list; "" on failure. Passes the address and TLS files, as 0.6 requires."""
     login = [f"--tls-ca={paths.etc}/ca.crt", f"--tls-cert={paths.etc}/{name}.crt", f"--tls-key={paths.etc}/{name}.key"]
     with suppress(ValueError, LookupError, TypeError):
         address = with_port(installed.peer, installed.client_ports[0])

@@ -1,4 +1,4 @@
-"""Compares certificates and revocation lists. No library is used, since the installed ones may be broken."""
+"""Compares certificates and revocation lists with the standard library alone: installed packages may be broken."""
 
 from __future__ import annotations
 
@@ -48,9 +48,9 @@ def lists_as_pem(content: bytes) -> bytes:
 
 
 def further_lists(installed: bytes, bundled: bytes) -> bytes:
-    """Return the installed revocation lists that must be kept, because the bundle's do not replace them.
+    """Return the `installed` revocation lists that must be kept alongside the new ones in `bundled`.
 
-    Such a list revokes a key that the bundle's do not, or was written by another program.
+    A list is kept if it revokes a key that `bundled` does not, or if another program wrote it.
     """
     if not (_REVOKED_KEY.search(installed) or _REVOKED_KEY.search(bundled)):
         return b""

@@ -81,7 +81,10 @@ def _unpack(source: Path, target: Path) -> Path:
 
 
 def install_program(paths: Paths, wheels: Path, source_checksum: str) -> None:
-    """Replace the program of a stopped server. Its checksum is written last, so an interrupted run is repeated."""
+    """Install znoded from `wheels` while the server is stopped.
+
+    `source_checksum` is recorded last, so that the next run installs again if this one is interrupted.
+    """
     pip, record = paths.venv / "bin/pip", paths.venv / _RECORD
     is_broken = not succeeds(paths.program, "check-config", "--help")
     record.unlink(missing_ok=True)

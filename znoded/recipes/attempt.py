@@ -82,7 +82,7 @@ class Attempt:
             self._wake.set()
 
     def run(self) -> Lease | None:
-        """Acquire the lock, or return None if it is taken and `waits` is false. Raises like `FencedLock.acquire`."""
+        """Acquire the lock; None if it is taken and this attempt must not wait. Raises like `FencedLock.acquire`."""
         lease: Lease | None = None
         try:
             self._recipe_connection.wait(lambda: self._wait(0.0))
@@ -207,7 +207,7 @@ class Attempt:
     # ---- waiting
 
     def _await_end_of(self, name: str, session: int | None) -> None:
-        """Wait for a change of the znode `name`, or for a new session. A mere reconnect only renews the watch."""
+        """Wait until the queued znode `name` changes or is deleted, or `session` ends. The wait survives reconnects."""
         watcher, node = per_client(self._client, Watching), f"{self._spec.path}/{name}"
         changed, latest = Reply(), Reply()
 

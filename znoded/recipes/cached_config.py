@@ -154,9 +154,10 @@ class CachedConfig(Generic[T]):
             threading.Thread(target=self._follow_in_child, daemon=True).start()
 
     def _follow_after_delay(self) -> None:
-        """Resume following the subtree in a forked child after AFTER_FORK_S, unless a use of the value already did.
+        """In a forked child, resume refreshing the value after AFTER_FORK_S, unless reading it has already done that.
 
-        This stays on one thread: if gevent patches the process meanwhile, Kazoo's greenlets need this thread alive.
+        The refresh runs on this thread, not a new one. If gevent monkey-patches the process in the meantime, Kazoo's
+        greenlets belong to this thread and would stop if it exited.
         """
         time.sleep(AFTER_FORK_S)
         if self._is_first_use_in_child():
@@ -357,7 +358,7 @@ class _Follower(Generic[T]):
         return request.get()
 
     def _on_event(self, event: Any) -> None:
-        """Trigger a refresh if a watch event is in the subtree. Gets all recipes' events, on a Kazoo thread."""
+        """Trigger a refresh if the watch event is for this subtree. Kazoo calls this for other recipes' watches too."""
         if event.path is not None and f"{event.path}/".startswith(f"{self._path.rstrip('/')}/"):
             self._changed.set()
 

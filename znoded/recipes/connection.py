@@ -65,7 +65,8 @@ def send_request(client: KazooLike, op: int, body: bytes, decode: Callable[[byte
 def cap_backoff(client: KazooLike) -> None:
     """Cap Kazoo's default reconnect backoff, which grows beyond the session timeout during a long outage.
 
-    This wraps `_connect_attempt`, whose argument is the only way to reach the Kazoo thread's copy of the retry policy.
+    Kazoo's connection thread uses its own copy of the retry policy. That copy is reachable only as an argument of
+    `_connect_attempt`, so this wraps that method.
     """
     connect = client._connection._connect_attempt
 
@@ -102,9 +103,10 @@ def _clone(client: KazooLike) -> KazooLike:
 
 
 class Connection:
-    """Provides a recipe's KazooClient: borrowed from the application, or opened from a host string and then owned.
+    """Provides a recipe's KazooClient: the application's, or one that it opens from a host string and later closes.
 
-    A KazooClient that was started before a fork raises ForkError, unless `replace_inherited` allows an owned copy.
+    A KazooClient that was started before a fork raises ForkError. With `replace_inherited`, a new client with the same
+    servers and logins is opened instead.
     """
 
     def __init__(self, client: KazooLike | str, replace_inherited: bool = False) -> None:
@@ -134,7 +136,7 @@ class Connection:
                 raise ConnectionError(f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s")
 
     def close(self, waits: bool = True) -> None:
-        """Close an owned client once its lock contenders are deleted. Blocks only if `waits` and while connected."""
+        """Close the client, if opened here, once its lock znodes are deleted. Blocks only if `waits` and connected."""
         if not self.is_own or self.origin.is_inherited:
             return
         timeout_s = CLOSE_TIMEOUT_S if waits and self.client.connected else 0.0

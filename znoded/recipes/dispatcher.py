@@ -1,7 +1,8 @@
 """Sends the requests of all locks on one Kazoo client, a few at a time and by priority.
 
-Kazoo writes a byte to a wake-up socket for each request, and a few hundred fill that socket. Then a sending thread
-blocks, and a second greenlet fails. Kazoo's queue is also FIFO, so a backlog would delay the confirmations of leases.
+Kazoo writes a byte to a wake-up socket for each request, and a few hundred unsent requests fill that socket. A thread
+that sends another request then blocks, and under gevent a second blocked sender gets an error. Kazoo's queue is also
+FIFO, so a backlog would delay the requests that renew leases.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ class Reply:
             self._call_back()
 
     def result(self) -> Any:
-        """Return the result of the last request in the batch, or raise the batch's first error."""
+        """Return the result or raise the error. For requests sent together, that is the last result or first error."""
         if self.error is not None:
             raise self.error
         return self.values[-1]
@@ -154,7 +155,7 @@ class Dispatcher:
                 del self._after_loss[callback]
 
     def _connection_changed(self, state: Any) -> None:
-        """Wake the dispatcher, and start a new epoch if the connection was lost. Runs on Kazoo's connection thread."""
+        """Wake the dispatcher, and count a lost connection in `epoch`. Runs on Kazoo's connection thread."""
         if state != KazooState.CONNECTED:
             self.epoch += 1
         self._wake.set()

@@ -67,11 +67,11 @@ class FailoverHandler:
 
 
 class Failover:
-    """Drops a connection on which no reply at all arrives, provided that another server answers promptly.
+    """Drops the connection to a server that has stopped replying, provided that another server answers promptly.
 
-    A busy connection is therefore kept, as is a connection in a network that is slow everywhere. Each drop doubles the
-    silence timeout until a lease confirmation succeeds. That timeout is also at least twice the longest silence seen
-    while waiting for the last confirmation.
+    A busy server that still sends some replies is kept, as is any server when the whole network is slow. The time
+    allowed without a reply doubles after each drop, until a lease renewal succeeds. It is also at least twice the
+    longest gap between replies during the last renewal.
     """
 
     def __init__(self, client: KazooLike) -> None:
@@ -87,7 +87,7 @@ class Failover:
         self._alternatives: list[Address] = []
 
     def on_confirmed(self) -> None:
-        """Reset the backoff after a successful lease confirmation, and record the longest silence before it."""
+        """Reset the backoff after a successful lease renewal, and record the longest gap between replies during it."""
         self._usual_silence_s, self._longest_silence_s = self._longest_silence_s, 0.0
         self._drops.clear()
         self._handler.forget()

@@ -24,7 +24,7 @@ from znoded.recipes.session import ENDED, UNANSWERED
 
 
 class Confirmation(NamedTuple):
-    """An answered `sync`, which proves the session alive: its send time, connection epoch and session timeout."""
+    """An answered `sync`, which proves the session alive at `sent_s`. `epoch` says which connection carried it."""
 
     sent_s: float
     epoch: int
@@ -32,7 +32,10 @@ class Confirmation(NamedTuple):
 
 
 class Holding:
-    """The thread-safe state of one held lock. Calls `on_change` when an event (not a timeout) may have changed it."""
+    """Tracks whether one held lock is safe, in jeopardy or lost. It is thread-safe.
+
+    It calls `on_change` after an event that may change that state, such as a deleted znode, but not when time runs out.
+    """
 
     def __init__(
         self,
@@ -89,7 +92,7 @@ class Holding:
     def read(self) -> None:
         """Check that all of the lock's znodes still exist, and watch them. The lock is lost if any is missing.
 
-        Each znode is needed, since each excludes the contenders of a different lock recipe.
+        A lock has several znodes because Kazoo's and Curator's locks each wait only for znodes named in their own way.
         """
         with self._guard:
             if self._is_reading or self._standing(self._clock.now_s()) is Standing.LOST:

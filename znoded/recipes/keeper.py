@@ -1,4 +1,4 @@
-"""Renews all leases of one Kazoo client with one thread and one shared, periodic `sync`: the confirmation."""
+"""Renews all leases of one Kazoo client on one thread, by a periodic `sync` that confirms the session is alive."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ log = logging.getLogger("znoded.recipes")
 class Keeper:
     """Confirms a client's leases periodically, and reports changes of their state.
 
-    Its thread runs while there are leases. That thread never blocks: others send the requests and run user callbacks.
+    Its thread runs while there are leases. That thread never blocks, because other threads send the requests and run
+    the application's callbacks.
     """
 
     def __init__(self, client: KazooLike, clock: Clock) -> None:
@@ -56,7 +57,7 @@ class Keeper:
         client.add_listener(self._wake_up)
 
     def add(self, holding: Holding, report: Callable[[Standing], object], confirm_in_s: float) -> None:
-        """Keep confirming a lock until it is lost. `report` gets each possibly changed state, and must not block."""
+        """Renew a lock's lease until it is lost. `report` gets the lock's state at each check, and must not block."""
         is_safe = holding.status()[0] is Standing.SAFE
         with self._guard:
             self._holdings[holding] = report

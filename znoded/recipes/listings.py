@@ -17,7 +17,7 @@ CACHED_QUEUES, LONG_QUEUE = 8, 100
 
 @lru_cache(CACHED_QUEUES)
 def _cache_slot(_path: str) -> list[Queue]:
-    """Return a one-item list that caches a path's last queue. It needs no mutex: a stale queue only costs parsing."""
+    """Return a one-item list that caches the lock queue last parsed for a path. A race only costs extra parsing."""
     return [Queue(())]
 
 

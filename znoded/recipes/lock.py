@@ -31,8 +31,9 @@ class FencedLock:
     `on_standing(lease, standing)` is called when the lease is in jeopardy (unconfirmed), safe again, or lost. `grace_s`
     is how long jeopardy may last. The session timeout also limits that time, unless `survive_outage` is set, in which
     case the holder must pause its work during jeopardy.
-    `curator_read_write` also excludes Curator's InterProcessReadWriteLock, at the cost of a third znode. An acquire
-    that had to wait waits `handover_s` longer, so that a holder whose znodes were deleted by hand can stop.
+    `curator_read_write` also excludes Curator's InterProcessReadWriteLock, at the cost of a third znode.
+    If the lock was not free at once, acquiring it takes `handover_s` longer. That gives the previous holder time to
+    stop if its znodes were deleted by hand.
 
     `with lock as lease` acquires without a timeout, and releases at the end of the block.
     Many threads may share one object. Each acquire queues separately, so the lock is not reentrant.

@@ -1,7 +1,7 @@
-"""Applies the lock-delay, the time for which a lost lock stays blocked, when the holder's session is still alive.
+"""Keeps a lost lock blocked for its lock-delay, a configured waiting time, if the holder's session is still alive.
 
-That can happen after an outage. The server applies the delay only when a session expires, so the client imitates the
-server: it renames the znodes, which then block the queue without holding the lock.
+A lease can be lost during an outage that its session survives. The server applies the delay only when a session
+expires, so here the client does the same: it renames the znodes, which then block the queue without holding the lock.
 """
 
 from __future__ import annotations

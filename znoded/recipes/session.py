@@ -90,7 +90,8 @@ class SessionTimeout:
 def granted_timeout_ms(client: KazooLike) -> int | None:
     """Ask the connected server which session timeout it grants this client. Blocks; returns None without an answer.
 
-    Tries the four-letter word `conf`, which is cheap. A trial session costs two writes, but is never disallowed.
+    First tries the four-letter word `conf`, which is cheap but may be disabled. Then opens and closes a trial session,
+    which costs two writes.
     """
     for query in (_from_conf, _from_trial_session):
         with suppress(Exception), closing(_connect(client)) as connection:  # any error counts as no answer

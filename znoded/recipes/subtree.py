@@ -25,7 +25,7 @@ class _Znode(NamedTuple):
 
 
 class Subtree:
-    """A cached copy of a subtree. It sets `watch` on each znode, and calls `result` to await Kazoo's async results."""
+    """Reads and caches a subtree, setting `watch` on each znode. `result` is a function that awaits a Kazoo request."""
 
     def __init__(
         self, client: KazooLike, root: str, watch: Callable[[Any], None], result: Callable[[Any], Any]

@@ -27,7 +27,10 @@ class Wakeups:
 
     @contextmanager
     def registered(self, event: Event) -> Iterator[None]:
-        """Register a waiter's event for the block. Call `woke` after each wait, before checking for changes."""
+        """Make a waiter's `event` eligible for `wake` during the `with` block. The waiter calls `woke` after each wait.
+
+        It must do so before it checks for changes, because `woke` clears the event.
+        """
         self._present.add(event)
         try:
             yield

@@ -88,7 +88,7 @@ class Cluster(LocalCluster[Member]):
             member.wait_until(lambda: member.probe("/readyz") is not None)
 
     def _reachable(self) -> list[Member]:
-        """Return the running, unpaused members on the side of any partition that has a quorum, or [] if none has."""
+        """Return the running, unpaused members that can reach a quorum despite any partition; [] if there is none."""
         awake = super()._reachable()
         for is_isolated in (False, True):
             side = [member for member in awake if (member in self._isolated) is is_isolated]

@@ -102,7 +102,8 @@ class KazooTestHarness(unittest.TestCase):
     def expire_session(self, event_factory: Callable[[], Any] = threading.Event) -> None:
         """Expire the session of `self.client`, and wait until it has a new session and its old ephemerals are gone.
 
-        The client is expired before the server, so that listeners see LOST without SUSPENDED, as with Kazoo's harness.
+        The expiry is first simulated in the client, and then done on the server. So listeners see LOST without
+        SUSPENDED, as with Kazoo's harness.
         """
         session_id = session_id_of(self.client)
         self._interrupt(_SESSION_EXPIRED, KazooState.LOST, event_factory)

@@ -25,7 +25,8 @@ class Cut(Enum):
 class Network:
     """A set of TCP relays, one per member, that can cut or delay the traffic between pairs of members.
 
-    The first bytes of a connection identify the connecting member. A proxy sends no id, so it has its own relays.
+    The first bytes of a connection identify the connecting member. A znoded proxy does not identify itself, so it needs
+    separate relays, each told its id by `serve(source=...)`.
     """
 
     def __init__(self) -> None:
@@ -35,7 +36,7 @@ class Network:
         self.delays_s: dict[tuple[int, int], float] = {}
 
     async def serve(self, member: int, port: int, target_port: int, source: int | None = None) -> None:
-        """Relay connections from `port` to `member` at `target_port`. If given, `source` is the id of every caller."""
+        """Relay connections from `port` to `member` at `target_port`. If set, `source` is the connecting peer."""
         loop = asyncio.get_running_loop()
         server = await loop.create_server(lambda: _Link(self, source, member, target_port).near, HOST, port)
         self._servers.append(server)

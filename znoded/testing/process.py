@@ -32,9 +32,10 @@ PROBE_TIMEOUT_S = 1.0
 
 
 class Process:
-    """A server subprocess in `directory`. `toml` configures all but its data directory and client and admin listeners.
+    """Runs a znoded server as a subprocess, with its files in `directory`. A `with` block starts and stops it.
 
-    A `with` block starts and stops the server. A forked process can use its addresses, but cannot control it.
+    `toml` is the server's configuration, except for the data directory and the client and admin listeners, which this
+    class sets. A forked process can use the server's addresses, but cannot control it.
     """
 
     def __init__(self, directory: Path, toml: str = "", port: int | None = None, admin_port: int | None = None) -> None:

@@ -59,9 +59,10 @@ def temporary_directory() -> Path:
 
 
 def _running_helper() -> _Helper:
-    """Return this process's cleanup helper, starting it if needed.
+    """Return the helper process that kills this process's test servers at exit, starting it if needed.
 
-    No lock is used, since a fork or late monkey-patching could leave it held. After a race, the spare helper is closed.
+    No lock is used, since a fork or late monkey-patching could leave it held. If two threads each start a helper, the
+    second helper is closed.
     """
     pid = os.getpid()
     if pid not in _helpers:
