@@ -40,8 +40,8 @@ SECRET_BYTES = 32
 def flow_of(command: bytes) -> Flow | None:
     """Return a command's throttling queue: one per client connection, and one for the servers' own commands.
 
-    Session expiries and container sweeps return None, and never wait. Their number is bounded by the sessions and
-    znodes, although a sweep is repeated until it is applied.
+    Session expiries and deletions of empty containers return None, and are never throttled. There are only as many as
+    there are sessions and znodes, although a deletion is proposed again until it is applied.
     """
     _, _, _, sequence, op, _ = HEAD.unpack_from(command)
     if op == _SET_MEMBERSHIP:

@@ -2,8 +2,9 @@
 
 A StatefulSet replaces its pods from the highest number down, and waits for each to be ready. If the old pods cannot
 run, a new pod has no quorum and would block the update that repairs them. So it reports ready while there is nothing to
-lose: every other member is down or, like itself, has had no leader since it started. Only such members report their
-revision. Some lower-numbered member must be down or on another revision, so all are never ready without a quorum.
+lose: every other member is down or has had no leader since it started. Only members that have had no leader report
+their revision (their pod template's version). A lower-numbered member must also be down or on another revision, so the
+last pod to be updated is never ready without a quorum.
 """
 
 from __future__ import annotations
@@ -60,8 +61,8 @@ def survey(config: Config, reactor: Reactor, port: int, is_tls: bool) -> Deferre
 def blocks_repair(number: int, revision: str, replies: Mapping[int, RemoteReadiness]) -> bool:
     """Return whether an unready member `number` would block a rolling update that may repair a total outage.
 
-    That is so if no member serves and a lower-numbered one still awaits the update. This member's own reply must be
-    present: with a wrong domain or port, all others would seem to be down.
+    That is so if no member serves and a lower-numbered one is not yet on `revision`, the new pod version. `replies`
+    must include this member's own reply. If it does not, the domain or port is wrong and the others only seem down.
     """
     is_found = replies.get(number) == RemoteReadiness(State.NOT_READY, revision)
     is_outage = all(each.revision or each.state is State.DOWN for each in replies.values())
@@ -71,7 +72,8 @@ def blocks_repair(number: int, revision: str, replies: Mapping[int, RemoteReadin
 class RolloutReadiness:
     """Serves `/readyz`, and reports ready during a total outage so that a rolling update can continue.
 
-    A member that has had a leader never does so: its revision works, and must not be replaced during an outage.
+    A member that has had a leader since it started never reports ready in an outage. Its version evidently works, so
+    the update is not repairing anything and must not replace more pods.
     """
 
     def __init__(

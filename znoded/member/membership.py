@@ -121,7 +121,7 @@ def show_membership_command(tree: Tree, time_ms: int) -> bytes:
 def membership_command(tree: Tree, membership: Membership, term: int) -> bytes | None:
     """Return a command that sets `membership`, or None until the tree has applied the start of `term`.
 
-    An earlier command would be undone by the term's `show_membership_command`.
+    Each new leader begins by republishing the membership, which would undo a command built before that is applied.
     """
     return new_membership(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
@@ -165,7 +165,8 @@ def _wanted_membership(tree: Tree, wanted: CheckedReconfig, highest_id: int, may
 def _check_numbers_last(tree: Tree, membership: Membership, may_log: Callable[[], bool]) -> None:
     """Raise BadServers, and log it, if `membership` has no voter, or an unsupported member number or host name.
 
-    Call this after the permission check. ZooKeeper has no maximum server id, so clients expect permission errors first.
+    Call this after the permission check. ZooKeeper accepts any server id, so an unauthorized client expects a
+    permission error even if its member number is too high.
     """
     try:
         check_members(membership, tree.level)

@@ -46,7 +46,7 @@ def log_metrics(replica: Replica) -> Iterator[Metric]:
 
 
 def disk_metrics(replica: Replica) -> Iterator[Metric]:
-    """Yield the free and total space of the checkpoint's or log's disk, whichever is fuller, unless one hangs."""
+    """Yield the free and total space of the fuller of the checkpoint's and the log's disks; nothing if one hangs."""
     if replica.disk_fault:
         return
     directory = replica.directory

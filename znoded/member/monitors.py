@@ -25,9 +25,10 @@ SEARCH_S = 3.0
 
 
 class VolumeWatch:
-    """Restarts the member if another volume is mounted on its directory, to protect another member's files there.
+    """Restarts the member if a volume is mounted over its data directory, so that it cannot damage the files there.
 
-    A member that waits to rejoin also notices when its missing log reappears. Checks run in a thread: volumes can hang.
+    A member that waits to rejoin is also restarted if its old files change, as when a missing log reappears. The checks
+    run in a thread, because a volume can hang.
     """
 
     def __init__(self, replica: Replica, reactor: Reactor) -> None:
@@ -56,9 +57,10 @@ class VolumeWatch:
 class StartMarker:
     """Keeps the marker file `DATA/.catching-up` while a starting member catches up with a reachable cluster.
 
-    Catch-up ends when the member has its role and a read is confirmed. The file serves a health check that is a
-    scheduler's only probe, as in a container image. That check must delay a rolling update until the member votes, but
-    must pass without a quorum and never fail later, or the scheduler would restart the member.
+    Catch-up ends when the member has its configured role and a linearizable read succeeds. The file is for schedulers
+    that use one health check for both readiness and liveness, such as a container image's. That check must fail during
+    catch-up, to delay a rolling update. It must pass without a quorum and at any later time, or the scheduler would
+    restart the member.
     """
 
     def __init__(

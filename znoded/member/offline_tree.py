@@ -79,7 +79,8 @@ class OfflineTree:
     def history(self) -> bytes:
         """An id shared by all states of one cluster between two restores.
 
-        It is a hash of the cluster's secret and its last zxid jump. A tree imported from ZooKeeper has neither.
+        It is a hash of the secret behind the session passwords, and of the zxid to which the last restore skipped
+        ahead. A tree imported from ZooKeeper has neither.
         """
         jumped_to = max((gap.first_new for gap in self.tree.jumps.gaps), default=0)
         return hashlib.blake2b(b"%d %s" % (jumped_to, self.tree.cell_secret), digest_size=HISTORY_BYTES).digest()

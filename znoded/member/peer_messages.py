@@ -16,14 +16,14 @@ MAX_WAITING_REPORTS = 10_000
 
 
 def other_members(replica: Replica) -> list[Neighbour]:
-    """Return the other members, including learners, as survey targets. Empty until this member has joined."""
+    """Return the other members, including learners, as targets for status queries. Empty until this one has joined."""
     if replica.standalone or not replica.has_joined:
         return []
     return [member_neighbour(replica, raft_id) for raft_id in replica.bus.recipients(FrameKind.SURVEY)]
 
 
 def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
-    """Return the survey target for the member `raft_id`, which need not be in the membership yet."""
+    """Return the member `raft_id` as a target for status queries. It need not be in the membership yet."""
     member, level = replica.membership.members.get(raft_id), replica.level_of(raft_id)
     number = member.number if member else None
     fault = NOT_CONNECTED if not level else TOO_OLD if level < FRAME_LEVELS[FrameKind.SURVEY] else ""
@@ -58,7 +58,7 @@ class SessionReportReceiver:
             self._store_addresses(self._waiting.popleft()[1])
 
     def _store_addresses(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
-        """Record each (session id, attach, client address), and return the entries whose session is unknown."""
+        """Record each (session id, connection number, client address), and return those of unknown sessions."""
         unknown = []
         for session_id, attach, address in entries:
             if (live := self._sessions.get(session_id)) is None:

@@ -105,5 +105,5 @@ def peer_port_is_open(config: Config) -> bool:
 def make_replica(
     config: Config, reactor: Reactor, environment: Environment | None = None, is_installed: bool = False
 ) -> Replica:
-    """Build the Raft replica for `config`, without starting it."""
+    """Build the Raft replica for `config`, without starting it. `is_installed`: the installer set this member up."""
     return Replica(reactor, replica_options(config, is_installed), partial(make_peers, config, reactor), environment)

@@ -34,14 +34,14 @@ _MOVE_FORM = (
 
 
 class Rebalance:
-    """The two stateless routes that `znoded rebalance` calls on any member: count connections, and move some."""
+    """The two stateless routes of `znoded rebalance`: count connections, and close some to shift their clients."""
 
     def __init__(self, reads: Reads, survey: ClusterSurvey) -> None:
         self._reads = reads
         self._survey = survey
 
     async def count(self, call: Call) -> Answer:
-        """Return each member's connection count, including its workers', and a sample of its movable sessions."""
+        """Return each member's connection count, with its workers', and some sessions that may be disconnected."""
         query = {"min_timeout_ms": call.number("min_timeout_ms") or 0}
         await self._require_quorum()
         by_member: dict[int, list[SurveyReply]] = {}
@@ -72,8 +72,8 @@ class Rebalance:
     async def _await_reconnects(self, away: dict[int, tuple[int, int]], began_s: float, deadline_s: float) -> Answer:
         """Wait until `deadline_s` for sessions to reconnect, and return which are back and which are missing.
 
-        `away` maps session ids to (attach, timeout in ms). A session that ends within half its timeout was closed by
-        its client, and is not missing.
+        `away` maps session ids to (number of the closed connection, timeout in ms). A session that ends within half its
+        timeout cannot have expired: its client closed it, so it is not missing.
         """
         back: dict[str, int | None] = {}
         missing: list[str] = []

@@ -78,7 +78,7 @@ class ReplicaStatus(TreeObserver):
         }
 
     def proxies(self) -> list[dict[str, object]]:
-        """List the whole cluster's proxies. Omit those of unreachable members, since they may have moved."""
+        """List the whole cluster's proxies. Omit those of unreachable members: they may use another member by now."""
         if self._replica.standalone or not self._availability.serving:
             return listed_proxies(self._feed.proxies(), None)
         numbers = {each.raft_id: each.number for each in self._replica.members() if each.connected}

@@ -13,7 +13,7 @@ from znoded.tree.tree import Tree
 
 
 class TreeMachine:
-    """Adapts the tree to Raft's `StateMachine`. The front end applies commands and snapshots, to notify clients."""
+    """Adapts the tree to Raft's `StateMachine`. The server supplies `apply_batch` and `load`, to notify its clients."""
 
     loose_tables = LOOSE_TABLES
     check_loose = staticmethod(find_damage)
@@ -53,7 +53,7 @@ class TreeMachine:
         return self._tree.has_writes
 
     def work_ahead(self) -> None:
-        """Use idle time to pack the change history, which is a fifth of the cost of applying a write."""
+        """Use idle time to pack recent changes into history blocks. Packing is a fifth of a write's apply time."""
         if not self._standalone:  # a standalone server is never idle: it applies a batch while the next is fsynced
             self._tree.history.log.pack_ahead()
 

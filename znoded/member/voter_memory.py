@@ -21,8 +21,9 @@ ENTRY_SHARE = 0.9
 def binding_limits(capacities: Mapping[int, int | None], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
     """Return the memory capacities, by voter, that limit the tree's size.
 
-    A minority of voters that are already too small for the tree is left out. `logged` has the voters whose limit
-    applies now. A voter with no report (None) neither causes nor lifts a limit.
+    `capacities` is in bytes by member number: 0 means unlimited, and None not reported. A voter that is already too
+    small for the tree sets no limit if a majority is larger. `logged` has the voters whose limits are in force now. A
+    missing report neither starts nor ends another voter's limit.
     """
 
     def limits(size: int, is_logged: bool) -> bool:
@@ -35,8 +36,8 @@ def binding_limits(capacities: Mapping[int, int | None], logged: Collection[int]
 class VoterMemory:
     """Reports this member's memory capacity and, at the leader, proposes changes to `Tree.voter_memory`.
 
-    An entry survives leader changes, and stays until its member reports a new value, is too small or stops being a
-    voter. `capacity_bytes()` returns this member's capacity, or 0 for no limit.
+    That table limits the tree's size, and survives leader changes. A voter's entry stays until it reports a new value,
+    becomes too small for the tree or stops voting. `capacity_bytes()` returns this member's capacity; 0 if unlimited.
     """
 
     def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, capacity_bytes: Callable[[], int]) -> None:

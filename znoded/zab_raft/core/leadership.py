@@ -107,7 +107,8 @@ class Leadership:
     def transfer(self, target: int, probe: bytes) -> None:
         """Start transferring leadership to a voter, which has an election timeout to catch up. Raises Refused.
 
-        If the disks were slow recently, the command `probe` is proposed, and a slow commit of it extends the timeout.
+        If the disks were slow recently, the no-op command `probe` is proposed to time a commit. A slow commit extends
+        the transfer's timeout.
         """
         if target == self._raft.id or target not in self._raft.configuration.voters:
             raise Refused(Reason.BAD_TARGET, f"{target} is no other voter of {self._raft.configuration}")
@@ -378,8 +379,8 @@ class Leadership:
     def _send_snapshot(self, member: int, progress: Progress) -> bool:
         """Send the newest snapshot to a recently active follower, and return whether it was sent.
 
-        If the snapshot is too old or does not list the follower, request a new checkpoint instead. A snapshot at
-        exactly the match index is still sent, because a follower under repair has discarded its log.
+        If the snapshot is too old or does not list the follower, request a new checkpoint instead. A snapshot that ends
+        at the follower's match index is not too old: a follower under repair has discarded the entries that it matched.
         """
         snapshot = self._log.stored.snapshot
         if not progress.recently_active:

@@ -174,8 +174,8 @@ class RaftLog:
     ) -> list[Entry]:
         """Return the next committed entries to apply, each only once. `admit` returns how many of them to take.
 
-        `ahead_of_disk` allows entries that are not durable here, except configuration changes: a restart must not undo
-        one.
+        With `ahead_of_disk`, entries that are not durable at this member are returned too. A configuration change still
+        waits until it is durable, so that a restart cannot undo it.
         """
         stable_index = self.stable_index
         last = self.committed if ahead_of_disk else min(self.committed, stable_index)

@@ -62,7 +62,7 @@ NO_FLOOR = LogEnd()
 
 
 class Partner(NamedTuple):
-    """The other voter in a cluster of two. Every commit after the entry `committed` needed its acknowledgement."""
+    """The other voter in a cluster of two. It stores every entry committed after `committed`, as both had to."""
 
     member: int
     committed: LogEnd
@@ -109,7 +109,10 @@ class AppendResponse(NamedTuple):
 
 
 class Heartbeat(NamedTuple):
-    """A leader's heartbeat. `commit` is capped at the receiver's match index; `position` is the last read round."""
+    """A leader's heartbeat. `commit` is capped at the receiver's match index.
+
+    `position` numbers the latest round of heartbeats that confirms the leader for linearizable reads.
+    """
 
     sender: int
     to: int
@@ -119,7 +122,7 @@ class Heartbeat(NamedTuple):
 
 
 class HeartbeatResponse(NamedTuple):
-    """A follower's response to a heartbeat. It echoes `position`, which confirms that round of reads."""
+    """A follower's response to a heartbeat. It echoes `position`, so the leader knows which reads it confirms."""
 
     sender: int
     to: int

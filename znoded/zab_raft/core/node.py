@@ -189,7 +189,7 @@ class Node:
 
     @property
     def is_far_ahead_of_disk(self) -> bool:
-        """Whether entries that wait for the local disk fill half of `ahead_bytes` or half of the leader's window."""
+        """Whether the local disk lags badly: entries that wait for it use half of their byte or count limit."""
         options, ahead = self.raft.options, self._ahead
         unwritten = len(self.raft.log.unstable.entries)
         return 2 * ahead.bytes >= options.ahead_bytes or 2 * unwritten >= options.window_messages
@@ -282,7 +282,10 @@ class Node:
 
     @_unless_failed
     def transfer_leader(self, target: int, probe: bytes = b"") -> None:
-        """Start transferring leadership to `target`. Proposals are refused until the transfer ends. Raises Refused."""
+        """Start transferring leadership to `target`. Proposals are refused until the transfer ends. Raises Refused.
+
+        `probe` is a no-op command. On slow disks it is proposed to time a commit, which may extend the timeout.
+        """
         self._leadership().transfer(target, probe)
 
     def store_vote_again(self) -> None:

@@ -13,8 +13,8 @@ FIRST_LATENCY_ELECTIONS = 3
 class Pace:
     """Tracks the recent commit latency in whole ticks, which is 0 on fast disks.
 
-    The estimate rises at once, halves with each fast commit, and is reset in an idle cluster. It measures a quorum, so
-    a single slow member extends no timeout.
+    The estimate rises at once after a slow commit, halves with each fast commit, and is reset in an idle cluster. A
+    commit needs only a quorum, so a single slow member extends no timeout.
     """
 
     def __init__(self, election_ticks: int) -> None:
@@ -55,8 +55,8 @@ class Pace:
     def vote_stored(self, ticks: int) -> int:
         """Record how long this member's vote took to store, and return the ticks by which to delay the next election.
 
-        The other voters may need as long. A single slow write may have been a passing pause, so it counts in full only
-        after another slow commit or vote.
+        The other voters may need as long to store theirs. One slow write may have been a brief pause, so the delay is
+        capped unless an earlier commit or vote was slow too.
         """
         limit_ticks = max(self._latency_ticks, self._first_ticks)
         self._add(ticks)

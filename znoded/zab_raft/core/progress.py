@@ -66,7 +66,7 @@ class Progress:
 
     @property
     def takes_entries(self) -> bool:
-        """Whether the next append may carry entries. A repeated probe may not: the first may still be in transit."""
+        """Whether the next append may carry entries: not if too many are in flight, or if it repeats a probe."""
         return not self.window.full and not (self.mode is Mode.PROBE and self._probed_index == self.next_index)
 
     def mark_active(self) -> None:
@@ -77,7 +77,7 @@ class Progress:
             self.idle_ticks = 0
 
     def update_health(self, last_index: int, heartbeats: int) -> None:
-        """Update `is_patchy` and `is_stalled` after an election timeout, in which the leader sent `heartbeats`."""
+        """Record whether the member missed most of the `heartbeats` sent, or stalled, in the last election timeout."""
         self.is_patchy, self._answered_heartbeats = 2 * self._answered_heartbeats < heartbeats, 0
         self.is_stalled = self._was_lagging
         self._was_lagging = self.match_index < last_index

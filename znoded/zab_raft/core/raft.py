@@ -197,8 +197,8 @@ class Raft:
     def stored(self, term: int, vote: int, last_index: int, last_term: int) -> None:
         """Handle a completed disk write, which stored this term and vote and the log up to this entry.
 
-        A write from an earlier term marks no entry as stable: the log may have been replaced twice since, and only look
-        the same.
+        A write from an earlier term marks no entry as durable. Since that write, the entry may have been overwritten
+        and then received again with the same index and term, and those later writes may still be in flight.
         """
         was_storing, self._durable_vote = self._is_storing_vote, (term, vote)
         if term != self.term:
@@ -284,8 +284,9 @@ class Raft:
     def _may_campaign(self) -> bool:
         """Return whether this member may start an election.
 
-        With an unapplied committed configuration change, it would count the wrong voters. While its term is not
-        durable, it would keep raising the term without sending vote requests, and ignore the leaders elected meanwhile.
+        It may not while a committed configuration change is unapplied, because it would count the wrong voters. Nor may
+        it until its term is durable: it would keep raising the term without sending vote requests, and would ignore the
+        leaders elected meanwhile.
         """
         if self.leadership or self.id not in self.configuration.all_voters or self.log.unstable.snapshot:
             return False
@@ -357,7 +358,8 @@ class Raft:
     def _floor_for(self, candidate: int) -> LogEnd:
         """Return how far a candidate's log must reach to get the vote of this member while it is under repair.
 
-        The bound is lower for the other voter of two: entries that it lacks were never committed, and nobody has them.
+        That is normally the end of the log that the repair discarded. The bound is lower for the other voter in a
+        cluster of two: any later entry that this voter lacks cannot have been committed.
         """
         if self._partner and self._partner.member == candidate:
             return min(self.floor, self._partner.committed)
@@ -366,7 +368,7 @@ class Raft:
     def _reply_to_vote(self, request: VoteRequest, granted: bool) -> None:
         """Queue a vote response. Only a granted pre-vote, which promises nothing, is sent without waiting for the disk.
 
-        After a slow write, the pre-vote would arrive only when this member is campaigning itself.
+        If it waited for a slow write, it might arrive only after this member had begun its own campaign.
         """
         outbox = self.messages if request.pre_vote and granted else self.messages_after_sync
         outbox.append(
@@ -414,8 +416,8 @@ class Raft:
     def _learn_commit(self, index: int, term: int) -> None:
         """Advance the commit index to another member's last committed entry, if this log has that entry.
 
-        Otherwise the two halves of a joint configuration could each lack what the other knows, and elect nobody. If
-        this commits a configuration change, a campaign under the old configuration is abandoned.
+        Without this, the old and the new voters of a joint configuration could each miss a commit that the others know
+        of, and elect nobody. If a configuration change becomes committed, any campaign of this member is abandoned.
         """
         if self.leadership or index <= self.log.committed or not self.log.matches(index, term):
             return

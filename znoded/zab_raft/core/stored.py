@@ -187,7 +187,7 @@ class StoredLog:
         self._unapplied_bytes -= data_bytes
 
     def evict(self, limit_bytes: int) -> None:
-        """Free one batch of compacted entries, then the oldest applied entries over the limit, checkpointed or not."""
+        """Free memory: drop a batch of compacted entries, then the oldest applied entries beyond `limit_bytes`."""
         if (forgotten := self._term_runs[0][0] - self._base_index) > 0:
             self._drop(min(forgotten, EVICTION_ENTRIES))
         while self._applied_bytes > limit_bytes:

@@ -81,8 +81,8 @@ class MemberStatus:
     """The status of one member, as shown to operators.
 
     Only the leader knows `match_index` and `lag_entries`, and only for members that it has reached since its election.
-    `phase` is the member's progress towards its role. `blocks` describes what holds up the member, or a change that
-    waits for it. `incarnation` is the hex id of the data directory bound to the raft id. These two may be empty.
+    `phase` is a word such as "joining", "voter" or "leaving". `blocks` says why the member is not caught up, or what
+    its removal waits for. `incarnation` is its data directory's id in hex. `blocks` and `incarnation` may be empty.
     """
 
     number: int

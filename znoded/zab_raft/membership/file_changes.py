@@ -20,7 +20,7 @@ Members = Mapping[int, Member]
 
 
 class FileReport(NamedTuple):
-    """The member list in one member's configuration file, and the numbers edited at membership version `version`."""
+    """The members in one configuration file, and whose lines were `edited` while the membership had `version`."""
 
     members: Members
     edited: frozenset[int]

@@ -31,10 +31,10 @@ _log = Logger()
 class Standing(NamedTuple):
     """A record of the other voters' raft ids as of log index `at` in the cluster `cell`, for a start with damaged data.
 
-    With exactly two voters, both store every committed entry. `pair_term` is the last term in which one of the two was
-    seen to lead, or 0. Entries committed by earlier voters end at or before `pair_committed`. From feature level 5,
-    `pair_term` is `ALL_TERMS`: any version that can open the directory records a third leader before storing its
-    entries.
+    With exactly two voters, both store every committed entry, so either can repair the other. `pair_term` is the last
+    term in which one of the two was seen to lead, or 0. Entries committed before they were the only voters end at or
+    before `pair_committed`. From feature level 5, `pair_term` is `ALL_TERMS` and need not be updated in each term: a
+    member at that level always corrects this record before it stores entries from a third leader.
     """
 
     cell: str
@@ -44,7 +44,7 @@ class Standing(NamedTuple):
     pair_committed: LogEnd = NO_FLOOR
 
     def partner(self, floor: LogEnd) -> Partner | None:
-        """Return the other voter of a two-voter cluster, if it is sure to have every committed entry up to `floor`."""
+        """Return the other voter of two if it must have every committed entry up to `floor`, the lost log's end."""
         if not self.pair_term or floor > LogEnd(self.pair_term + 1, 0):
             return None
         return Partner(self.other_voters[0], self.pair_committed)
@@ -60,7 +60,7 @@ def has_been_member(path: str) -> bool:
 
 
 def read_standing(path: str, cell: str | None) -> Standing | None:
-    """Read a data directory's `standing` file. Return None if it is missing, corrupt, or not of `cell` (if given)."""
+    """Read the voters recorded in `DATA/standing`. None if missing, corrupt, or not of cluster `cell` (if given)."""
     path = os.path.join(path, FILE_NAME)
     try:
         with open(path, "rb") as file:
@@ -75,7 +75,7 @@ def read_standing(path: str, cell: str | None) -> Standing | None:
 
 
 def write_standing(directory: DataDirectory, standing: Standing) -> None:
-    """Durably replace the data directory's `standing` file. Raises OSError."""
+    """Durably replace `DATA/standing`, the file that records the other voters. Raises OSError."""
     content = with_checksum(_HEAD + json.dumps(standing).encode() + b"\n")
     directory.files.replace(os.path.join(directory.path, FILE_NAME), content)
 

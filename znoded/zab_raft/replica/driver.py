@@ -32,7 +32,7 @@ class Driver:
         self._iterate = iterate
 
     def run_once(self) -> None:
-        """Run one loop iteration now. A scheduled one stays marked as due, or wake-ups would pile up."""
+        """Run one loop iteration now. An iteration that `wake` has already scheduled still runs later."""
         if not self.failed:
             self.guarded(self._iterate)
             self.waiters.poke()

@@ -24,9 +24,9 @@ class Refusal(Enum):
 
 
 class Plan(NamedTuple):
-    """A planned membership change: the Raft `change`, whose context is a command, and the resulting membership.
+    """A planned membership change: the Raft `change`, which carries a command, and the resulting membership.
 
-    `has_moved`: members whose addresses change have already moved, so they stay reachable.
+    `has_moved` means that the members whose addresses change already listen at the new ones, so they stay reachable.
     """
 
     change: ConfChange
@@ -35,7 +35,7 @@ class Plan(NamedTuple):
 
 
 class Flow(NamedTuple):
-    """A command's throttling class. Commands with one `key` stay in order; non-writes skip the rate limit."""
+    """Identifies a command's queue in the write throttle. One `key` keeps its order; non-writes skip the rate limit."""
 
     key: bytes
     is_write: bool
@@ -53,7 +53,7 @@ class Costs(NamedTuple):
 
 
 class OfflineMachine(Protocol):
-    """A state machine without clients, for stored data. See also `StateMachine` and `MembershipPlanner`."""
+    """The state machine as used on stored data without clients, to restore, import or recover a cluster."""
 
     @property
     def membership(self) -> Membership: ...
@@ -73,7 +73,7 @@ class OfflineMachine(Protocol):
 
     @property
     def history(self) -> bytes:
-        """The id of the state's history. Two states' zxids are comparable only if it is equal; see `SeedMark`."""
+        """An id shared by a cluster's states between two restores. Zxids are comparable only under the same id."""
 
     def bootstrap(self, membership: Membership) -> None: ...
 
@@ -139,7 +139,7 @@ class LeaderListener(Protocol):
         """Return a no-op command."""
 
     def new_term(self) -> bytes:
-        """Return the command with which the leader activates the replica's required feature level."""
+        """Return the command that raises the state's feature level to the one that this leader requires of peers."""
 
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
         """Return commands that another member forwarded, with their timestamps set to this leader's time."""
@@ -182,7 +182,7 @@ class DigestListener(Protocol):
 
     @property
     def has_proxies(self) -> bool:
-        """Whether any proxy or worker follows this member: then even a sole member computes digests."""
+        """Whether a proxy or worker process copies this member's state. If so, even a sole member computes digests."""
 
     @property
     def diverged_proxies(self) -> int:

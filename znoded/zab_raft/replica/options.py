@@ -45,8 +45,8 @@ def bootstrap_table(membership: Membership) -> Table:
 class ReplicaOptions:
     """A replica's settings. `membership` and `table` list the configured members for a bootstrap; none if standalone.
 
-    `log_tail_bytes` of log before the checkpoint are kept for lagging members, on disk and in memory. However far
-    the checkpoint lags, memory holds only `log_backlog_bytes` more of applied entries; the rest is read from disk.
+    The last `log_tail_bytes` of the log before the checkpoint are kept for lagging members, on disk and in memory.
+    Memory holds at most another `log_backlog_bytes` of applied entries; older ones are read from disk when needed.
     """
 
     storage: StorageOptions
@@ -93,7 +93,7 @@ class ReplicaOptions:
         return listens_at(self.own_address, address)
 
     def with_own_line(self, line: str) -> ReplicaOptions:
-        """Return a copy with this member's addresses taken from a server line from a peer. Raises BadServers."""
+        """Return a copy with this member's addresses taken from `line`, which a peer sent. Raises BadServers."""
         members = self.membership.by_number
         for named in parse_members(line):
             own = members[self.storage.member]

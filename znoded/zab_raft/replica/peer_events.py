@@ -106,5 +106,5 @@ class PeerEvents:
             running.copy_check.original_answers(address)
 
     def abandoned(self, reason: str) -> None:
-        """Fail the replica because its cluster was abandoned: any further write it acknowledged would be lost."""
+        """Stop the replica because `znoded recover` has replaced its cluster, so any further write would be lost."""
         self._driver.fail(ClusterAbandoned(reason))

@@ -122,12 +122,12 @@ class Replica:
 
     @property
     def required_level(self) -> int:
-        """The feature level that this member requires of every peer. The state machine's level is raised later."""
+        """The feature level that this member requires of every peer. It rises before the state machine's level."""
         return self._startup.peers.levels.required
 
     @property
     def placement(self) -> Placement:
-        """The policy for which peer addresses must not be dialled, because the cluster has moved or was copied."""
+        """The peer addresses that must not be dialled, since the original of a copied cluster may run there."""
         return self._startup.peers.placement
 
     @property
@@ -216,9 +216,9 @@ class Replica:
 
     @property
     def grade(self) -> int:
-        """This member's health `Grade`: the better of its current and its debounced grade.
+        """This member's health as a `Grade`, lowest is best. A worse grade counts only once it has lasted a while.
 
-        The leader is never `FAR`, since all requests go to it anyway.
+        The leader is never graded `FAR` (distant from a quorum), since all requests go to it anyway.
         """
         if (running := self._running) is None:
             return FIT
@@ -271,7 +271,7 @@ class Replica:
 
     @property
     def membership(self) -> Membership:
-        """The membership as of the last applied entry. Empty if standalone, even with a state from a cluster."""
+        """The membership as of the last applied entry. Empty if standalone, even if the data came from a cluster."""
         return self._running.members.membership if self._running else Membership()
 
     @property
@@ -427,7 +427,10 @@ class Replica:
         return self.writable and self._joined.proposals.propose_ahead_of_reads(commands)
 
     def propose_accepted(self, commands: list[bytes]) -> bool:
-        """Propose commands that a proxy has already accepted. On a full disk they use the log's reserved space."""
+        """Propose commands that a proxy has already taken from its clients, even if the disk has filled up since.
+
+        They then use the log's reserved space. Return False, doing nothing, if that is not possible.
+        """
         if self.writable or self._driver.closed or not self._running or self.outstanding_bytes >= MAX_ACCEPTED_BYTES:
             return self.propose(commands)
         self._joined.proposals.add(commands)
@@ -462,8 +465,9 @@ class Replica:
     def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         """Call `then(True)` once this member has applied everything that was committed before this call.
 
-        Call `then(False)` if there is no leader. `can_wait` (see `Node.read_index`) is ignored during packet loss:
-        the lease cannot afford the delay, and measuring the loss needs the packets.
+        Call `then(False)` if there is no leader. With `can_wait`, the leader's next heartbeat confirms the read, which
+        saves messages. `can_wait` is ignored during packet loss: the delay could let this member's session lease
+        expire, and the extra messages are needed to measure the loss.
         """
         self._reads.add(then, can_wait and not self._startup.peers.has_any_loss())
         self._driver.wake()
@@ -477,7 +481,7 @@ class Replica:
         self.bus.send(FrameKind.USAGE, payload)
 
     def require_level(self, level: int) -> None:
-        """Refuse peers below this feature level from now on, without waiting for their consent. Raises OSError."""
+        """Refuse peers below this feature level from now on, even if some do not support it yet. Raises OSError."""
         self._startup.peers.levels.require(level)
 
     def transfer_leadership(self, number: int | None) -> None:

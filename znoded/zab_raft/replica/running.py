@@ -51,8 +51,9 @@ STOP_TIMEOUT_S = 2.0
 class RunningReplica:
     """Owns and ticks the components of a replica that has joined its cluster.
 
-    It is the `LogListener`, because the log is built before the components that handle its events.
-    `on_writable(flag)` is called when the disk fills up or has space again. For `on_copy` see `CopyCheck`.
+    It receives the log's events (`LogListener`) and passes them on, because the log is built before their handlers.
+    `on_writable(flag)` is called when the disk fills up or has space again. `on_copy(evidence)` is called if the data
+    directory turns out to be a copy of a running member's.
     """
 
     def __init__(
@@ -193,9 +194,9 @@ class RunningReplica:
 
     @property
     def has_synced(self) -> bool:
-        """Whether this member has applied all that the leader had committed when they connected.
+        """Whether this member has finished its first catch-up, to the leader's commit index when they connected.
 
-        Later lag does not count, as in ZooKeeper.
+        As in ZooKeeper, this stays true if the member lags later.
         """
         node = self.node
         return self._had_synced or (
@@ -305,8 +306,8 @@ class RunningReplica:
 def keep_alive_messages(node: Node) -> list[Heartbeat | HeartbeatResponse]:
     """Return keep-alive messages: a leader's heartbeats, or a follower's response, which counts for check-quorum.
 
-    They are sent in the middle of a command. Therefore the Raft core is only read here, and the messages carry no
-    commit index and confirm no read, just like a delayed first heartbeat of the term.
+    They are sent while a slow command is being applied, when the Raft core must not be changed. So they carry no commit
+    index and confirm no read, which makes them as harmless as a delayed first heartbeat of the term.
     """
     if node.role is Role.LEADER:
         return [Heartbeat(node.id, member, node.term, 0, 0) for member in node.progress if member != node.id]

@@ -10,7 +10,7 @@ from znoded.net.reactor.interface import Reactor, call_soon_of
 
 
 class Waiters:
-    """Fires Deferreds once their conditions hold. Checks are deferred, so nothing resumes during a Ready."""
+    """Fires Deferreds once their conditions hold, in a later reactor call so that no callback runs inside Raft."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor

@@ -34,7 +34,7 @@ _CHUNK, _END = bytes([Part.CHUNK]), bytes([Part.END])
 
 
 class ArchiveDamaged(StorageError):
-    """The file is not a complete, valid archive. The message is worded to follow the file's name."""
+    """The file is not a complete, valid backup archive. Callers put the file's name before the message."""
 
 
 class Header(NamedTuple):

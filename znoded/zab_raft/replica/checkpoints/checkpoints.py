@@ -82,7 +82,7 @@ class Checkpoints:
 
     @inlineCallbacks
     def _store_now(self) -> Generator[Deferred[Any], Any, bool]:
-        """Store a checkpoint. Fires with False if it fails, or if a full disk blocks log entries that it needs."""
+        """Store a checkpoint. Fires with False if it fails, or if a full disk keeps applied entries out of the log."""
         node, stored = self._node, self.checkpointer.begin().addCallback(lambda _none: self._driver.waiters.poke())
         yield self._driver.wait_until(
             lambda: stored.called or (not self._log.has_space and node.durably_applied_index < node.applied_index), None
@@ -110,7 +110,7 @@ class Checkpoints:
         return Increment(snapshot, self._members.changes(), self._wait_until_durable(snapshot.index))
 
     def _wait_until_durable(self, index: int) -> Deferred[bool]:
-        """Wait until the log is durable up to `index`. Fires with False if a stop or a snapshot comes first."""
+        """Wait until the log is durable up to `index`. Fires with False if the replica stops or gets a snapshot."""
         log = self._node.raft.log
         waiting = self._driver.wait_until(lambda: log.durably_applied >= index or bool(log.unstable.snapshot), None)
         return waiting.addCallback(lambda _none: log.durably_applied >= index)

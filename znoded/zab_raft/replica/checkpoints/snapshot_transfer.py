@@ -129,7 +129,7 @@ class SnapshotTransfer:
     def tick(self) -> None:
         """Reset the core's timeout for snapshots being verified or streamed, and update the sync counts.
 
-        Only the stream itself can detect that a transfer has stalled.
+        The core cannot see whether such a transfer has stalled, so detecting that is left to the stream.
         """
         self._sources = {raft_id: source for raft_id, source in self._sources.items() if source.is_open}
         if leadership := self._node.raft.leadership:
@@ -181,7 +181,7 @@ class SnapshotTransfer:
             self._checkpoints.arrival = None
 
     def install(self, ready: Ready) -> None:
-        """Install the received snapshot as the checkpoint, then restart the log. A crash in between is safe."""
+        """Make the received snapshot the checkpoint, then begin a new log after it. A crash in between is safe."""
         arrival = self._checkpoints.arrival
         if arrival is None or arrival.snapshot != ready.snapshot:
             raise LogDamaged(f"the data of snapshot {ready.snapshot} is missing")
@@ -192,7 +192,7 @@ class SnapshotTransfer:
 
     @inlineCallbacks
     def _load(self, ready: Ready) -> Generator[Deferred[Any], Any, None]:
-        """Load the installed snapshot into the state machine, then restart the log after it.
+        """Load the installed snapshot into the state machine, then begin a new log at the snapshot's index.
 
         A large state takes seconds to read. Meanwhile nothing is applied or stored, but the leader gets responses.
         """

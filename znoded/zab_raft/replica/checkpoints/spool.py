@@ -28,7 +28,7 @@ Items = list[tuple[bytes, bytes]]
 
 
 class SpoolingSource:
-    """A thread-safe `SnapshotSource` that moves to a temporary file when the checkpoint grows. Owns `source`."""
+    """Reads a checkpoint for a snapshot or backup, from a temporary copy if need be. Thread-safe; owns `source`."""
 
     def __init__(self, source: CheckpointSource) -> None:
         self.index, self.term = source.index, source.term

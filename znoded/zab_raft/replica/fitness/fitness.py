@@ -103,7 +103,7 @@ class Fitness:
         self.alert()
 
     def alert(self) -> None:
-        """Report and rank at every tick for the next measurement window, because something changed or is wrong."""
+        """Exchange health reports at every tick for a while, because a member's health has changed or is bad."""
         self._alert_until_tick = self._ticks + self._window_ticks
 
     def tick(self, measured: Report) -> None:
@@ -172,7 +172,7 @@ class Fitness:
         return min((each for _, each in self._round_trips_ms.get(raft_id, ())), default=0)
 
     def _quorum_cost(self, cost_of: Callable[[int], int]) -> int:
-        """Return the cost of reaching a quorum: that of the most expensive voter in the cheapest quorum."""
+        """Return the lowest cost within which a quorum is reached. `cost_of(raft_id)` is, say, a round-trip time."""
         node, configuration = self._node, self._node.configuration
         negated = {each: -cost_of(each) for each in configuration.all_voters if each != node.id}
         return max(0, -joint_committed(configuration.voters, configuration.outgoing, negated))
@@ -182,7 +182,8 @@ class Fitness:
     def _update_ranks(self, reports: dict[int, Report]) -> None:
         """Recompute `ranks` from the reports, and debounce them into `verdicts`.
 
-        A grade takes effect when its score (time held minus time not held) reaches `LASTING_S`, and ends at 0.
+        Each grade has a score, which rises with time while the member has that grade and falls otherwise. The grade
+        enters the verdict when the score reaches `LASTING_S` (sooner for a full or hung disk), and leaves it at 0.
         """
         before, self.verdicts = self.verdicts, {}
         scores_s, self._scores_s = self._scores_s, {}
@@ -203,7 +204,7 @@ class Fitness:
             self._events.fitness_changed(own.cause, own.why)
 
     def next_score(self, score_s: float, holds: bool) -> float:
-        """Return `score_s` plus the last tick's duration if the condition `holds`, or else minus that duration."""
+        """Advance a debounce timer by one tick: up to `LASTING_S` while its condition `holds`, else down to 0."""
         return min(score_s + self._step_s, LASTING_S) if holds else max(score_s - self._step_s, 0.0)
 
     def has_not_recovered(self, raft_id: int) -> bool:
@@ -222,7 +223,8 @@ class Fitness:
     def campaign_order(self, voters: frozenset[int]) -> list[int]:
         """Sort voters into the order in which they should campaign, best rank first.
 
-        All members use the latest reports, so they agree. If a voter runs 0.5 or older, all sort by raft id as it does.
+        All members sort by the latest reports, so they agree. Releases up to 0.5 sort by raft id, so all members do
+        that while any voter runs such a release.
         """
         ranks = rank(self.reports, self._node.configuration) if voters.isdisjoint(self._older_members()) else {}
         return sorted(voters, key=lambda each: (ranks.get(each, _ABSENT).order, each))

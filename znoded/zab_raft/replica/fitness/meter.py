@@ -56,7 +56,7 @@ class Meter:
         self._goal_index = self._fsync_ms = 0
 
     def start(self, phase: float = 0.0) -> None:
-        """Start sampling, on average once per heartbeat."""
+        """Sample this member's health about once per heartbeat. `phase` (0 to 1) varies the next sample's delay."""
         delay_s = (0.5 + phase) * self._options.heartbeat_ms / 1000
         self._timer = self._reactor.callLater(delay_s, self._sample, self._reactor.seconds() + delay_s, phase)
 
@@ -74,8 +74,9 @@ class Meter:
     def tick(self, leaders_commit: int, reaches_leader: bool, has_slow_disk: bool) -> Report:
         """Check for hangs and stalls, and return a report of this member's local measurements.
 
-        Without a leader nothing counts as a stall, and disks are not compared, since only some members write.
-        An idle disk keeps its last measurement. If that was slow or is missing, a write is issued to measure it.
+        While no leader is reachable, unapplied entries are not a stall, and the fsync time is not updated, since only
+        some members write then. An idle disk keeps its last fsync time. If that was slow or is missing, a write is
+        issued to measure it.
         """
         node, log, raft = self._node, self._log, self._node.raft
         stall_ticks = STALL_ELECTIONS * raft.options.election_ticks + raft.pace.slack_ticks
@@ -112,7 +113,7 @@ class Meter:
         )
 
     def _stuck_ticks(self, work: str, position: object) -> int:
-        """Record the position of `work`, and return for how many ticks it has not moved. None means idle."""
+        """Return for how many ticks in a row the task named `work` has been at `position`; 0 if None (idle)."""
         before, ticks = self._progress.get(work, (None, 0))
         ticks = ticks + 1 if position is not None and position == before else 0
         self._progress[work] = position, ticks

@@ -66,13 +66,14 @@ class Rank(NamedTuple):
 def _has_slower_disk(own: Report, other: Report) -> bool:
     """Return whether `own` reports clearly slower fsyncs than `other`.
 
-    Reactor lag is allowed for, since it inflates the measurement. An fsync no slower than a commit delays nothing.
+    The threshold grows with the reactor lag of `own`, which inflates its measurement. It also grows with the commit
+    latency of `other`: an fsync that is no slower than a commit delays nothing.
     """
     return own.fsync_ms > FACTOR * (max(other.fsync_ms, other.commit_ms) + own.lag_ms) + MARGIN_MS
 
 
 def _is_busier(own: Report, other: Report) -> bool:
-    """Return whether `own` uses more CPU than `other`. Load then explains its lag, and would follow the clients."""
+    """Return whether `own` uses more CPU than `other`. If so, moving its clients would only move its slowness."""
     return own.cpu_percent > max(IDLE_PERCENT, other.cpu_percent)
 
 
@@ -86,7 +87,7 @@ def _has_worse_checkpoint(own: Report, other: Report) -> bool:
 
 
 def _is_farther(own: Report, other: Report) -> bool:
-    """Return whether `own` is clearly farther from a quorum than `other`, allowing for reactor lag."""
+    """Return whether `own` has a clearly longer round trip to a quorum than `other`, allowing for reactor lag."""
     return own.distance_ms > 2 * other.distance_ms + FACTOR * own.lag_ms + DISTANCE_MARGIN_MS
 
 
@@ -103,7 +104,7 @@ CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
 
 
 def is_urgent(report: Report, last: Report) -> bool:
-    """Return whether a report shows a fault, or a change since `last` in a latency above `MARGIN_MS`."""
+    """Return whether a health report shows a fault, or a high latency (over `MARGIN_MS`) that differs from `last`."""
     latencies_ms = (
         (report.fsync_ms, last.fsync_ms),
         (report.commit_ms, last.commit_ms),

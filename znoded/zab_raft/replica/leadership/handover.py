@@ -29,7 +29,7 @@ class Successor(NamedTuple):
 
 
 class Move(NamedTuple):
-    """A planned leadership transfer, due once the leader has been outranked for `after_s`."""
+    """A planned leadership transfer to `target`, due once a better voter has been available for `after_s`."""
 
     target: int
     after_s: float
@@ -41,7 +41,8 @@ def decide(
 ) -> Move | None:
     """Return the leadership transfer that this leader should make, or None if it should keep leading.
 
-    `is_unfit`: by its debounced grade. `is_chosen`: an operator chose it. `has_tried`: it tried a transfer this term.
+    `own` and `report` describe this leader's health. `is_unfit` means that it has been unhealthy for a while,
+    `is_chosen` that an operator made it the leader, and `has_tried` that it has tried a transfer in this term.
     """
     if not own.is_sick:
         successors = [] if is_chosen else [each for each in successors if not each.has_not_recovered]
@@ -103,7 +104,7 @@ class Handover:
             self._transfer(target)
 
     def handle_request(self, number: int | None) -> None:
-        """Handle an operator's request to make voter `number` (None: the best other) the leader while it is fit."""
+        """Transfer the leadership to voter `number` (None: the best other) for an operator. It stays while healthy."""
         node = self._node
         target = self._best() if number is None else self._members.membership.raft_id(number)
         if target == node.id:

@@ -1,7 +1,7 @@
 """Raises the cluster's feature level as soon as every member, including learners, allows the new level.
 
-The leader first stores the level as required, which makes every peer do the same (see `peers.levels`). Only then does
-the command that raises it enter the log.
+The leader first records on disk that it requires the new level of its peers, which makes every peer do the same (see
+`peers.levels`). Only then does the command that raises the level enter the log.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Upgrade:
     """Raises the cluster's feature level while this member leads."""
 
     def __init__(self, peers: Peers, machine: StateMachine, leader: LeaderListener, proposals: Proposals) -> None:
-        """Require the state machine's feature level of all peers, and log any operator's hold. Raises OSError."""
+        """Refuse peers below the state's feature level, and log any operator's cap on the level. Raises OSError."""
         self._peers = peers
         self._machine = machine
         self._leader = leader
@@ -35,7 +35,7 @@ class Upgrade:
             _log.info("the feature level is held at {hold}; remove the hold to finalize the upgrade", hold=hold)
 
     def before_term(self, node: Node) -> None:
-        """Update the required level just before this leader builds its term's first command, which carries it."""
+        """Require the highest feature level that all members allow. Call before building a term's first command."""
         self._require_common_level(node)
         self._proposed_level = self._peers.levels.required
 

@@ -46,9 +46,10 @@ class Applier:
     def admit(self, committed: Sequence[Entry]) -> int:
         """Return how many of the committed entries may be applied now.
 
-        A member's removal waits until that member is notified. A costly command waits for a large checkpoint, which
-        holds the old copy of everything that the command changes until it is stored or fails. The throttle delays such
-        commands earlier, but does not cover a start, a member that catches up, or a session's close.
+        An entry that removes a member waits until that member has been sent the commit. A command that changes much
+        data waits while a large checkpoint is being stored, because the old and the new data would both be in memory.
+        The write throttle delays such commands before they are proposed, but not log replay, catch-up or session
+        closes.
         """
         if self._proposals.removal_notice.holds():
             return 0
@@ -77,7 +78,7 @@ class Applier:
         self._proposals.own.resend()  # the snapshot may already include some of them
 
     def work_ahead(self) -> None:
-        """Let the state machine do preparatory work while a large batch waits for the disk."""
+        """Let the state machine prepare for the next batch of commands while that batch waits for the disk."""
         if not self._driver.failed:
             self._driver.guarded(self._machine.work_ahead)
 

@@ -1,8 +1,8 @@
 """Slows writes down when checkpoints lag, to bound the log after the checkpoint and the unstored changes in memory.
 
-From half of either limit on, a member reports a write rate that falls to 0 at the limit. The cluster's rate is the
-lower of the leader's and the best quorum's, and each member's `Throttle` enforces it. A follower at a limit drops new
-entries unless the quorum needs it, so it lags without slowing the cluster down.
+Once half of either limit is used, a member reports a write rate, which falls to 0 at the limit. The cluster writes no
+faster than the leader and the fastest quorum allow, and each member's `Throttle` enforces that. A follower at a limit
+drops new entries unless the quorum needs it, so it lags without slowing the cluster down.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
 
 
 class Backpressure:
-    """Sets the pace of the `throttle` by the write rates in the members' `reports`."""
+    """Limits the write rate while checkpoints lag: derives it from the members' `reports`, and sets the `throttle`."""
 
     def __init__(
         self,
@@ -84,7 +84,8 @@ class Backpressure:
     def refuses_entries(self) -> bool:
         """Whether this follower drops new entries because its checkpoint backlog is at a limit.
 
-        It does so only if a checkpoint would help, and the leader would report that the quorum needs this member.
+        It does so only if it has committed entries to checkpoint, and only under a leader that is recent enough to tell
+        it when the quorum needs it. A voter that the quorum needs keeps accepting entries.
         """
         node = self._node
         stored = node.raft.log.stored
@@ -100,7 +101,7 @@ class Backpressure:
         )
 
     def with_rates(self, report: Report) -> Report:
-        """Return `report` with the current write rates and `needed_from_index` filled in."""
+        """Add to a health report the allowed write rates, and the log index from which a quorum needs a voter."""
         return report._replace(
             write_rate=self._own_rate, quorum_rate=self._quorum_rate, needed_from_index=self._needed_from_index
         )
@@ -129,7 +130,7 @@ class Backpressure:
     def _allow(self, duration_s: float) -> None:
         """Grant the throttle its write budget for the next `duration_s`.
 
-        The budget is 0 on a full disk, where writes would block session reconnects in the log's queue.
+        The budget is 0 on a full disk: writes would fill the log's queue, and reconnecting sessions would wait there.
         """
         rate = min(self._leader_rate, self._quorum_rate, self._max_rate) if self._is_writable() else 0
         self._throttle.tick(rate * duration_s, self.is_limited or self._checkpointer.is_behind)
@@ -150,7 +151,7 @@ class Backpressure:
         self._log_changes(max(backlog_bytes, unstored_bytes))
 
     def _best_quorum_rate(self) -> int:
-        """Return the highest write rate that a quorum allows. Voters that store nothing get the worst rate."""
+        """Return the highest write rate that a quorum allows. A stalled or unreachable voter counts as the slowest."""
         configuration, rates = self._node.configuration, self._voter_rates()
         worst = min(rates.values())
         if worst == UNLIMITED:
@@ -160,9 +161,10 @@ class Backpressure:
         return joint_committed(configuration.voters, configuration.outgoing, rates)
 
     def _best_quorum_index(self) -> int:
-        """Return the highest log index that a quorum of storing voters has reached; 0 if every voter is needed.
+        """Return the highest log index that a quorum of working voters has stored; 0 if there is no such quorum.
 
-        A voter below that index is not needed, and catching up would add its whole lag on top of its backlog limit.
+        A voter below that index is not needed for commits, so it may keep dropping entries. If it caught up, it would
+        exceed its backlog limit by all the entries that it lacks.
         """
         node = self._node
         storing = self._storing_voters()
@@ -172,7 +174,7 @@ class Backpressure:
     def _storing_voters(self) -> set[int]:
         """Return the raft ids of the voters that are reachable and store new entries.
 
-        This also checks their reports, which a new leader has at once, whereas it needs time to detect a stall.
+        A voter that reports a full or hung disk is left out at once: a new leader needs time to see a stall by itself.
         """
         node = self._node
         blocked = {raft_id for raft_id, report in self._reports.items() if report.hangs or report.is_full}

@@ -44,7 +44,7 @@ class BatchWindow:
         timeout_per_request_s: float,
         on_timeout: Callable[[], None],
     ) -> None:
-        """Create a window that waits only if `min_count` or more requests are expected, and for `max_count` at most.
+        """Create a window that waits for at most `max_count` requests, and not at all for fewer than `min_count`.
 
         `on_timeout` is called if the requests do not arrive in time.
         """
@@ -57,7 +57,7 @@ class BatchWindow:
         self._timer: Any = None
 
     def expect(self, count: int) -> None:
-        """Start waiting for most of `count` requests (just answered or queued). A running wait is not extended."""
+        """Start waiting until most of the `count` expected requests have arrived. A running wait is not extended."""
         if count >= self._min_count and not self._expected:
             self._expected = min(int(count * EXPECTED_SHARE), self._max_count)
             self._timer = self._reactor.callLater(self._expected * self._timeout_per_request_s, self._give_up)

@@ -82,9 +82,9 @@ class Removal(NamedTuple):
 
 
 class RemovalNotice:
-    """Delays applying a removal at the leader until the removed members have been sent its commit.
+    """Delays applying a member's removal at the leader until that member has been told that the entry is committed.
 
-    Applying it closes the links to those members, where the client that requested the removal may be waiting.
+    Applying the entry closes the connection to the member, where the client that requested the removal may be waiting.
     """
 
     def __init__(self, node: Node, driver: Driver, connected: Callable[[int], bool]) -> None:
@@ -101,7 +101,7 @@ class RemovalNotice:
             self._removal, self._until_s = removal, inf
 
     def holds(self) -> bool:
-        """Return whether the next committed entry must wait. Polled in every loop iteration, so at every tick."""
+        """Return whether applying must pause until removed members are told of the commit. Call in every iteration."""
         if (removal := self._removal) is None:
             return False
         now_s = self._reactor.seconds()

@@ -41,7 +41,8 @@ class GroupCommit:
     def should_propose(self, waiting: int, batch_clients: int) -> bool:
         """Return whether to propose the `waiting` proposals now. Call this in every loop iteration.
 
-        One write is expected from each client of the last batch, so a single client's burst causes no wait.
+        `batch_clients` is the number of distinct clients in the last batch. The leader may wait for one more write from
+        each, so a burst from a single client causes no wait.
         """
         node = self._node
         if not waiting and batch_clients < LARGE_BATCH_COMMANDS:

@@ -1,4 +1,4 @@
-"""Writes a running replica's log: queues records for the log thread, schedules the sync note, and decides retention."""
+"""Queues a running replica's log writes, records how far the log is durable, and decides how much of it to keep."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class LogListener(Protocol):
 
 
 class LogWriter:
-    """Holds the log thread with its write queue, sync note schedule and retention policy."""
+    """Groups the parts that write the log: its thread, its write queue, the durability record and log retention."""
 
     def __init__(
         self, recovered: Recovered, driver: Driver, make_thread: Callable[..., LogThread], listener: LogListener
@@ -75,7 +75,7 @@ class Retention:
         self._writes.append((last_index, size_bytes))
 
     def measure_space(self, log_path: str, checkpoint_file: str) -> None:
-        """Cap the log kept for advancing followers at half the disk space that would be free without it. Blocks."""
+        """Limit the log kept for followers that catch up to half of the space available to the log. Blocks."""
         try:
             usable_bytes = (self._bytes + shutil.disk_usage(log_path).free) // 2
             self._advancing_bytes = min(usable_bytes, ADVANCING_BYTES + 2 * os.path.getsize(checkpoint_file))
@@ -85,7 +85,8 @@ class Retention:
     def keep_from(self, checkpoint_index: int, needed_index: int, advancing_index: int | None = None) -> int:
         """Return the first log index to keep. Entries after the checkpoint are always kept.
 
-        `needed_index` is the lowest that any follower needs; `advancing_index` counts only those making progress.
+        `needed_index` is the lowest index that any follower still needs. `advancing_index` is the same for only the
+        followers that are making progress, for which more log is kept.
         """
         while self._writes and self._writes[0][0] <= checkpoint_index:
             last_index, size_bytes = self._writes[0]

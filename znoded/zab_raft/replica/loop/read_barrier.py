@@ -21,7 +21,10 @@ class ReadBarrier:
         self._can_wait = False
 
     def add(self, then: ReadCallback, can_wait: bool = False) -> None:
-        """Queue a read. `then` is called with True when it may be served, or with False if there is no leader."""
+        """Queue a read. `then` is called with True when it may be served, or with False if there is no leader.
+
+        With `can_wait`, the read may wait for the leader's next heartbeat instead of causing extra messages.
+        """
         self._can_wait = can_wait and not self._collected
         self._collected.append(then)
 

@@ -1,8 +1,8 @@
 """Throttles writes before they are proposed, at the member that received them. Sessions get equal shares.
 
-Under backpressure, all writes are rate-limited. Heavy (costly) writes also wait while a window of them is in flight,
-because every read and every session report waits until all committed entries are applied. The shares,
-the rate and the window all count a command's cost, as the application estimates it.
+Under backpressure, all writes are rate-limited. At all times, the total cost of the heavy (costly) writes in flight is
+limited to a window, because reads and session keep-alives wait until all committed entries are applied. The shares, the
+rate and the window are measured in a command's cost in bytes, as the application estimates it.
 """
 
 from __future__ import annotations
@@ -28,9 +28,10 @@ UNQUEUED_SHARE = 1 / 4
 
 
 class Throttle:
-    """Delays proposals as needed and then adds them to `own`, keeping each flow (session) in order.
+    """Delays writes as needed, in order within each session, and then adds them to `own` to be sent to the leader.
 
-    Once `waiting_limit_bytes` are queued, session commands wait too: each new connection could add another write.
+    Commands that open, resume or close a session normally skip the rate limit. Once `waiting_limit_bytes` are queued
+    they wait too, because each new connection could queue another write.
     """
 
     def __init__(
@@ -73,11 +74,14 @@ class Throttle:
         self.release()
 
     def pace(self) -> None:
-        """Start rate limiting with the last tick's budget: the checkpoint lags, and the next tick may be late."""
+        """Start rate limiting at once, with the last tick's budget. Called when the checkpoint begins to lag."""
         self._is_paced, self._max_charge_bytes = True, inf
 
     def tick(self, allowed_bytes: float, is_limited: bool) -> None:
-        """Set the write budget until the next tick. After backpressure, pacing lasts until its backlog drains."""
+        """Set the write budget until the next tick. `is_limited` means that backpressure is on.
+
+        After backpressure ends, the rate limit stays until the writes that were queued during it are released.
+        """
         self._is_paced |= is_limited
         self._max_charge_bytes = allowed_bytes if allowed_bytes and not is_limited else inf
         if allowed_bytes:
@@ -91,7 +95,7 @@ class Throttle:
         self._is_paced = is_limited or self._passed < self._paced_until
 
     def release(self) -> bool:
-        """Release as many queued proposals as the window and the rate allow. Return whether any were released."""
+        """Pass on as many queued proposals as the rate and in-flight limits allow. Return whether any were passed."""
         if count := self.count:
             self._update_window()
         while self.count and self._has_window():

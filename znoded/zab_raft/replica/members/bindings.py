@@ -29,7 +29,7 @@ _APPLICANT = Struct(">Q16s")
 
 
 class Binder:
-    """Decides whether an empty member may take a raft id and, at the leader, which new bindings to commit."""
+    """Decides whether a member without data may take a raft id. At the leader, ties raft ids to data directories."""
 
     def __init__(self, peers: Peers, replacer: Replacer, has_writes: Callable[[], bool]) -> None:
         self._has_writes = has_writes
@@ -40,9 +40,10 @@ class Binder:
     def check_join(
         self, node: Node, cluster: ClusterState, other: Identity, raft_id: int, seed: SeedMark | None, advice: str
     ) -> str:
-        """Return why an empty member may not take `raft_id` yet, or "" if it may.
+        """Return why the joining member `other` may not take `raft_id` yet, or "" if it may.
 
-        The leader is asked to bind or replace the id. `advice` is appended if the id belongs to another directory.
+        Unless that would lose the member's own data (`seed`), this asks the leader to assign the id to the member's
+        data directory. If another directory owns the id, the leader is asked for a new id, and `advice` is appended.
         """
         owner = self._owner(cluster, raft_id)
         has_bindings = raft_id in cluster.bindings or self._peers.levels.required >= Level.SAFETY
@@ -83,12 +84,12 @@ class Binder:
         return cluster.bindings.get(raft_id) or self._peers.incarnations.known.get(raft_id)
 
     def _is_taken(self, node: Node, cluster: ClusterState, raft_id: int, incarnation: bytes) -> bool:
-        """Return whether another data directory owns `raft_id`. A voter's id has an owner, even if unrecorded."""
+        """Return whether a data directory other than `incarnation` owns `raft_id`. Assume so for an unknown voter."""
         owner = self._owner(cluster, raft_id)
         return raft_id in node.configuration.all_voters if owner is None else owner != incarnation
 
     def next_change(self, node: Node, cluster: ClusterState) -> ConfChange | None:
-        """Return the change that commits pending bindings, or None. Join requests are cleared; members retry."""
+        """Return a change that ties unassigned raft ids to data directories, or None. Clears the join requests."""
         applicants, self._applicants = self._applicants, {}
         unbound = node.configuration.members - cluster.bindings.keys()
         if not unbound or self._peers.levels.required < Level.SAFETY:

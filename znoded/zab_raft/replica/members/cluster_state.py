@@ -44,7 +44,7 @@ Addresses = Mapping[int, tuple[int, str]]
 
 
 class BootstrapRecord(NamedTuple):
-    """Records a cluster's bootstrap from existing data: the seed, the first log index and the highest raft id."""
+    """Records how a cluster began from existing data: that data's version, the first index and the highest raft id."""
 
     seed: SeedMark
     at: int
@@ -63,8 +63,9 @@ class ClusterState(NamedTuple):
     """The cluster metadata in a checkpoint: the Raft configuration at its index, and the initial membership.
 
     A member that joins later has neither before its first snapshot, only the `addresses` that it got on joining.
-    `bindings` maps each raft id in use to its data directory's id. It and `foundation` need feature level 4.
-    `term_starts` may have gaps, since versions before 0.6 do not update it. For `left_behind` see `Placement`.
+    `bindings` maps each raft id in use to its data directory's id, and `foundation` records a bootstrap from existing
+    data. Both need feature level 4. `term_starts` has where recent terms began, with gaps if a version before 0.6 ran.
+    `left_behind` has the peer addresses that may belong to the cluster that this one was copied from.
     """
 
     configuration: Configuration
@@ -86,7 +87,7 @@ class ClusterState(NamedTuple):
         return cls(Configuration(), Membership(), addresses)
 
     def with_bindings(self, bindings: Iterable[tuple[int, bytes]]) -> ClusterState:
-        """Return a copy with these (raft id, incarnation) bindings added. Existing bindings take precedence."""
+        """Return a copy with these (raft id, data directory id) pairs added. Existing pairs take precedence."""
         return self._replace(bindings={**dict(bindings), **self.bindings})
 
     def reconfigured(self, configuration: Configuration) -> ClusterState:
@@ -95,7 +96,7 @@ class ClusterState(NamedTuple):
         return self._replace(configuration=configuration, bindings=bindings)
 
     def would_lose(self, raft_id: int, seed: SeedMark) -> bool:
-        """Return whether an initial member's `seed` has data that the cluster was bootstrapped without."""
+        """Return whether an initial member's own data (`seed`) has writes that the cluster was bootstrapped without."""
         if self.foundation is None:
             return raft_id in self.initial_membership.members
         return raft_id <= self.foundation.highest_id and not seed.is_within(self.foundation.seed)

@@ -1,6 +1,6 @@
 """Detects that this process runs on a copy of a data directory while the original member is still running.
 
-The check ends once this process has seen a leader. It then holds its raft id, and no other process displaces it.
+The check ends once this process has seen a leader. From then on, no other process can take its raft id from it.
 """
 
 from __future__ import annotations
@@ -59,7 +59,8 @@ class CopyCheck:
     def refused(self, cause: Cause | None) -> None:
         """Count a peer's refusal as evidence of a copy if it says that another process holds this raft id.
 
-        A process that is confirmed at the membership's address ignores `HELD`, and waits for the other to exit.
+        A process that has reached itself at the member's recorded address is not the copy. It ignores a plain "already
+        connected" refusal (`HELD`), and waits for the other process to exit.
         """
         if cause is Cause.HELD_ELSEWHERE or (cause is Cause.HELD and not self._peers.placement.is_confirmed):
             self._refused_periods.add(self._ticks // self._period_ticks)

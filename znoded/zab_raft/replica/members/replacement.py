@@ -1,8 +1,9 @@
 """The leader replaces a member that has come back without its data, as `znoded members replace` does.
 
-One entry removes the old raft id, and adds a learner that is bound to the new data directory. The process has to answer
-at the member's address, and the old one must be gone: so two processes with one number never evict each other in turn.
-An empty process may answer at a new address instead, if the old one has been silent for longer: see `new_address`.
+One log entry removes the old raft id, and adds a learner that is bound to the new data directory. The new process must
+answer at the member's address, and the old process must be gone. So two processes with the same member number never
+evict each other in turn. The new process may be at another address if nothing has answered at the old address for
+`SILENT_S`: see `new_address`.
 """
 
 from __future__ import annotations
@@ -76,7 +77,7 @@ class Replacer:
         self._warned: set[tuple[int, str]] = set()
 
     def count_silence(self, membership: Membership) -> None:
-        """Count one tick of silence per unresponsive member. Every member counts, so elections reset nothing."""
+        """Add a tick to each unresponsive member's silence. Runs on all members, so a new leader has the counts."""
         peers = self._peers
         self._silent_ticks = {each: self._silent_ticks.get(each, 0) + 1 for each in membership.members}
         for raft_id, member in membership.members.items():
@@ -146,7 +147,7 @@ class Replacer:
         self._responsive.add(raft_id)
 
     def _old_address_probed(self, found: Identity | Failure, raft_id: int, incarnation: bytes) -> None:
-        """Handle the result of dialling a member's registered address. Try its new one only if nothing is there."""
+        """Handle the result of dialling a member's recorded address. If nothing answers, try any new address."""
         self._identifying.discard(raft_id)
         if isinstance(found, Identity):
             self._note_contact(raft_id)
@@ -186,7 +187,8 @@ class Replacer:
     def _may_replace(self, membership: Membership, synced: Collection[int]) -> bool:
         """Return whether a replacement may be proposed: a quorum is up to date, and no other join blocks it.
 
-        Without a quorum the entry would wait in the log, and evict the old directory when that comes back.
+        Without a quorum, the entry would stay uncommitted in the log. If the member then came back with its old data
+        directory, the entry would commit and remove it needlessly.
         """
         configuration = self._node.configuration
         joining = configuration.learners & membership.voters

@@ -1,9 +1,9 @@
 """Keeps old copies of data directories from outvoting or overwriting newer data.
 
-A member cannot know that its directory was rolled back. So each link begins with a summary of the sender's log (its
-`Lineage`), and a starting member waits briefly for these before it votes. It never votes for a log that lacks entries
-which another member has committed; Raft would elect such a log only after a rollback. Members that have committed
-different entries ignore each other, so both keep their data until an operator chooses.
+A member cannot know that its directory was rolled back. So each peer connection begins with a summary of the sender's
+log (its `Lineage`), and a starting member waits briefly for these summaries before it votes. It never votes for a log
+that lacks entries which another member has committed; Raft would elect such a log only after a rollback. Members that
+have committed different entries ignore each other, so both keep their data until an operator chooses.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ _CHOICE = (
 class RollbackGuard:
     """Exchanges log summaries with the peers, to detect rollbacks and conflicting commits.
 
-    `campaign()` starts an election when the startup wait ends. `on_diverged(number, index)` raises the alarm.
+    A starting member waits briefly for the summaries before it votes, and `campaign()` is called if that wait times
+    out. At the leader, `on_diverged(number, index)` reports a member that has committed a different entry.
     """
 
     def __init__(
@@ -87,15 +88,15 @@ class RollbackGuard:
         )
 
     def committed_at(self, raft_id: int) -> int:
-        """Return the commit index that a member reported when its link or the term began; 0 if unknown."""
+        """Return the commit index in a member's latest log summary, sent on connecting and in each term; 0 if none."""
         return self._lineages[raft_id].committed.index if raft_id in self._lineages else 0
 
     def opened(self, raft_id: int) -> None:
-        """Send this member's log summary over a new link, and allow for the peer having been rolled back.
+        """Send this member's log summary to a peer that has just connected, and may have been rolled back.
 
-        A rolled-back follower gives up its raft id when it is sent a commit that it has lost. Only a quorum of the
-        other members can assign a new id; without one, it must catch up under the old id. Members with a new link do
-        not count towards that quorum, since they may have been rolled back too.
+        A follower that finds it has lost acknowledged entries gives up its raft id, and a quorum of the other members
+        must assign a new one. Without such a quorum, the leader resets the follower's match index, so that it catches
+        up under its old id. Members that have just connected do not count, since they may have been rolled back too.
         """
         self._peers.send(raft_id, FrameKind.LINEAGE, self._own_lineage().encode())
         if raft_id not in self._link_ticks:
@@ -112,7 +113,7 @@ class RollbackGuard:
         self._compare(raft_id, Lineage.decode(payload))
 
     def refused(self, cause: Cause | None) -> None:
-        """Extend the startup wait when a peer refuses the link. A peer that removed this member has newer data."""
+        """Wait longer before voting when a peer refuses the connection, since that peer may have newer data."""
         if cause is Cause.REMOVED or self._ticks < MAX_REFUSED_WAITS * self._wait_ticks:
             self._prolong_wait()
 

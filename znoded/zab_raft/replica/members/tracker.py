@@ -57,7 +57,7 @@ class MembershipTracker:
 
     @property
     def membership(self) -> Membership:
-        """The membership as of the last applied entry. Empty if standalone, even with a state from a cluster."""
+        """The membership as of the last applied entry. Empty if standalone, even if the data came from a cluster."""
         return self._options.membership if self._options.standalone else self._planner.membership
 
     @property
@@ -150,7 +150,10 @@ class MembershipTracker:
         self._peers.set_members(addresses, highest_id)
 
     def note_move(self, own_address: tuple[int, str] | None) -> None:
-        """Record whether an applied change requires this member to move. `own_address` is its previous address."""
+        """Record whether an applied change gave this member an address where it does not listen yet.
+
+        `own_address` is its (member number, peer address) before the change.
+        """
         node = self._node
         address = self.addresses.get(node.id)
         has_to_move = address != own_address and not (address and self._options.listens_at(address[1]))
@@ -158,7 +161,7 @@ class MembershipTracker:
             self._moved_in_term = node.term
 
     def note_standing(self) -> None:
-        """Store the other voters in the `standing` file, for a start that cannot read the checkpoint or the log."""
+        """Record the other voters in `DATA/standing`, for a later start that finds the checkpoint or log damaged."""
         self._standing.note(self._node, self.leads)
 
     # ---- joining

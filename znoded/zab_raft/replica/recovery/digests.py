@@ -71,7 +71,7 @@ class _Round:
         return next((value for value, count in votes.items() if 2 * count > len(voters)), None)
 
     def right_value(self, node: Node) -> int | None:
-        """Return the authoritative digest: this term's verdict, or else the majority's. None if undecided."""
+        """Return the correct digest: the one that this term's leader declared, else the majority's, else None."""
         return self.verdict.value if self.verdict and self.verdict.term == node.term else self.majority(node)
 
 
@@ -266,7 +266,7 @@ class Digests:
     def _give_up(self, finding: str) -> None:
         """Start saving a copy of the diverged state, or raise StateDiverged once it is saved.
 
-        The error comes at a later tick, and only if the finding still holds, since the leader may change meanwhile.
+        A later tick raises the error, and only if this member still counts as diverged: the leader may have changed.
         """
         if self._evidence:
             raise StateDiverged(
@@ -282,7 +282,10 @@ class Digests:
     # ---- the leader's verdict
 
     def _decide(self, node: Node, latest: _Round) -> None:
-        """Issue the leader's verdict on a mismatch, and repeat it in case of loss. The next round waits for it."""
+        """At the leader, declare which digest is correct after a mismatch. No new comparison starts before that.
+
+        The declaration (a `Verdict`) is repeated every election timeout, in case the message is lost.
+        """
         if not latest.has_mismatch:
             return
         election_ticks = node.raft.options.election_ticks

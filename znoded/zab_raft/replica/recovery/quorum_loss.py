@@ -100,7 +100,7 @@ class QuorumLossRecovery(StoredState):
 
     @property
     def others(self) -> dict[int, Member]:
-        """The other members by raft id, with voters whose removal is in the log but has not taken effect."""
+        """The other members by raft id, including voters whose removal is in the log but has not taken effect."""
         leaving = {
             raft_id: member for raft_id, member in self.membership.former.items() if raft_id in self._other_voters
         }

@@ -28,7 +28,7 @@ class Kind(Enum):
 
 
 class Phase(Enum):
-    """How far startup has read the directory. Facts that a later phase finds keep their defaults until then."""
+    """How far startup has read the data directory. `Facts` fields that a later phase fills have their defaults."""
 
     #: The `meta` and `standing` files are read. Nothing is changed yet.
     LOCKED = auto()
@@ -137,7 +137,7 @@ class Action(Enum):
 
 
 def decide(facts: Facts) -> Action:
-    """Return the next startup action. Each action changes the facts, unless it runs or stops the member."""
+    """Return the next startup action, given what is known so far. Call again after each, until one runs or aborts."""
     if facts.phase is Phase.REJOINING:
         return Action.SET_FILES_ASIDE if facts.peers is Answers.WELCOME else Action.ASK_PEERS
     if facts.damage is not Damage.NONE:

@@ -1,4 +1,4 @@
-"""Derives the facts that `decision` needs from the files of a data directory."""
+"""Inspects a data directory for the inputs of `decision`: its kind, any damage or pending repair, and other voters."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def damage_of(directory: DataDirectory, error: StorageError) -> Damage:
 
 
 def has_other_voters(options: ReplicaOptions, cluster: str | None) -> bool:
-    """Return whether the cluster has other voters: by the `standing` file, or without one by the configuration."""
+    """Return whether the cluster has other voters, according to `DATA/standing` or else the configuration."""
     if options.standalone:
         return False
     if (standing := read_standing(options.storage.data_dir, cluster)) and standing.cell:

@@ -1,8 +1,9 @@
 """Bootstraps a new cluster from existing data, called a seed.
 
-A restore, an import, a standalone server that grows and a recovery all end in `StoredState.bootstrap`. The new cluster
-begins with one entry, which is in the checkpoint and in no log. Its `ClusterState` has no initial membership: the
-other members join with an empty configuration, so they vote but cannot campaign until they have received a snapshot.
+`StoredState.bootstrap` does this after a restore, an import or a quorum-loss recovery, and when a standalone server
+becomes a cluster. The new cluster's first entry is written straight to the checkpoint, and is in no log. So the other
+members must get the data as a snapshot. They are not told the initial members, and join with an empty Raft
+configuration: until the snapshot arrives, they can vote but cannot campaign.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ class StoredState:
 
 
 class Seed(StoredState):
-    """Existing data from which a member can bootstrap a cluster. A crash in any method leaves it a valid seed."""
+    """Existing data (a seed) from which a member can bootstrap a cluster. It stays usable after a crash at any step."""
 
     def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, origin: Origin) -> None:
         super().__init__(store, read_log(directory, store), machine)
@@ -126,13 +127,13 @@ class Seed(StoredState):
         )
 
     def listed_in(self, table: Table) -> Table:
-        """Return `table`, which members compare before a bootstrap, with a description of this seed added."""
+        """Add this data's version and origin to `table`, the summary that members compare before a bootstrap."""
         return table._replace(
             seed=self.mark, was_standalone=self._origin is Origin.STANDALONE, is_seed_empty=not self.machine.has_writes
         )
 
     def bootstrap_cluster(self, membership: Membership, decision: Bootstrap) -> None:
-        """Bootstrap a new cluster from this seed, or a standalone server if `membership` is empty."""
+        """Bootstrap a new cluster from this data, or a standalone server if `membership` is empty."""
         directory, seed_zxid = self._directory, self.machine.zxid
         index, configuration = max(self.last_index, decision.unused_zxid) + 1, membership.configuration
         stays_unused = self.mark.history == UNUSED and len(membership.members) == 1  # see `was_always_alone`
@@ -149,7 +150,7 @@ class Seed(StoredState):
         )
 
     def set_aside(self) -> None:
-        """Move the seed to a backup folder and empty the directory, in order to join an existing cluster."""
+        """Move this data to a backup folder and empty the directory, in order to join an existing cluster."""
         directory, store, files = self._directory, self._store, self._directory.files
         self.store_all()
         paths = (os.path.join(directory.path, f"unused-seed-{number}") for number in count(1))
@@ -171,10 +172,10 @@ class Seed(StoredState):
 
 
 def take_seed(directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, options: ReplicaOptions) -> Seed:
-    """Claim the directory's data as this member's seed for a bootstrap, and load it. Raises StorageError or OSError.
+    """Claim and load the directory's data as a new cluster's initial data (seed). Raises StorageError or OSError.
 
-    The directory gets a new incarnation (its random id). Otherwise a copy of a seed could pass for the member that
-    the original became, and vote again without that member's log.
+    The directory gets a new random id. Otherwise two copies of one seed would share an id: after one had joined, the
+    other could pass for that member, and vote a second time without that member's log.
     """
     meta = directory.meta
     if not store.index and not meta.initialised:
@@ -185,7 +186,7 @@ def take_seed(directory: DataDirectory, store: Checkpoint, machine: OfflineMachi
 
 
 def clear(directory: DataDirectory, store: Checkpoint) -> None:
-    """Remove the log and the checkpoint of a seed that was set aside, or of an unused directory."""
+    """Remove the log and the checkpoint, once their data has been moved to a backup folder or found unused."""
     files = directory.files
     for name in os.listdir(directory.log_path):
         if sequence_of(name) is not None:

@@ -182,7 +182,7 @@ class Startup:
     def original_found(self, evidence: str) -> None:
         """Stop this member because its data directory is a copy, and the original is still running.
 
-        The evidence arrives when the member already runs, so that an ordinary start does not wait for it.
+        This is called when the member is already running, because a start does not wait for the check.
         """
         self.facts, self._error = self.facts._replace(peers=Answers.ORIGINAL_ANSWERS), IsCopy(evidence)
         self._driver.guarded(self._raise_refusal, decide(self.facts))
@@ -448,7 +448,10 @@ def _enter(directory: DataDirectory, store: Checkpoint, decision: Bootstrap | Jo
 
 
 def _open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
-    """Open the log for writing: rewrite a short log, or resume a long one. Return `Recovered.writes`."""
+    """Open the log for writing: rewrite a short log, or resume a long one.
+
+    Return the last index and the size in bytes of each segment or record, for log retention.
+    """
     if recovery.unread:
         log.resume(recovery.segments, recovery.hard_state, recovery.last_index, recovery.last_term)
         return [(segment.last_index, segment.size_bytes) for segment in recovery.segments]

@@ -1,6 +1,7 @@
 """Detects and resets unused data directories, which never voted in a multi-member cluster or stored a client's write.
 
-Real data may replace such a directory; otherwise it keeps its zxids and sessions. An unreadable one counts as used.
+A restore or an import may overwrite such a directory. Otherwise the directory keeps its zxids and sessions. A directory
+that cannot be read counts as used.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ def was_always_alone(cluster: ClusterState, highest_id: int) -> bool:
 def is_unused(directory: DataDirectory, machine: OfflineMachine) -> bool:
     """Return whether a locked, unopened directory holds no client's write and no vote in a multi-member cluster.
 
-    An unused directory is left open, and a used one may be. Raises OSError.
+    If the result is True, this has opened `directory`; if False, it may have. Raises OSError.
     """
     with suppress(StorageError):
         if _may_be_unused(directory.path):
@@ -61,9 +62,9 @@ def is_unused_at(path: str, machine: OfflineMachine) -> bool:
 
 
 def release(directory: DataDirectory, keeps_state: bool) -> None:
-    """Detach an unused directory from its cluster, keeping its state as a seed or marking it for `clear`.
+    """Detach a data directory without client writes from its cluster. A crash leaves the directory unused.
 
-    A crash leaves the directory unused.
+    With `keeps_state`, its state becomes a new cluster's initial data. Otherwise it is marked for `clear` to erase.
     """
     _log.info("{path} holds no vote and no client's write, and belongs to no cluster", path=directory.path)
     _remove(directory, directory.path, {standing.FILE_NAME, incarnations.FILE_NAME, file_record.FILE_NAME, SEED_STAMP})
