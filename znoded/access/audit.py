@@ -137,7 +137,8 @@ class AuditLog:
 def _request_lines(client: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]:
     """Yield (audit line, whether it reports a failure) for the entries of one request.
 
-    Entries beyond `FULL_LINES_BYTES` share lines, so that a client cannot hide a write at the end of a padded multi.
+    After `FULL_LINES_BYTES` of output, the remaining paths are packed into shared lines. Dropping them would let a
+    client hide a write at the end of a huge multi. Entries beyond `MAX_REQUEST_BYTES` are only counted.
     """
     size_bytes = 0
     shared: dict[tuple[str, bool], list[str]] = {}

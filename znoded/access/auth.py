@@ -109,12 +109,12 @@ def check_ensemble(request: AuthRequest, config: AuthConfig) -> Literal["success
 
 
 def reads_serializable(request: AuthRequest) -> bool | None:
-    """Return whether a `reads` auth request selects serializable reads; None for any other scheme."""
+    """Return whether an auth request of the scheme `reads` opts in to serializable reads; None for other schemes."""
     return request.auth == b"serializable" if request.scheme == READS else None
 
 
 def check_identity_limit(held: Identities, gained: Identities, limit_bytes: int) -> None:
-    """Raise AuthFailed if `held` and `gained` together exceed `limit_bytes`: every command must carry them."""
+    """Raise AuthFailed if a connection's old and new identities exceed `limit_bytes`. Each write carries them all."""
     size_bytes = sum(len(scheme) + len(name) for scheme, name in {*held, *gained})
     if size_bytes > limit_bytes:
         raise AuthFailed(
@@ -136,7 +136,7 @@ def _intern(record: bytes) -> tuple[Identities, bytes]:
 
 @lru_cache(maxsize=1)
 def _warn_of_no_sasl_users() -> None:
-    """Warn once per process that SASL is not configured. The client gets ZooKeeper's empty reply, and Kazoo hangs."""
+    """Warn, once per process, that a client tried SASL although it is not configured. Kazoo hangs in that case."""
     Logger().warn(
         "a client tried a SASL login, but no SASL users are configured (auth.sasl_users, or the JAAS file of a "
         "zoo.cfg); such a client stays anonymous or hangs. This is logged once"

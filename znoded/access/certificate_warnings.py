@@ -37,7 +37,7 @@ _ROLES = {AS_SERVER: "server authentication", AS_CLIENT: "client authentication"
 
 
 def certificate_warnings(config: Config) -> list[str]:
-    """Return one warning per certificate problem, with its config keys. `make_contexts` reports unloadable files."""
+    """Return a warning for each certificate problem, naming the config keys. Unloadable files are skipped."""
     keys: dict[str, list[str]] = {}
     for key, faults in _checks(config):
         with suppress(Exception):  # `cryptography` raises many error classes for certificates that OpenSSL accepts
@@ -84,7 +84,8 @@ def _hosts_at(endpoint: str) -> list[str]:
 def _peer_faults(table: CellTlsConfig, accepts: bool, dials: bool, hosts: list[str]) -> Iterator[str]:
     """Yield the problems of the peer certificate, assuming that all members share our `ca` and `client_auth`.
 
-    `hosts` holds this member's peer host, and is empty at a proxy.
+    `accepts` and `dials` say whether it serves for incoming and for outgoing connections. `hosts` holds this member's
+    peer host, and is empty at a proxy.
     """
     settings = settings_of(table)
     yield from _faults(settings, [AS_SERVER] * accepts + [AS_CLIENT] * (dials and table.auth_mode != "none"))

@@ -15,7 +15,8 @@ from znoded.tree.acl import SUPER, Identity
 def with_superuser(identity: Identity, config: AuthConfig) -> tuple[Identity, ...]:
     """Return a verified identity, plus SUPER if the configuration makes it a superuser.
 
-    The SASL name `super` counts only if `auth.sasl_users` has it, since operators do not control Kerberos names.
+    The SASL user `super` is a superuser only if `auth.sasl_users` lists it. Otherwise the name could come from a
+    Kerberos principal, which the cluster's operators do not control.
     """
     is_named = b":".join(identity).decode(errors="replace") in config.superusers
     is_super = is_named or (identity == (SASL.name, SASL.wildcard) and SASL.wildcard.decode() in config.sasl_users)

@@ -73,7 +73,7 @@ class OperatorAccess:
     """Checks the credentials of an operator at one member, or at a proxy, whose `data_dir` is None."""
 
     def __init__(self, data_dir: str | None, auth: AuthConfig | Callable[[], AuthConfig]) -> None:
-        """Create the checker. A proxy passes a callable `auth`, since it inherits its superusers after it starts."""
+        """Create the checker. At a proxy `auth` is a callable, as the superusers arrive from upstream after startup."""
         self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth

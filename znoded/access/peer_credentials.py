@@ -37,7 +37,7 @@ def peer_tls(table: CellTlsConfig) -> Tls:
 
 
 def proxy_access(config: Config, proxies: Proxies) -> ProxyAccess:
-    """Bundle `proxies` with the credentials required of a connecting proxy: the secret and the allowed hosts."""
+    """Return the settings for accepting proxies: the handler `proxies`, the shared secret and the allowed hosts."""
     asks_for_certificates = config.cell.tls is not None and config.cell.tls.auth_mode != "none"
     return ProxyAccess(proxies, proxy_secret(config), config.proxy.hosts if asks_for_certificates else ())
 

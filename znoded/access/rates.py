@@ -1,8 +1,9 @@
 """A token bucket with a fair queue, through which the members enforce one cluster-wide rate.
 
 Each member refills its own bucket at the full rate, and deducts both its own usage and the usage that the others
-report, so a bucket can go into debt. Stopping the queue then would leave the whole rate to the others. Instead, each
-bucketful of debt halves the queue's speed, so the debt settles where all queues together drain at the rate.
+report, so a bucket can go negative (into debt). A member that stopped serving while in debt would leave the whole rate
+to the others. Instead, it serves its queue at half the speed for each bucket capacity of debt. The debt then settles at
+the level where all members together serve the configured rate.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ Flow = tuple[Hashable, ...]
 
 @dataclass(slots=True, eq=False)
 class Claim:
-    """A request's demand for tokens. `count` is the number still unpaid. `on_granted` must not use the bucket."""
+    """A request's demand for rate-limit tokens. `count` is how many it still lacks.
+
+    `on_granted` is called when the request may proceed, and must not call back into the bucket.
+    """
 
     bucket: Bucket
     flow: Flow
@@ -49,9 +53,10 @@ class _Queue:
 
 
 class Bucket:
-    """A token bucket that queues the claims it cannot pay yet.
+    """A token bucket that queues the requests (claims) for which it has no tokens yet.
 
-    `level` is the tokens left: negative in debt, and below 1 while a claim waits. The counters cover this member only.
+    `level` is the number of tokens left. It is negative if usage has exceeded the rate, and below 1 while a claim
+    waits. The counters `served` and `throttled` cover this member only.
     """
 
     __slots__ = ("_credit", "_overdrafts", "_queue", "level", "rate", "reported", "served", "throttled")
@@ -76,7 +81,10 @@ class Bucket:
         return self.level >= self.capacity
 
     def wait_s(self, flow: Flow) -> float:
-        """Return the minimum wait for one more token, after the queued claims whose flow starts with `flow`."""
+        """Return the least time to wait for one more token, behind the queued claims of the group `flow`.
+
+        `flow` is (protocol, client, connection), or a prefix of that for a wider group.
+        """
         queue = self._queue
         for key in flow:
             queue = queue.groups.get(key) or _Queue()
@@ -98,7 +106,7 @@ class Bucket:
         return claim
 
     def withdraw(self, claim: Claim) -> None:
-        """Cancel a claim unless it was granted, and pass the tokens it has collected to its protocol's other claims."""
+        """Cancel a claim unless it was granted. The tokens it has collected go to other claims of the same protocol."""
         if not claim.is_granted:
             self._add_unpaid(claim, -claim.count)
             self._share(self._queue.groups.get(claim.flow[0], self._queue), claim.paid)

@@ -38,7 +38,10 @@ def read_list_files(config: Config) -> dict[str, list[RevocationList]]:
 
 
 def _read_beside_ca(path: str, table: TlsTable) -> list[RevocationList]:
-    """Read the ca.crl beside a CA file. Ignore a bad one unless znoded made the CA: it may be another program's."""
+    """Read the revocation lists in the ca.crl beside a CA file.
+
+    An invalid file raises TlsFilesError if znoded made the CA. Otherwise it is ignored, as it may be another program's.
+    """
     try:
         return read_lists(path) if os.path.exists(path) else []
     except TlsFilesError as error:

@@ -1,7 +1,7 @@
 """Authenticates requests to the admin listener, and decides which znodes their sender, the viewer, may see.
 
 The client's address gives no identity, so `ip:` ACL entries never apply. The listener is usually reached through a
-tunnel or a reverse proxy, and every viewer would get the rights of the address that it connects from.
+tunnel or a reverse proxy, whose address, and thus whose rights, all viewers would otherwise share.
 """
 
 from __future__ import annotations
@@ -61,9 +61,10 @@ class Viewers:
         self._operators = operators
 
     def of(self, request: LimitedRequest) -> Viewer:
-        """Authenticate a request and return its viewer. Raises AuthFailed.
+        """Authenticate a request and return its sender's identities as a `Viewer`. Raises AuthFailed.
 
-        No credentials mean anonymous, an operator is the superuser, and Basic credentials are a digest or SASL user.
+        A request without credentials is anonymous. An operator gets the superuser's identity. HTTP Basic credentials
+        log in a digest or SASL user.
         """
         if self._operators.is_operator(request):
             return Viewer((SUPER,))
@@ -76,7 +77,7 @@ class Viewers:
         return Viewer((SUPER,) if self._config().auth.skip_acl else identities)
 
     def writer(self, request: LimitedRequest) -> Identities:
-        """Return the identities for a write. Even operators get only their client-port rights. Raises AuthFailed."""
+        """Return the identities for a write. Even an operator gets only those of a normal client. Raises AuthFailed."""
         identities = self.as_client(request) + ((SUPER,) if self._config().auth.skip_acl else ())
         auth.check_identity_limit((), identities, self._config().limits.identity_bytes_per_connection)
         # The address is for the audit log and the history. With the suffix it matches no `ip:` entry.

@@ -30,7 +30,8 @@ CLOCK_SKEW_MS = 5_000
 class Changes:
     """The handlers of GET /znode/history and /znode/revision.
 
-    They read one history block per reactor iteration, newest first, since only the newest block can change meanwhile.
+    They read one block of the history per reactor iteration. They begin with the newest block, because it is the only
+    one that writes can change between iterations.
     """
 
     def __init__(self, reads: Reads, is_proxy: bool = False) -> None:
@@ -39,9 +40,10 @@ class Changes:
         self._tree = reads.tree
 
     async def revision(self, call: Call) -> Answer:
-        """Return the revision at `time_ms` or `age_ms` ago (null if unknown), and how far back the history reaches.
+        """Return the revision that was current at `time_ms`, or `age_ms` ago, and how far back the history reaches.
 
-        `until_ms` is when the tree first changed after the revision `until`: now if it has not, null if unknown.
+        The revision is null if unknown. If the request names a revision `until`, the response's `until_ms` is the time
+        of the first change after it: the present time if there has been none, and null if unknown.
         """
         now_ms, history, revision = wall_ms(), self._tree.history, None
         time_ms, age_ms = call.number("time_ms"), call.number("age_ms") or 0

@@ -39,7 +39,10 @@ class ClientAddresses:
         survey.on(TOPIC, self._handle_query)
 
     async def find(self, sessions: Iterable[Session]) -> AddressLookup:
-        """Look up the client addresses of up to `MAX_SESSIONS` sessions, ignoring other members' stale connections."""
+        """Look up the client addresses of up to `MAX_SESSIONS` sessions, asking the other processes if necessary.
+
+        An answer counts only if it is from the session's current member, since others may have a stale connection.
+        """
         members = {session.id: member_of(session) for session in sessions}
         found = AddressLookup({each: address for each in members if (address := self._local_address(each))}, {})
         remote = {str(index): each for index, each in enumerate(sorted(members.keys() - found.addresses.keys()))}
@@ -55,7 +58,7 @@ class ClientAddresses:
         return found
 
     def _handle_query(self, query: str) -> dict[int, str]:
-        """Return the local client addresses for a query of hex-encoded session ids, keyed by each id's index."""
+        """Decode `query` as session ids in hex. Return {index of the id: client address} for those connected here."""
         packed = bytes.fromhex(query)
         if len(packed) % _ID.size:
             raise ValueError("not a list of session ids")

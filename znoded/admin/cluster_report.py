@@ -21,13 +21,13 @@ class ClusterReport:
     """Collects the status of all servers, and reports this server's status to the others. It needs no quorum."""
 
     def __init__(self, server: ServerStatus, survey: ClusterSurvey, is_worker: bool) -> None:
-        """Register the status query. A worker reports nothing, since its parent's metrics include its clients."""
+        """Register the handler of status queries. A worker process answers None, as its parent reports for it."""
         self._server = server
         self._survey = survey
         survey.on(TOPIC, lambda _query: None if is_worker else self._own_status())
 
     async def show(self, call: Call) -> Answer:
-        """Return all servers' status and the warnings. A cluster member adds the fields of `/members`."""
+        """Return every server's status and the health warnings. At a member, also return the cluster's membership."""
         replies = await self._survey.ask(TOPIC, None)
         servers = [_server(reply) for reply in replies if reply.error or reply.answer is not None]
         membership = self._membership()
@@ -68,14 +68,17 @@ class ClusterReport:
         }
 
     def _is_reported(self, metric: Metric) -> bool:
-        """Return whether to report a metric. The status must stay small with hundreds of proxies or namespaces."""
+        """Return whether to include a metric in this server's status.
+
+        Most labelled metrics and most metrics of proxies are left out, as namespaces and proxies can be many.
+        """
         if metric.name.startswith(("certificate_", "memory_", "unstored_revocation_")):
             return True
         return not (self._server.backend.is_proxy or metric.labels or metric.zookeeper_name)
 
 
 def _server(reply: Reply) -> dict[str, Any]:
-    """Convert one server's survey reply to a row of the report's `servers` list."""
+    """Convert one server's reply to the status query into a row of the report's `servers` list."""
     row = {"name": reply.name, "member": reply.member}
     match reply.answer:
         case {

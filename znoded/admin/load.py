@@ -38,7 +38,7 @@ Names = tuple[bytes, ...]
 
 
 def fold_paths(rows: Mapping[bytes, Counts], top: bytes, depth: int | None) -> dict[bytes, Counts]:
-    """Merge the counts of similar paths under `top`. With `depth`, sum each subtree that many levels below `top`."""
+    """Sum the counts of similar paths below `top` under a `*`. With `depth`, sum each subtree at that depth instead."""
     top = top.rstrip(b"/")
     by_names: dict[Names, Counts] = {}
     for path, counts in rows.items():
@@ -177,8 +177,8 @@ class _PathFilter:
 def _redact(client: NamedClient) -> NamedClient:
     """Remove the client details that only operators may see: the login, and the address of an HTTP API caller.
 
-    A session's address stays, since `/sessions` shows it to anybody. Even the viewer's own login is removed: with
-    another password, anybody can be a digest user of any name.
+    A session's address stays, since `/sessions` shows it to anybody. Even a login equal to the caller's is removed: a
+    digest login accepts any user name, so an equal name does not prove that it is the same user.
     """
     return client._replace(login="", host=client.host if client.session_id else "")
 

@@ -98,7 +98,10 @@ class Measurements:
 
 
 def _rows_of(reply: Reply, interval_s: float, top: bytes) -> dict[Key, Counts]:
-    """Parse one process' reply into rows, with b"" for an invalid path. A malformed reply raises various errors."""
+    """Parse one process' reply into load counts by (client, path). Raises various errors if it is malformed.
+
+    A path that is invalid or outside the subtree `top` is replaced with b"".
+    """
     seconds = float(reply.answer["seconds"])
     scale = interval_s / seconds if seconds > interval_s * TOLERANCE + MIN_SLICE_S else 1
     clients = [

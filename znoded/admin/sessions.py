@@ -33,7 +33,7 @@ def session_text(session_id: int) -> str:
 
 
 def logins_of(tracker: SessionTracker, session_id: int) -> Answer | None:
-    """Return a session's logins and whether it is internal, or None if this process does not hold its connection."""
+    """Return a session's logins and whether it is the server's own session; None unless it is connected here."""
     if (live := tracker.get(session_id)) is None or live.connection is None:
         return None
     logins = "; ".join(login_texts(live.connection.identities)).encode()

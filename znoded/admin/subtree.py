@@ -69,9 +69,10 @@ class Subtree:
         return {**answer, "more": False}
 
     async def counters(self, call: Call) -> Answer:
-        """Return, for each of `paths`, the highest sequence counter that it had when deleted after revision `after`.
+        """Return the counters for sequential children that the znodes at `paths` had when they were deleted.
 
-        Counters of 0 are omitted. The value is null if the viewer may not read a deleted znode that had children.
+        Only deletions after the revision `after` count, and a path deleted several times gets its highest counter.
+        Counters of 0 are omitted. A counter is null if the caller may not read the deleted znode.
         """
         tree, identities = self._tree, call.viewer.identities
         paths, after = _paths_and_revision(call.body)
@@ -96,7 +97,10 @@ class Subtree:
 
 
 def _deleted_counters(block: Block, paths: set[bytes], after: int) -> dict[int, int]:
-    """Find the deletions of `paths` after revision `after`. Return their nonzero sequence counters by block index."""
+    """Find deletions of `paths` after revision `after`. Return {index in `block`: the znode's sequence counter}.
+
+    Znodes whose counter is 0, which never had children, are omitted.
+    """
     indexes = () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds))
     deletions = (index for index in indexes if block.kinds[index] == DELETED and block.paths[index] in paths)
     return {index: counter for index in deletions if (counter := created_count(parsed_stat(block.before(index))))}

@@ -1,8 +1,8 @@
 """GET /znode/changes: the changes of a subtree, newest first, with a mass deletion folded into one entry.
 
 A mass deletion is a run of deletions by one author, unbroken by a long pause or by a create of that author. Others may
-write meanwhile. A full page keeps reading older changes until its mass deletions are complete, and its cursor tells
-the next page to skip those.
+write meanwhile. When a page fills up in the middle of a mass deletion, the handler reads on to count the rest of it.
+The page's cursor then tells the next page to skip those deletions.
 """
 
 from __future__ import annotations
@@ -205,7 +205,7 @@ class _Rights:
 
 @dataclass(slots=True)
 class _Deletions:
-    """A run of deletions by one author. `listed` has their separate entries, used if the run is too short to fold."""
+    """A run of deletions by one author. A long run is shown as one entry, a short one as the entries in `listed`."""
 
     number: int
     author: Answer | None
@@ -229,7 +229,7 @@ class _Deletions:
         self.count += 1
 
     def began_after(self, block: Block, index: int) -> bool:
-        """Return whether the same author's older change at `index` is a boundary that this run of deletions stops at.
+        """Return whether this run of deletions began after its author's older change at `index`, and so excludes it.
 
         That is so if the change is from another revision, and is a create or precedes a long pause.
         """
@@ -249,7 +249,7 @@ class _Deletions:
 
 
 class _Page:
-    """Collects one page of changes, going back from revision `start` and skipping its first `taken` changes."""
+    """Collects one page of changes, back from revision `start`. Earlier pages listed `taken` of that revision's."""
 
     def __init__(
         self,
@@ -332,7 +332,7 @@ class _Page:
         return deletions
 
     def _mark_full(self) -> None:
-        """Stop adding entries, and choose which runs of deletions to keep counting: the latest and the largest."""
+        """Stop adding entries, and choose the unfinished runs of deletions to count to their end, up to a limit."""
         self._is_full = True
         self._shown = {author: first for author, first in self._shown.items() if first <= self._revision}
         largest = sorted(

@@ -64,7 +64,7 @@ class Znodes:
 def known_identities(call: Call) -> Identities:
     """Return the identities whose password hashes the caller may see in an ACL without the ADMIN permission.
 
-    If the request sets `own_hash`, these are the caller's own, since it has sent their password. Otherwise none.
+    If the request sets `own_hash`, these are the caller's own, since it already knows their passwords. Otherwise none.
     """
     return call.viewer.identities if call.number("own_hash", 0, 1) else ()
 

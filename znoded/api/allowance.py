@@ -32,5 +32,5 @@ class Allowance:
             raise LargeCall
 
     def search_history(self) -> None:
-        """Charge for a search of the history. Its cost is unknown, so this raises LargeCall if there is any limit."""
+        """Charge for a search of the tree's history, which has no known cost. Raises LargeCall if there is a limit."""
         self.spend(inf)

@@ -120,7 +120,10 @@ class Backend:
             self.reads.require_role(path, identities)
 
     async def read_barrier(self, lane: str = READ_LANE) -> None:
-        """Wait until this member has applied every write that was committed before the call. Raises not_leader."""
+        """Wait until this member has applied every write that was committed before the call. Raises not_leader.
+
+        `lane` names the scheduler queue from which the caller resumes.
+        """
         with api_errors():
             await self.reads.barrier(WAIT_TIMEOUT_S, lane=lane)
 

@@ -20,7 +20,7 @@ def call_bytes(*parts: bytes) -> int:
 
 
 class Form(NamedTuple):
-    """The output format of a stream: NDJSON or server-sent events, with or without `text` fields and chunks."""
+    """A stream's output format: NDJSON or server-sent events, HTTP chunking, and whether values also come as text."""
 
     is_sse: bool = False
     with_text: bool = False
@@ -132,4 +132,4 @@ class Call(Protocol):
         """Send a complete response. `body` is JSON, or stream lines in the format `form` if that is given."""
 
     def begin(self, form: Form, stream: Source, unread: Unread) -> None:
-        """Start a streaming response, and open `stream` on it."""
+        """Start a streaming response that `stream` writes to. `unread` counts output that clients have yet to read."""

@@ -102,7 +102,7 @@ def no_auth(key: str = "") -> ApiError:
 
 
 def no_role(key: str, is_write: bool) -> ApiError:
-    """Return the error for a missing tenant role. Its text depends only on the request, so it leaks nothing."""
+    """Return the error for a caller that lacks a tenant role. The message reveals nothing about the tree."""
     if f"{key}/".startswith(("/zookeeper/tenants/", "/zookeeper/quota/zookeeper/")):
         message = "permission denied: this needs the superuser; the role admin may only read a policy and set its roles"
         return ApiError("no_auth", 403, message, "Authenticate as the superuser, or ask the operator.", key=key)
@@ -139,14 +139,14 @@ def not_leader() -> ApiError:
 
 
 def withdrawn() -> ApiError:
-    """Return the error for an interrupted or cancelled call, confirming that it is not in any lock's queue."""
+    """Return the error for an interrupted or cancelled call. It tells the client that the call left no lock waiter."""
     error = stopping()
     error.body["withdrawn"] = True
     return error
 
 
 def access_changed() -> ApiError:
-    """Return the error that ends streams when a proxy inherits new access settings or a user is removed.
+    """Return the error that ends streams when a user is removed, or a proxy gets new auth settings from its upstream.
 
     It has the code not_leader, because clients resume their streams on that code.
     """
@@ -154,7 +154,7 @@ def access_changed() -> ApiError:
 
 
 def migrating() -> ApiError:
-    """Return the error for a write during a live migration: ZooKeeper orders the writes and has no API transactions."""
+    """Return the error for a write during a live migration, while ZooKeeper, which has no such API, is in charge."""
     message = "the cluster follows a ZooKeeper ensemble; this API accepts no writes until the cutover"
     return ApiError("not_leader", 503, message, "Write with a ZooKeeper client, or wait for znoded migrate cutover.")
 
@@ -202,7 +202,7 @@ def quota_exceeded(key: str, limit: str, value: int) -> ApiError:
 
 
 def tenant_moving(key: str) -> ApiError:
-    """Return the error for a tenant that is being moved: it is frozen here, or has not fully arrived."""
+    """Return the error for a request to a tenant that is unavailable while it is being moved between clusters."""
     action = "Retry when the move is over; /zookeeper/moves tells how far it is."
     return ApiError("tenant_moving", 503, "the tenant is being moved between clusters", action, key=key)
 
@@ -220,14 +220,14 @@ def cross_cell(places: str, key: str) -> ApiError:
 
 
 def placement_unknown(why: str) -> ApiError:
-    """Return the error for a request that a proxy did not run because it cannot tell which cell to route it to."""
+    """Return the error for a request that a proxy did not run because it cannot tell which cluster to route it to."""
     return ApiError(
         "placement_unknown", 503, why, "Retry, or use another proxy. /cells on its admin listener says more."
     )
 
 
 def cell_unreachable(cell: str) -> ApiError:
-    """Return the error for a request to a cell whose tree the proxy has no copy of."""
+    """Return the error for a request that a proxy cannot serve because it cannot reach the cluster named `cell`."""
     return ApiError("not_leader", 503, f"this proxy cannot reach cell {cell}", "Retry, or use another proxy.")
 
 
@@ -339,7 +339,8 @@ _BY_ERROR: dict[int, Callable[[str], ApiError]] = {
 def of_refusal(error: int, key: str = "", op: int | None = None, rule: tuple[str, int] | tuple[()] = ()) -> ApiError:
     """Convert the ZooKeeper error code of a rejected write to an ApiError.
 
-    `op` is the index of the failed op in its transaction. `rule` is the violated limit or role, as in `Refused`.
+    `op` is the index of the failed op in its transaction. `rule`, if given, is either (name, value) of the exceeded
+    limit, or ("role", the missing permission).
     """
     if rule:
         api_error = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)

@@ -65,7 +65,10 @@ def bytes_of(fields: Fields) -> bytes:
 
 
 def with_text(content: Any) -> Any:
-    """Copy a response, adding a decoded `text` beside each `value`. Opt-in: older clients reject unknown fields."""
+    """Copy a response, adding beside each base64 `value` a field `text` with the decoded value.
+
+    Clients must ask for this, because older clients reject unknown fields.
+    """
     if isinstance(content, list):
         return [with_text(each) for each in content]
     if not isinstance(content, dict):

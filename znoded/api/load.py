@@ -24,7 +24,7 @@ class Caller(NamedTuple):
 
 
 def observe(load: Load, caller: Caller, operation: str, fields: Fields) -> None:
-    """Record an incoming call in the load statistics. A transaction counts its compares and first non-empty branch."""
+    """Record a call in the load statistics. For a transaction, count its compares and `then` ops (`else` if none)."""
     path = _path_of(fields)
     if operation.startswith("session_") or not (weight := load.api_weight()):
         return

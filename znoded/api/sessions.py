@@ -51,7 +51,8 @@ class Sessions:
     async def keep_alive(self, secrets: list[str], lane: str) -> list[int | None]:
         """Renew the sessions with these secrets, and return their ids in the same order.
 
-        An entry is None if the leader did not confirm that session, which does not prove that it has expired.
+        An entry is None if the leader did not confirm that session, which does not prove that it has expired. `lane`
+        names the scheduler queue from which the call resumes after waiting.
         """
         touched = await self._touch(secrets, lane)
         await self._backend.read_barrier(lane)

@@ -33,7 +33,7 @@ EDIT_PATH = "/ui/api/txn"
 
 
 class Access(Enum):
-    """The access rule of a route. All rules except PROBE also need the login that `admin.require` demands."""
+    """Who may call a route. Every level except PROBE also needs a login if the setting `admin.require` is set."""
 
     #: Anyone who can reach the listener.
     PROBE = auto()
@@ -46,7 +46,7 @@ class Access(Enum):
 
 
 class Gate:
-    """Enforces the routes' access rules. `config` is a callable because a proxy inherits some settings late."""
+    """Enforces the routes' access rules. `config` is a callable, as a proxy gets some settings after it starts."""
 
     def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
         self._config = config
@@ -80,7 +80,7 @@ class Gate:
             raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
 
     def accepts_edit(self, target: bytes, size_bytes: int) -> bool:
-        """Return whether a request is a permitted edit from the web UI, with a plausible size for a base64 value."""
+        """Return whether a request may be a write from the web UI, going by `admin.edit`, its URL and its body size."""
         config = self._config()
         return config.admin.edit and target.endswith(EDIT_PATH.encode()) and size_bytes <= 2 * config.limits.frame_bytes
 
@@ -101,8 +101,9 @@ class Gate:
     def _is_own_host(self, request: LimitedRequest, access: Access) -> bool:
         """Return whether the request's Host header passes the DNS rebinding check.
 
-        Off loopback, not all of a listener's names are known, so they are checked only where a web page could gain
-        data. A rebound page has no login, and fails the browser's check of a TLS certificate.
+        A listener that is not on loopback may have DNS names that we do not know. Unless `admin.hosts` is set, the name
+        is checked only where an attacker's page could read znodes: on routes that need neither a login nor TLS. Such a
+        page has no credentials, and its host name would not match the TLS certificate.
         """
         config = self._config()
         if request.isSecure() and not config.admin.hosts:

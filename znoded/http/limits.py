@@ -1,7 +1,7 @@
 """The connection and size limits of the admin listener and the metrics port.
 
-They allow few connections, because their descriptors come from the reserve that the log needs too. At the limit, a new
-connection evicts an idle one, so that probes get through even if a monitor leaks connections.
+They allow few connections, because they share a small reserve of file descriptors with the Raft log. At the limit, a
+new connection evicts an idle one, so that health probes get through even if a monitor leaks connections.
 """
 
 from __future__ import annotations
@@ -81,7 +81,10 @@ class OperatorChannel(LimitedChannel):
         super().connectionLost(reason)
 
     def written(self, size_bytes: int) -> None:
-        """Count a write as unread, capped at half of the limit, so that a watch list of any size can be downloaded."""
+        """Count written bytes toward the limit on unread output, above which slow clients are disconnected.
+
+        One write counts as at most half of the limit, so that one huge response, like a watch list, gets through.
+        """
         super().written(min(size_bytes, self.site.unread_limit_bytes // 2))
 
     def cut(self) -> int:
@@ -130,12 +133,12 @@ class OperatorSite(LimitedSite):
         return self._listener
 
     def _pace_accepts(self) -> None:
-        """Reset each port's accept limit, which Twisted changes after every iteration in which it accepts."""
+        """Reset how many connections each port accepts per reactor iteration, since Twisted keeps adjusting that."""
         for port in self._listener.ports:
             port.numberAccepts = ACCEPTS_PER_ITERATION  # type: ignore[attr-defined]
 
     def accepts_body(self, request: LimitedRequest, size_bytes: int) -> bool:
-        """Return whether to accept a body of this size. Large ones are for operators' tenant moves and UI edits."""
+        """Return whether to accept a request body of this size. Only operators and web UI edits may send large ones."""
         if size_bytes <= BODY_BYTES or self._gate is None:
             return size_bytes <= BODY_BYTES
         is_edit = self._gate.accepts_edit(request.channel.raw_target, size_bytes)

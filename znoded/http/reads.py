@@ -73,7 +73,10 @@ class Reads:
     async def barrier(
         self, timeout_s: float = LEADER_TIMEOUT_S, is_serializable: bool = False, lane: str = READ_LANE
     ) -> None:
-        """Wait until all earlier commits are applied locally. A serializable read only needs a running server."""
+        """Wait until all earlier commits are applied locally. With `is_serializable`, only require a running server.
+
+        `lane` names the scheduler queue from which the caller resumes.
+        """
         deadline_s = self.clock.seconds() + timeout_s
         if not self._availability.serving:
             raise unavailable("the member is starting or stopping")
@@ -108,7 +111,7 @@ class Reads:
 
     @asynccontextmanager
     async def large_page(self) -> AsyncIterator[None]:
-        """Hold one of the few slots for building a multi-megabyte page. Call `barrier` first, as it may be slow."""
+        """Hold one of the few slots for building a multi-megabyte response. Wait for the read barrier before this."""
         async with self.turns.take("pages", LARGE_PAGES):
             await self.pause()
             yield
@@ -223,7 +226,7 @@ class Reads:
         return self._sorted[parent][1]
 
     async def sorted_in_slices(self, paths: Sequence[bytes], entries: Callable[[Sequence[bytes]], list[T]]) -> list[T]:
-        """Apply `entries` to the paths and return the sorted results, yielding to the reactor between slices."""
+        """Convert `paths` to items with `entries`, a batch at a time so that other work can run. Return them sorted."""
         runs: list[list[T]] = []
         for start in range(0, len(paths), SLICE):
             run = sorted(entries(paths[start : start + SLICE]))

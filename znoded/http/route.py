@@ -74,7 +74,7 @@ class Call:
 
     @property
     def listener(self) -> tuple[int, bool]:
-        """The port that the request came to, 0 for a UNIX socket, and whether it came over TLS."""
+        """The local port that received the request (0 for a UNIX socket), and whether it uses TLS."""
         return getattr(self.request.getHost(), "port", 0), bool(self.request.isSecure())
 
     def texts(self, name: str) -> list[bytes]:
@@ -107,7 +107,7 @@ class Call:
 
     @property
     def is_serializable(self) -> bool:
-        """Whether `consistency=serializable` asks for this process's own copy, which needs no quorum."""
+        """Whether the request has `consistency=serializable`: read this process's tree as it is, without a quorum."""
         return self.texts("consistency") == [b"serializable"]
 
 

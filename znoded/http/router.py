@@ -71,7 +71,10 @@ class Router(Resource):
         return None
 
     def _match(self, path: str) -> tuple[Mapping[str, Route], str]:
-        """Return (routes by HTTP method, `Call.name`) for a path. Trailing slashes matter only if a route has one."""
+        """Return a path's routes by HTTP method, and the path's last segment or the part that a route's `*` matched.
+
+        Trailing slashes are ignored unless a route's path has one.
+        """
         trimmed = path.rstrip("/")
         for exact in path, trimmed:
             if exact in self._routes:

@@ -49,7 +49,7 @@ class CertificateExpiry:
         }
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield each certificate file's expiry. An unreadable file keeps its value, as its old content stays in use."""
+        """Yield each certificate file's expiry time. If a file has become unreadable, report the one still in use."""
         for use, path, password in self._files:
             is_ca = use.endswith("_ca")
             self._refresh(path, password, is_ca=is_ca)
@@ -70,7 +70,7 @@ class CertificateExpiry:
         return (replace(each, labels={"key": use}) for use, each in sorted(by_use.items()))
 
     def revocation_metrics(self, revocations: Revocations) -> Iterator[Metric]:
-        """Yield revocation metrics. Counts are per trusted CA, so only servers that share a CA are compared."""
+        """Yield metrics on revocation lists. Revoked certificates are counted per CA, to compare between servers."""
         for use, path, password in self._files:
             self._refresh(path, password, is_ca=use.endswith("_ca"))
         unstored, lists, counts, unstored_count = revocations.unstored(), revocations.stored(), Counter[str](), 0
@@ -94,7 +94,7 @@ class CertificateExpiry:
             yield from cas_without_list(self._trusted.get(ca_file, ()), lists)
 
     def deadlines(self, revocations: Revocations) -> list[Deadline]:
-        """Return the most urgent expiry dates among this process' client certificates, and the CAs and CRLs in use."""
+        """Return the earliest upcoming expiry dates of the client certificates, CAs and CRLs that this process uses."""
         for use, path, password in self._files:
             self._refresh(path, password, is_ca=use.endswith("_ca"))
         shown = revocations.clients.in_use(now_s := time.time())
@@ -106,9 +106,9 @@ class CertificateExpiry:
         return sorted(each for each in found if each.end_s - now_s < NOTICE_S)[:MAX_DEADLINES]
 
     def _ca_deadlines(self, used: set[x509.Certificate]) -> Iterator[Deadline]:
-        """Yield a deadline for each CA in use that expires soon, unless its file also holds a renewal.
+        """Yield the expiry date of each CA in use that expires soon, unless its file also holds a renewed certificate.
 
-        The last CA of a file to expire is skipped, since the file's own expiry metric covers it.
+        In each file, the CA that expires last is skipped, since the file's own expiry metric covers it.
         """
         for path, cas in self._trusted.items():
             for ca in (each for each in cas if each.not_valid_after_utc.timestamp() - time.time() < NOTICE_S):
@@ -120,7 +120,7 @@ class CertificateExpiry:
                         yield deadline(what, ca.issuer, ca.not_valid_before_utc, ca.not_valid_after_utc)
 
     def _crl_deadlines(self, revocations: Revocations, cas: set[x509.Certificate]) -> Iterator[Deadline]:
-        """Yield the expiry of the newest revocation list of each CA and scope.
+        """Yield the expiry date of each CA's newest revocation list, per scope (set of certificates covered).
 
         A ca.crl that no `crl` setting names is skipped, since its expiry causes no rejections.
         """
@@ -154,7 +154,10 @@ class CertificateExpiry:
 
 
 def deadline_metrics(clients: Clients) -> Iterator[Metric]:
-    """Yield the upcoming expiry dates of all processes. `mntr` gets only a count: its keys cannot hold a subject."""
+    """Yield a metric for each certificate or CRL that expires soon in this process or its workers, and a count.
+
+    `mntr` shows only the count of those due for renewal, since its keys cannot hold a certificate's subject.
+    """
     found = sorted(set(clients.deadlines()).union(*(each.deadlines for each in clients.reports.values())))
     first, now_s = {each.what: each for each in reversed(found[:MAX_DEADLINES])}.values(), time.time()
     for warn_s, end_s, what in first:

@@ -21,7 +21,8 @@ from znoded.watches.table import Watches
 class Clients:
     """A combined view of the clients of this process and of its worker processes.
 
-    Counts include each worker's last report. Workers' connections and watches are listed only while `lists` is set.
+    Counts include each worker's last report. A worker's individual connections and watches are included only while a
+    four-letter word is being answered, when they have been fetched into `lists`.
     """
 
     def __init__(
@@ -70,7 +71,7 @@ class Clients:
     # ---- metrics
 
     def register(self, *sources: MetricSource) -> None:
-        """Add sources of metrics that each process counts for its own clients. Only these may be `SUM` metrics."""
+        """Add sources of per-process client metrics. Only metrics from these sources can be summed over the workers."""
         self._sources += sources
 
     def metrics(self) -> Iterator[Metric]:
@@ -118,7 +119,7 @@ class Clients:
             _add(self._ended_metrics, (each for each in report.metrics if each.kind is not Kind.GAUGE))
 
     def report(self) -> Report:
-        """Build this worker's report for its parent. It refers to live objects, so send it at once."""
+        """Build this worker's client statistics for its parent. Send them at once: they share objects that change."""
         stats = RequestStats()
         stats.add(self._stats)
         summed = [metric for metric in self._own_metrics() if metric.workers is SUM]
@@ -126,7 +127,10 @@ class Clients:
         return Report(*counts, stats, summed, self._namespaces.take_reads(), self.deadlines())
 
     def lists_for(self, query: str) -> Lists:
-        """List this worker's connections or watches for `query`. The rows share live objects, so send them at once."""
+        """List this worker's connections or watches for `query`, a four-letter word such as `cons` or `wchc`.
+
+        Send the result at once: it shares objects that keep changing.
+        """
         rows = list(map(self._row, self._connections)) if query == "cons" else []
         if query not in ("wchc", "wchs"):
             return Lists(rows, [], [], 0)

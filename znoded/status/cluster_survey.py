@@ -62,7 +62,7 @@ log = Logger()
 
 
 class Reply(NamedTuple):
-    """One process' answer to a survey, or the reason why there is none."""
+    """One process' answer to a cluster-wide query, or the reason why there is none."""
 
     #: "member 2", "proxy NAME", "member 2 worker 1". A proxy chooses its own name, so it is any text.
     name: str
@@ -83,7 +83,7 @@ class Place(Enum):
 
 
 class Neighbour(NamedTuple):
-    """A directly linked process. `key` identifies the link. `fault`, if set, says why it cannot be queried."""
+    """A member, proxy or worker connected to this process. `fault`, if set, says why it cannot be queried."""
 
     key: Hashable
     place: Place
@@ -142,8 +142,8 @@ class ClusterSurvey:
     ) -> None:
         """Register `answer(query)` as this process' handler for a topic.
 
-        A topic with side effects must be `members_only`: only members send it, to members and their workers.
-        Without `is_paced`, rounds run back to back. Use that only on links that do not carry the Raft log.
+        A topic with side effects must be `members_only`: only members send it, to members and their workers. `is_paced`
+        limits the rate of the topic's broadcasts. Turn it off only if they use no connection that carries the Raft log.
         """
         self._topics[topic] = _Topic(answer, members_only, is_paced)
 
@@ -173,7 +173,7 @@ class ClusterSurvey:
                 self.add_rows(source.key, number, rows)
 
     def add_rows(self, key: Hashable, number: int, rows: list[Row]) -> None:
-        """Add the answers from neighbour `key` to round `number`, if the round is still waiting for them."""
+        """Add the answers from neighbour `key` to the query with this `number`, if it is still waiting for them."""
         if (pending := self._rounds.get(number)) and key in pending.missing:
             pending.rows.extend(self._fix_names(pending.missing.pop(key), rows))
             if not pending.missing:
@@ -269,7 +269,7 @@ class ClusterSurvey:
             each.send(message)
 
     def _shorten_timeout(self, pending: _Round) -> None:
-        """Cut a round's timeout short if it waits only for neighbours that are already known to be silent."""
+        """Shorten a query's timeout if it waits only for neighbours that have been silent since they missed a query."""
         if (
             pending.missing.keys() <= self._silent
             and pending.timer.getTime() > self._reactor.seconds() + SILENT_TIMEOUT_S
@@ -303,7 +303,7 @@ class ClusterSurvey:
         return next(iter(self._fix_names(neighbour, [Row(neighbour.name, neighbour.member, "", why)])))
 
     def _fix_names(self, sender: Neighbour, rows: list[Row]) -> Iterable[Row]:
-        """Correct the process names in `rows`: workers do not know theirs, and proxies must not pose as members."""
+        """Set the process names in `rows`: a worker does not know its name, and a proxy must not pose as a member."""
         if sender.place is Place.WORKER:
             return [row._replace(name=f"{self._name()} {sender.name}", member=self._member) for row in rows[:1]]
         if sender.place is Place.PROXY:

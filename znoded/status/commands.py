@@ -42,7 +42,7 @@ class Command:
         return not self.shows_paths or words.is_allowed(self.word.encode())
 
     def run(self, words: Words) -> Answer:
-        """Return the command's JSON response. Without a quorum it has ZooKeeper's `error`, and any data available."""
+        """Return the command's JSON response. If the server is not serving, it has `error` and any available data."""
         server = words.server
         answer: Answer = {"error": None}
         if self.needs_server and not reports.serves_requests(server):
@@ -76,7 +76,7 @@ def _configuration(words: Words) -> Answer:
 
 
 def _initial_configuration(words: Words) -> Answer:
-    """Return the effective settings, since the file may hold passwords. As in ZooKeeper, null unless standalone."""
+    """Return the output of `conf`, not the config file, which may hold passwords. As in ZooKeeper, standalone only."""
     is_standalone = words.server.backend.ensemble() is None and not words.server.backend.is_proxy
     return {"initial_configuration": _text(words.render(b"conf")) if is_standalone else None}
 

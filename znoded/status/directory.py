@@ -33,7 +33,7 @@ class Directory:
         survey.on(TOPIC, lambda _query: None if server.backend.is_proxy else self._own_entry())
 
     def identity(self) -> Entry:
-        """Return the cluster id (empty until the server has joined) and other facts that need no login."""
+        """Return the cluster id (empty before joining), the member number, and the leader and migration status."""
         server = self._server
         return {
             "cluster_id": self._cluster_id(),

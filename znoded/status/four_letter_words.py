@@ -245,7 +245,10 @@ def _address(connection: ConnectionView) -> str:
 
 
 def _connection_line(connection: ConnectionView) -> str:
-    """Format a connection for `stat` and `cons`, without the final ")". Flags: 1 is reading, 4 is output queued."""
+    """Format a connection for `stat` and `cons`, without the final ")".
+
+    The number in square brackets is the sum of 1 if the server is reading, and 4 if output is queued.
+    """
     interest = 1 * connection.is_reading + 4 * connection.is_blocked
     queued = len(connection.pending or ())
     received, sent = connection.stats.packets_received, connection.stats.packets_sent

@@ -28,7 +28,7 @@ _NO_LIST = "_certificate_list_missing"
 
 
 class HealthWarning(NamedTuple):
-    """A warning for operators. `kind` is a category from `health_warnings`, such as `disk`, or is `addresses`."""
+    """A warning for operators. `kind` is its category, such as `disk`, `certificate` or `addresses`."""
 
     kind: str
     message: str
@@ -53,7 +53,7 @@ class ServerMetrics(NamedTuple):
         return self.values.get("server_state") in ("leader", "standalone")
 
     def number(self, key: str) -> int:
-        """Return a metric as an integer; 0 if it is invalid or missing, as at ZooKeeper and older releases."""
+        """Return a metric as an integer, or 0 if it is invalid or the server does not report it."""
         with suppress(KeyError, ValueError, OverflowError):
             return int(float(str(self.values[key])))
         return 0
@@ -126,9 +126,9 @@ def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
 
 
 def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Yield a warning for each server whose revocation list is shorter than another's, or is missing from its file.
+    """Yield a warning for each server that knows fewer revocations than another, or would forget some on restart.
 
-    Lists are compared per CA. A server that does not trust the CA reports no count, nor does a release before 0.7.
+    Counts are compared per CA. A server that does not trust the CA reports no count, nor does a release before 0.7.
     """
     keys = sorted({key for each in servers for key in each.values if key.endswith(_REVOKED)})
     longest = {key: max(servers, key=methodcaller("number", key)) for key in keys}
@@ -168,7 +168,8 @@ def _disk(server: ServerMetrics) -> Iterator[str]:
 def _memory(newest: ServerMetrics, servers: Sequence[ServerMetrics]) -> Iterator[str]:
     """Yield warnings that the tree has nearly filled the memory available to it.
 
-    One warning about the voter with the least memory, even if that voter is down, covers all voters.
+    `newest` is the leader, or else the server with the largest tree. It reports the limit of the voter with the least
+    memory, even if that voter is down. A warning about that limit replaces those about individual voters.
     """
     if (share := newest.share("tree_memory_bytes", "tree_memory_limit_bytes")) >= NEARLY_FULL:
         yield (
@@ -187,7 +188,7 @@ def _keyspace(newest: ServerMetrics) -> Iterator[str]:
 
 
 def _backpressure(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Yield a warning if writes are throttled. Throttling starts when a member reaches half of a backlog limit."""
+    """Yield a warning if writes are throttled because a checkpoint is behind, naming the members that lag."""
     behind = ", ".join(
         f"{each.name} ({decimal(each.number(size))} of {decimal(each.number(limit))})"
         for each in servers

@@ -21,7 +21,7 @@ READ_ONLY = "read-only"
 
 
 class ServerStatus:
-    """The state and metrics of one server, its clients and its back end. Other components `register` their metrics."""
+    """Provides the state and metrics of one member or proxy and its clients. Components `register` more metrics."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class ServerStatus:
         self._sources += sources
 
     def register_in_mntr(self, source: MetricSource) -> None:
-        """Add a metric source to `mntr` only. `/metrics` gets it separately, to export it before serving starts."""
+        """Add a metric source to `mntr` only. Use this for a source that `/metrics` exports by another route."""
         self.register(lambda: (replace(metric, has_znoded_name=False) for metric in source()))
 
     def metrics(self) -> Iterator[Metric]:

@@ -23,7 +23,7 @@ log = Logger()
 
 
 class TimedOperation(NamedTuple):
-    """A kind of operation, its durations, the threshold (0: never logged), and what an operator should check."""
+    """A kind of operation to log when slower than `threshold_ms` (0: never), with `advice` for the operator."""
 
     name: str
     durations: Histogram
@@ -52,7 +52,10 @@ def measured_requests(stats: ServerStats, config: Config) -> list[TimedOperation
 
 
 class SlowLog:
-    """Periodically warns of slow operations. Each check calls `measured()`, as startup may replace a histogram."""
+    """Periodically logs a warning for each operation of `measured()` whose recent duration exceeded its threshold.
+
+    `measured` is called anew for each check, because startup may replace an operation's histogram.
+    """
 
     def __init__(self, reactor: Reactor, measured: Callable[[], Iterable[TimedOperation]]) -> None:
         self._measured = measured

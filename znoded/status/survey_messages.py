@@ -17,7 +17,7 @@ _ANSWERS_BYTES = MESSAGE_BYTES - (256 << 10)
 
 
 class Ask(NamedTuple):
-    """A survey request, with `query` as JSON text. The sender waits `timeout_ms` for `Rows` with the same number."""
+    """A cluster-wide query, with `query` as JSON text. The sender waits `timeout_ms` for `Rows` with this `number`."""
 
     number: int
     topic: str
@@ -37,7 +37,7 @@ class Row(NamedTuple):
 
 
 class Rows(NamedTuple):
-    """A survey response: one row for the sender, and one for each process that it forwarded the query to."""
+    """The response to a cluster-wide query: one row for the responder, and one per process that it forwarded it to."""
 
     number: int
     rows: list[Row]

@@ -54,7 +54,10 @@ class Watcher(NamedTuple):
 
 
 class Lists(NamedTuple):
-    """A worker's connections and watches, as queried. `uncompared_count` counts watched paths left out of `paths`."""
+    """The connections and watches that a worker lists for a four-letter word.
+
+    If it watches too many paths to send, `paths` is empty and `uncompared_count` is their number.
+    """
 
     connections: list[ConnectionRow]
     watchers: list[Watcher]

@@ -123,7 +123,7 @@ class LockViews:
         return self._cached_paths
 
     def _ephemerals(self) -> Iterator[bytes]:
-        """Yield every ephemeral's path, and b"" for each session without any, so that the work per item is bounded."""
+        """Yield every ephemeral's path. A session without any yields b"", so that the caller can pause regularly."""
         tree = self.reads.tree
         yield from tuple(tree.kept)
         for session in tuple(tree.sessions.values()):

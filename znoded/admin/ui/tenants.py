@@ -24,7 +24,7 @@ class TenantViews:
 
     @tree_view
     async def tenants(self, call: Call) -> Answer:
-        """List the limits and usage of tenants whose root the viewer may read. Omit roles, which hold hashes."""
+        """List the limits and usage of tenants whose root the caller may read. Roles are omitted: they hold secrets."""
         tree, wanted = self.reads.tree, call.text("filter").lower()
         by_name = {} if tree.tenants is None else tree.tenants.by_name
         names = sorted(name for name in by_name if wanted in name.lower() and call.viewer.may_read(tree, b"/" + name))

@@ -27,7 +27,7 @@ def path_of(call: Call) -> bytes:
 
 
 class TreeViews:
-    """The handlers of the tree browser: one znode, and a window of its children."""
+    """The handlers of the web page's tree browser. They return one znode, or one page of its children."""
 
     def __init__(self, reads: Reads) -> None:
         self.reads = reads
@@ -66,7 +66,7 @@ class TreeViews:
     async def children(self, call: Call) -> Answer:
         """List the sorted children whose names contain `filter`, from `offset` on. Unreadable ones have only a name.
 
-        `place` in the response is the index of the name `locate` among all matching children.
+        If the parameter `locate` names a child, the response's `place` is that child's index among all matches.
         """
         tree, viewer = self.reads.tree, call.viewer
         path, offset = path_of(call), call.number("offset") or 0

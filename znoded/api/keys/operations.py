@@ -73,7 +73,7 @@ class Operations:
         return {"alive": alive, **self._missing(fields, set(filter(None, confirmed))), **after_barrier(self._backend)}
 
     def _missing(self, fields: Fields, session_ids: set[int]) -> Fields:
-        """Report which of a keep-alive's `keys` these sessions do not own, without revealing whether they exist."""
+        """Return, as `missing`, the request's `keys` that are not ephemerals of these sessions, existing or not."""
         if "keys" not in fields:
             return {}
         nodes = {key: self._backend.tree.nodes.get(key.encode()) for key in fields["keys"]}
@@ -194,7 +194,7 @@ class Operations:
 
 
 class _Page:
-    """Collects the keys of one response page. Each maps to its whole znode, only its Stat, or b"" if unreadable."""
+    """Collects one page of a listing. `nodes` maps each key to its znode, only its Stat, or b"" if unreadable."""
 
     def __init__(self, fields: Fields, limit_bytes: int, allowance: Allowance) -> None:
         self.nodes: dict[bytes, bytes] = {}

@@ -21,7 +21,7 @@ class LockRequest(NamedTuple):
     """The parameters of a request to acquire a lock.
 
     `contender` is a name that stays the same when the client retries. `value` is the znode's data, for others to read.
-    `arrived_at` is the member's revision when the request arrived, or None if no other request can have this name.
+    `arrived_at` is the member's revision when the request arrived, or None if the server generated the contender name.
     """
 
     lock: bytes

@@ -33,7 +33,7 @@ class LockOperations:
         return await self._acquire(fields, fields["lock"], "token", identities, on_wait)
 
     async def election_campaign(self, fields: Fields, identities: Identities, on_wait: OnWait) -> Fields:
-        """Wait to be elected: an election is a lock whose token is the epoch."""
+        """Wait to be elected by acquiring the election's lock, and return its fencing token as the `epoch`."""
         return await self._acquire(fields, fields["election"], "epoch", identities, on_wait)
 
     async def _acquire(self, fields: Fields, lock: str, field: str, identities: Identities, on_wait: OnWait) -> Fields:

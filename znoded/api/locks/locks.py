@@ -112,7 +112,7 @@ class Locks:
         return False
 
     async def _write(self, attempt: Attempt, txn: TxnRequest) -> Committed:
-        """Write a transaction that creates or takes over a contender, and note in `attempt` if it may take effect."""
+        """Write a transaction that creates or takes over a lock znode. Note in `attempt` that it may be committed."""
         before = attempt.may_be_queued, attempt.has_pending_write
         attempt.may_be_queued = attempt.has_pending_write = True
         try:
@@ -199,7 +199,7 @@ class Locks:
     def _ephemerals(self, lock: bytes, session_id: int, key: bytes | int) -> list[bytes]:
         """Return the paths of the session's ephemerals below the lock.
 
-        If there are many, the result may hold only those whose contender name or fencing token is `key`.
+        For a long queue, the result may be narrowed to the znodes whose contender name or fencing token is `key`.
         """
         session = self._backend.tree.sessions.get(session_id)
         ephemerals: Collection[bytes] = () if session is None else session.ephemerals or ()
@@ -280,10 +280,10 @@ class Locks:
         return await self._delete(own[0].path, token, identities) if own else False
 
     async def withdraw(self, request: LockRequest, may_record: bool) -> bool:
-        """Delete the session's contenders with the requested name, and return whether there were any.
+        """Delete the session's znodes in a lock's queue that have the request's contender name; return if any existed.
 
-        A delayed acquire with that name then finds the deletion in the history, and gives up (`_require_current`).
-        With `may_record`, such a deletion is written even if nothing was queued.
+        A delayed acquire with that name then finds the deletion in the tree's history, and gives up. If there is no
+        such znode and `may_record` is set, one is created and deleted, so that the history still shows a deletion.
         """
         attempt, was_queued = Attempt(request), False
         await self._backend.read_barrier()

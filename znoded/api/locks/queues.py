@@ -33,9 +33,10 @@ BATCH_CHANGES = 500
 
 
 class Queue(LockQueue):
-    """The sorted contenders of one lock, as of `revision`.
+    """The holders and waiters of one lock in queue order, as of `revision`.
 
-    Until `revision` reaches `complete_from`, contenders that were deleted or renamed during the scan may be missing.
+    The queue is built by a scan during which the tree may change, so it can lack znodes that were deleted or renamed
+    meanwhile. It is exact once `apply` has advanced `revision` to `complete_from`.
     """
 
     def __init__(self, lock: bytes, revision: int, complete_from: int, contenders: list[Contender]) -> None:

@@ -70,7 +70,7 @@ class ApiChannel(LimitedChannel):
         return self not in self.site.open_channels
 
     def close_when_answered(self) -> None:
-        """Close the connection after its current request. A stream or a lock wait is ended with `stopping`."""
+        """Close the connection after its current request. A stream or a lock wait ends with the error `stopping`."""
         self._is_draining = True
         if self._multiplexer is not None:
             self._multiplexer.drain()

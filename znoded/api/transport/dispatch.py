@@ -221,13 +221,13 @@ class Api(Resource):
     def _run(
         self, request: Call, operation: str, fields: Fields, handler: Callable[..., Awaitable[Fields]]
     ) -> Awaitable[Fields]:
-        """Call a non-streaming handler, passing it the `Allowance` or the `on_wait` callback if it takes one."""
+        """Call a non-streaming handler. If it takes one, pass it a byte budget or a callback for lock waits."""
         if operation in MAY_BE_LARGE:
             return self._large_calls.run(request, operation, fields, handler)
         return handler(request.park) if operation in WAITS else handler()
 
     def _multiplex(self, request: Call) -> None:
-        """Upgrade the connection to the multiplexed protocol. Web pages cannot send the required Upgrade header."""
+        """Upgrade the connection to carry many calls at once. Web pages cannot, as it needs an Upgrade header."""
         if not isinstance(request, ApiRequest) or request.getHeader(b"upgrade") != multiplex.PROTOCOL.encode():
             raise errors.bad_request(
                 f"the header Upgrade must be {multiplex.PROTOCOL}; a proxy has to pass it on", "Upgrade"

@@ -36,7 +36,7 @@ LARGE_LANE = "API large calls"
 class LargeCalls:
     """Bounds the memory of large responses by making the calls that build them wait for semaphores.
 
-    A call holds its semaphores until its response is built. From then on, the response counts as unread output.
+    A call holds its semaphores until its response is built. After that, the limit on unread output bounds its memory.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class LargeCalls:
             return await handler(Allowance())
 
     async def _acquire(self, turns: AsyncExitStack, channel: Channel, kind: str, cost_bytes: int) -> None:
-        """Acquire the semaphores that limit concurrent large calls, and add them to `turns`.
+        """Acquire the semaphores that limit concurrent large calls, and add them to the exit stack `turns`.
 
         The client must read its earlier responses first, so a slow reader holds no semaphore that other clients need.
         """

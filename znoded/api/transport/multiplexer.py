@@ -77,7 +77,7 @@ class Multiplexer:
     # ---- input
 
     def received(self, data: bytes) -> None:
-        """Decode incoming frames and queue their requests. A cancel acts at once, so its pending call never starts."""
+        """Decode incoming frames and queue their requests. CANCEL frames are handled at once, ahead of that queue."""
         if self._is_closed or self._abort_if_stalled():
             return
         for call, kind, size_bytes, payload in self._decoder.feed(data):
@@ -115,10 +115,10 @@ class Multiplexer:
             self._abandon(self._calls[call])
 
     def _abandon(self, call: MultiplexedCall) -> None:
-        """Cancel a running call.
+        """Cancel a call that has started.
 
-        An active call is cancelled at once, before it can take a lock. Parked calls are cancelled through the
-        scheduler, because there may be thousands.
+        A call that is being worked on is cancelled at once, before it can take a lock. Calls that wait for a lock or
+        stream events are cancelled later, through the scheduler, because there may be thousands.
         """
         if call in self._active:
             call.abandon()
@@ -221,7 +221,8 @@ class Multiplexer:
     def _abort_if_stalled(self) -> bool:
         """Abort the connection if this process has stalled, and return whether it has.
 
-        The client may have completed a pending acquire at another member. Running it now would take an orphaned lock.
+        During the stall, the client may have retried a lock request at another member. Running the original request
+        afterwards would take a lock that the client does not know about, and never releases.
         """
         is_stalled = self._now_s() - self._ticked_s >= STALL_S
         if is_stalled:
@@ -229,7 +230,7 @@ class Multiplexer:
         return is_stalled
 
     def drain(self) -> None:
-        """Reject new calls, end lock waits and streams with `stopping`, and close the connection if it is idle."""
+        """Reject new calls, end lock waits and streams with the error `stopping`, and close the connection if idle."""
         self._is_draining = True
         for call in list(self._calls.values()):
             interrupt, call.interrupt = call.interrupt, None

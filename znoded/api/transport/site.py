@@ -32,7 +32,7 @@ STOP_TIMEOUT_S = 3.0
 
 
 class ApiSite(LimitedSite):
-    """One member's HTTP API server: it owns the dispatcher, the watch feed, the locks and the connection limits."""
+    """One member's HTTP API server. It dispatches calls, serves watches and locks, and limits connections."""
 
     name = "API"
     balancers_key = "api.proxy_protocol_from"
@@ -40,7 +40,7 @@ class ApiSite(LimitedSite):
     open_channels: set[ApiChannel]  # type: ignore[assignment]
 
     def __init__(self, backend: Backend, unread: Unread | None = None, large_calls: LargeCalls | None = None) -> None:
-        """Create the site. If another site accepts its connections, pass that site's `unread` and `large_calls`."""
+        """Create the site. A proxy's sites, one per cluster, share their memory limits: `unread` and `large_calls`."""
         self.backend = backend
         reactor = backend.reactor
         self.unread = unread or Unread(reactor, backend.state.limits.api_unread_bytes, self._on_readers_cut)
@@ -108,7 +108,7 @@ class ApiSite(LimitedSite):
         self.backend.stop()
 
     def movable(self) -> list[ApiChannel]:
-        """Return the connections that can be drained without costing a client its place in a lock's queue."""
+        """Return the connections that can be closed to rebalance load without interrupting a call, like a lock wait."""
         return list(self.open_channels.difference(self.in_flight.values()))
 
     def enter(self, channel: ApiChannel) -> bool:
@@ -156,7 +156,7 @@ class ApiSite(LimitedSite):
             yield counter("api_requests", count, "requests", "Answered", PARENT, operation=operation, result=result)
 
     def connection_metrics(self) -> Iterator[Metric]:
-        """Yield the metrics of connections and unread output. In a proxy, all cells share these."""
+        """Yield the metrics of connections and unread output. A proxy counts these over all clusters that it serves."""
         yield counter("api_slow_readers_cut", self.unread.cut_count, "clients", "Cut off for unread output", PARENT)
         yield gauge("api_connections", self.connections_count, "connections", "Open connections", PARENT)
         yield gauge("api_unread_bytes", self.unread.total_bytes, "bytes", "Output that clients have not read", PARENT)

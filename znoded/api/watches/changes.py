@@ -21,9 +21,9 @@ class ChangeGroup(Group):
     _feed: Feed
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Queue a revision's readable changes as one message for all streams of the group.
+        """Encode the changes of a revision that the group may read, and queue them as one message for all its streams.
 
-        If access must be checked for each stream, the streams replay the revision from the history instead.
+        If access may differ between the streams, as with an `ip` ACL, each replays the revision from the history.
         """
         if any(change.needs_replay for change in changes):
             self.catch_up()
@@ -63,16 +63,16 @@ class WatchStream(Stream):
         self._silent_ticks = 0
 
     def tick(self) -> None:
-        """Track stalls, and send progress lines during a long replay so that the client does not time out."""
+        """Count how long the client has not read. During a long replay, send progress lines to prevent a timeout."""
         super().tick()
         self._silent_ticks = 0 if self.is_live or self.is_blocked else self._silent_ticks + 1
         if self._silent_ticks >= PROGRESS_TICKS:
             self._send_progress()
 
     def write(self) -> None:
-        """Send pending output, or continue building a chunk of past events.
+        """Send pending output, or continue encoding a batch of past events for a stream that is catching up.
 
-        A build continues even if the client is blocked, because other streams wait for it to finish.
+        Encoding continues even if the client is not reading, because other streams wait for it to finish.
         """
         if self._builder is None:
             super().write()

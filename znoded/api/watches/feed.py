@@ -172,9 +172,10 @@ class Feed:
             load.events(paths, [stream.caller for stream in group.streams])
 
     def time_events(self, group: Group, count: int) -> None:
-        """Measure the delivery delay of a group's new events, up to when all currently scheduled writes have run.
+        """Start measuring the delivery delay of `count` events that were just queued for a group of watch streams.
 
-        Replays and clients that do not read therefore do not inflate the metric.
+        The measurement ends when all writes scheduled so far have run, whether or not the clients have read the events.
+        So slow clients and replays of the history do not inflate the metric.
         """
         if self._ready and group.changed_ms is not None:
             self._unsent.append((self._turns + len(self._ready), group.changed_ms, count * len(group.streams)))
@@ -217,7 +218,7 @@ class Feed:
     # ---- changes
 
     def advance(self) -> None:
-        """Put newly applied changes into the groups' queues. Work beyond one time slice is rescheduled."""
+        """Queue newly applied changes for the streams that watch them. Work beyond one time slice is rescheduled."""
         if self._access_changes != self._state.access_changes:
             self._access_changes = self._state.access_changes
             self._end_all(errors.access_changed())
@@ -252,7 +253,7 @@ class Feed:
             self._schedule(wait_s, self._resume)
 
     def _follow_moves(self) -> None:
-        """End the streams affected by a tenant's move, which adds or removes znodes without recording any history."""
+        """End the streams that watch a tenant moved to or from this cluster, since such a move produces no events."""
         tree = self._tree
         seen, self._moves_seen = self._moves_seen, tree.zxid
         if tree.tenants is None or tree.tenants.changed_zxid <= seen or not tree.moves.by_name:
@@ -270,7 +271,10 @@ class Feed:
         self.advance()
 
     def _queue_next(self, touched: dict[Group, None], end_s: float) -> int:
-        """Queue a batch of revisions until the deadline `end_s`, and return the last. Raises Compacted, Unreadable."""
+        """Queue the next revisions' changes for their watchers until time `end_s`, and return the last revision queued.
+
+        Each group of streams that gets changes is added to `touched`. Raises Compacted or Unreadable.
+        """
         history, revision = self._tree.history, self._tree.zxid
         try:
             changes = history.changes(self.position, revision, BATCH_CHANGES)
@@ -289,7 +293,7 @@ class Feed:
         return revision
 
     def _queue(self, revision: int, hits: Hits, touched: dict[Group, None]) -> None:
-        """Queue one revision's changes for each group. Groups beyond the memory budget replay them from the history."""
+        """Queue one revision's changes for their watchers. Streams whose changes do not fit in memory replay them."""
         encoded, spent_bytes = EncodedRevision(revision), 0
         for watched, last_first in hits.changes.items():
             changes = last_first[::-1]

@@ -20,7 +20,7 @@ Watched = tuple[bytes, bool]
 
 
 class Hits:
-    """Collects one revision's changes by watched key or prefix. `prefixes` indexes the prefixes in `watched`."""
+    """Collects one revision's changes under each `watched` key or prefix that they match, within a memory budget."""
 
     def __init__(self, tree: Tree, watched: Container[Watched], prefixes: PathIndex) -> None:
         self._tree = tree
@@ -35,7 +35,7 @@ class Hits:
         self._dropped_prefixes: set[bytes] = set()
 
     def wants(self, path: bytes) -> bool:
-        """Return whether a change of `path` must be decoded: it matches a watched key or a prefix still in budget."""
+        """Return whether a change of `path` is needed: its key is watched, or a prefix whose changes fit in memory."""
         return (path, False) in self._watched or not self._dropped_prefixes.issuperset(self._prefixes.at_or_above(path))
 
     def fits(self, watched: Watched, used_bytes: int) -> bool:

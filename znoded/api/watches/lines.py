@@ -39,7 +39,7 @@ def _may_have_new_acl(tree: Tree, change: Change) -> bool:
 
 
 class EncodedChange:
-    """A change with its JSON encoding and its access checks, which are cached for all its watchers."""
+    """One change of a znode, which caches its JSON encoding and its access checks for all streams that watch it."""
 
     def __init__(self, tree: Tree, change: Change) -> None:
         self._tree = tree

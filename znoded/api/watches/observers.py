@@ -38,7 +38,7 @@ class LeaderGroup(Group):
         self._announce(locks.queues.holder_now(path), feed.position)
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Ignore individual changes: `changed` reads the leader from the tree after each batch."""
+        """Do nothing: the method `changed` reads the election's leader from the tree after each batch of changes."""
 
     def changed(self, position: int) -> None:
         """Announce a new leader or leader value, if any. A long queue of candidates is scanned in the background."""
@@ -71,7 +71,7 @@ class LeaderGroup(Group):
         self.changed(self._feed.position)
 
     def _announce(self, first: Contender | None, position: int) -> None:
-        """Notify the observers if the election's leader or its value has changed.
+        """Notify the observers if the election's leader (`first`) or its value has changed as of revision `position`.
 
         A small message is queued for the whole group. A large message is fetched by each stream when it next writes.
         """

@@ -59,9 +59,10 @@ class Replay:
         self._is_used = False
 
     async def start_of(self, path: bytes, is_prefix: bool, after: int) -> int:
-        """Return the revision from which to replay a watch that wants the changes since `after`.
+        """Return the revision from which to replay a watch that wants the changes since the revision `after`.
 
-        If `after` is older than the history, that is the history's start. Raises compacted if events may be missed.
+        If the history no longer reaches back to `after`, return its oldest revision, provided that the watched keys did
+        not change in between. Raises compacted if they may have.
         """
         history, moved = self._tree.history, self._tree.moves.oldest_revision(path, is_prefix)
         oldest = max(history.oldest, moved)
@@ -123,9 +124,10 @@ class Replay:
         return self._chunks.get(key)
 
     def _one_at_a_time(self, builder: Generator[None, None, BuiltChunk]) -> Generator[None, None, BuiltChunk | None]:
-        """Run `builder` and return its chunk, allowing only one multi-step build at a time.
+        """Run the generator `builder` and return the chunk of events that it builds.
 
-        If `builder` would be a second such build, close it, wait for the first to finish, and return None.
+        Only one builder that needs several steps may run at a time. If another is running, close this one, wait for the
+        other to finish, and return None.
         """
         try:
             next(builder)
@@ -167,9 +169,10 @@ class Replay:
         self._unread.release(self._chunks.pop(key).data)
 
     def _skip_unwatched(self, group: Group, after: int, up_to: int) -> int:
-        """Skip ahead from `after`, and return a revision up to which none of the group's watched paths has changed.
+        """Return the revision to which a replay can skip from `after` because no watched path changed in between.
 
-        After a failover thousands of streams catch up, each on a key of its own, and cannot all decode every change.
+        This compares only paths. After a failover thousands of streams catch up, and decoding every change for each of
+        them would be too slow.
         """
         history, skipped = self._tree.history, after
         for block in islice(history.log.blocks_after(after), SEARCHED_BLOCKS) if after >= history.oldest else ():
@@ -234,9 +237,9 @@ class Replay:
         return (yield from self._allowed(events, identities)), False
 
     def _allowed(self, events: list[Change], identities: Identities) -> Generator[None, None, list[Change]]:
-        """Return the events that `identities` may read.
+        """Return the events that `identities` may read, going by each znode's ACL at the time and by its later ACLs.
 
-        A deletion shows no value, so only its ACL at the time applies. Hiding it would leave the key in client caches.
+        Later ACLs do not hide a deletion: it reveals no value, and hiding it would leave the key in client caches.
         """
         tree, rights = self._tree, PastRights(self._tree, identities)
         yield from rights.look_up((each.path, each.revision) for each in events if each.current)
@@ -253,7 +256,7 @@ class Replay:
         ]
 
     def _encode_events(self, group: Group, changes: Iterable[Change], line_bytes: int = 0) -> list[bytes]:
-        """Encode changes as JSON events. Raises compacted if their line, already `line_bytes` long, gets too large."""
+        """Encode changes as JSON events for a message that has `line_bytes` so far. Raises compacted if too large."""
         events = []
         for change in changes:
             if line_bytes > self._line_limit_bytes:

@@ -27,7 +27,7 @@ Explain = Callable[[errors.ApiError, str, Identities], errors.ApiError]
 
 
 class StreamScheduler(Protocol):
-    """The part of `Feed` that streams and groups use to schedule writes and to unregister."""
+    """The methods of the change distributor (`Feed`) that streams call to schedule their writes and to unregister."""
 
     #: All changes up to this revision are queued.
     position: int
@@ -40,7 +40,10 @@ class StreamScheduler(Protocol):
 
 
 class QueueLimits(NamedTuple):
-    """The limits on groups' queues: `state` has the size limit, `limiter` counts hits, and `unread` caps the total."""
+    """Bounds the watch streams' output queues.
+
+    `state` has the size limit of one queue, `limiter` records when it is exceeded, and `unread` caps the total.
+    """
 
     state: ServerState
     limiter: Limiter
@@ -48,7 +51,7 @@ class QueueLimits(NamedTuple):
 
 
 class Stream:
-    """The base class of one client's streaming response. It catches up first, and then follows its group's queue."""
+    """The base class of one client's streaming response. It catches up first, and then sends live events."""
 
     def __init__(self, feed: StreamScheduler, form: Form, explain: Explain) -> None:
         self._feed = feed
@@ -93,7 +96,7 @@ class Stream:
         self._feed.write_later(self)
 
     def tick(self) -> None:
-        """Count the consecutive ticks during which the client has not read its output."""
+        """Count the consecutive timer ticks, one per second, during which the client has not read its output."""
         self.stalled_ticks = self.stalled_ticks + 1 if self.is_blocked else 0
 
     def write(self) -> None:
@@ -144,7 +147,7 @@ class Stream:
         return len(cut)
 
     def fall_behind(self) -> None:
-        """Switch to catching up from the history or the tree, because the next changes are not in the group's queue."""
+        """Stop sending live events and catch up from the history or the tree, since the shared queue lacks some."""
         self.is_live = False
         self._feed.write_later(self)
 
@@ -187,7 +190,7 @@ class Group:
 
     @property
     def watched(self) -> tuple[bytes, bool, Form]:
-        """The group's path, prefix flag and output format: a cache key that leaves out the identities."""
+        """The group's (path, is_prefix, output format): a cache key shared by groups that differ only in identities."""
         return self.path, self.is_prefix, self.form
 
     def watches(self, path: bytes) -> bool:
@@ -286,5 +289,5 @@ class Group:
         """Handle the end of a batch of `queue` calls, which covered all changes up to the revision `position`."""
 
     def catch_up(self) -> None:
-        """Recover after the feed has skipped changes without passing them to `queue`."""
+        """Bring the group's streams up to date after some changes were skipped instead of passed to `queue`."""
         raise NotImplementedError

@@ -1,6 +1,6 @@
 """ZooKeeper's `read_per_namespace` and `write_per_namespace`: request sizes by namespace, that is, top-level znode.
 
-At most `MAX_NAMESPACES` have their own metric series. The rest share one series until they evict a less busy namespace.
+At most `MAX_NAMESPACES` have their own metric series, and the rest share one. A busy one can displace a quiet one.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ IDLE_S = 3600
 
 @dataclass(slots=True)
 class Usage:
-    """The read and write sizes of one namespace. `recent` is its decaying count of samples."""
+    """The read and write sizes under one top-level znode. `recent` counts its samples, and is halved periodically."""
 
     reads: Summary = field(default_factory=Summary)
     writes: Summary = field(default_factory=Summary)
@@ -111,7 +111,7 @@ class Namespaces:
             self._count_samples(name, usage.recent).reads += usage.reads
 
     def metrics(self, is_public: Callable[[bytes], bool]) -> Iterator[Metric]:
-        """Yield read and write sizes by namespace. Private namespaces count as `OTHER`; deleted ones are dropped."""
+        """Yield read and write sizes by top-level znode. Those that fail `is_public` are summed under `_other`."""
         nodes = self._nodes()
         self._by_name = {name: usage for name, usage in self._by_name.items() if b"/" + name in nodes}
         shown, other = {}, Usage(self._other.reads, self._other.writes)

@@ -39,7 +39,7 @@ Operation = tuple[bool, bytes, int]
 
 
 class Load:
-    """Samples one process' load. Each kind of item has its own sampler, so rare writes stay exact among many reads."""
+    """Samples one process' reads, writes and watch events, each separately so that many reads hide no rare write."""
 
     def __init__(self, tree: Tree, clock: Callable[[], float], random: Random) -> None:
         self._tree = tree
@@ -62,7 +62,7 @@ class Load:
             sampler.end_period(elapsed_s, bool(self.recording.slices))
 
     def answer(self, query: Any) -> Any:
-        """Answer a load query from `znoded top` by passing it to the recording.
+        """Handle a query from `znoded top` that starts or ends a load measurement, and return the answer.
 
         If that starts the recording, raise the sampling rate: a short interval needs more samples than the metrics do.
         """
@@ -74,7 +74,7 @@ class Load:
         return answer
 
     def api_weight(self) -> int:
-        """Count one HTTP API call, and return its sample weight, or 0 if it is not sampled."""
+        """Count one HTTP API call. If it is sampled, return how many calls the sample stands for; otherwise 0."""
         if (now_s := self._clock()) >= self.period_ends_s:
             self.end_period(now_s)
         return self.requests.take() if self.requests.is_due() else 0
@@ -82,7 +82,7 @@ class Load:
     # ---- reads
 
     def plain_read(self, client: Client, op: int, path: bytes) -> int:
-        """Record a read that the `plain_reads` sampler picked. Return the number of reads until the next sample."""
+        """Record a sampled read from the server's fast path. Return the number of reads until the next sample."""
         self.read(client, op, path, self.plain_reads.take())
         return self.plain_reads.gap
 

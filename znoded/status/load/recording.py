@@ -54,7 +54,7 @@ class _Slice(NamedTuple):
 
 
 class Recording:
-    """Load counts by client and path, in time slices. It keeps `ROWS_PER_S` rows a second, back to the oldest mark."""
+    """Records load by client and path, in time slices that go back to the start of the oldest running measurement."""
 
     def __init__(self, clock: Callable[[], float], random: Random) -> None:
         self._clock = clock
@@ -65,7 +65,7 @@ class Recording:
         self._marks: dict[str, tuple[float, float]] = {}
 
     def add(self, client: Client, path: bytes, counts: Counts) -> None:
-        """Add `counts` to the row of `client` and `path` (b"" if the request has none). `slices` must not be empty."""
+        """Add `counts` for `client` and `path` (b"" if the request has none). Call this only during a measurement."""
         if len(path) > PATH_BYTES:
             path = parent_of(path[:PATH_BYTES]).rstrip(b"/") + b"/" + ANY if path[:1] == b"/" else b""
         login = ", ".join(login_texts(client.identities))[:LOGIN_CHARACTERS]
@@ -73,7 +73,7 @@ class Recording:
         add_to(self.slices[-1].rows, (who, path), counts)
 
     def end_period(self, now_s: float) -> None:
-        """Start a new time slice, and drop expired marks and the slices that no measurement needs any more."""
+        """Start a new time slice, and drop expired measurements and the slices that no measurement needs any more."""
         if not self.slices:
             return
         self._marks = {name: times for name, times in self._marks.items() if times[1] > now_s}

@@ -29,7 +29,7 @@ def total(counts: Sequence[Counts]) -> Counts:
 
 
 def largest_share(counts: Counts, totals: Counts) -> float:
-    """Return the largest ratio of a count to its total, over all measures."""
+    """Return the largest fraction that `counts` has of `totals` in any column: reads, writes, bytes or events."""
     return max((count / whole for count, whole in zip(counts, totals, strict=True) if whole), default=0)
 
 
@@ -57,7 +57,10 @@ def downsample(rows: dict[Key, Counts], limit: int, random: Random) -> dict[Key,
 
 
 def _threshold(shares: Mapping[Key, float], limit: int) -> float:
-    """Return the share at or above which a row is always kept, such that all keep probabilities add up to `limit`."""
+    """Return the share of the load from which a row is always kept when downsampling to `limit` rows.
+
+    A smaller row is kept with probability share / threshold, and all the probabilities add up to `limit`.
+    """
     rest = sum(shares.values())
     for share in sorted(shares.values(), reverse=True):
         if share * limit <= rest or limit == 1:

@@ -21,7 +21,7 @@ MAX_PARTS = 128
 
 
 class Sampler:
-    """Samples each item with probability 1 / stride, and gives a sample the stride as its weight.
+    """Samples one in N items at random, and gives each sample the weight N. N, the stride, adapts to the load.
 
     The gaps between samples are geometric, and the stride depends only on the past. So sums of weights are unbiased for
     any pattern of items. A hot loop decrements `gap` itself, and calls `take` when it reaches 0.
@@ -78,12 +78,12 @@ class Sampler:
         self.gap -= count - 1 - index
 
     def raise_rate(self) -> None:
-        """Raise the target from `SAMPLES` to `DETAILED_SAMPLES` for the rest of the current period."""
+        """Sample more often until the period ends, aiming at `DETAILED_SAMPLES` per period instead of `SAMPLES`."""
         self._stride = ceil(self._stride * SAMPLES / DETAILED_SAMPLES)
         self._draw()
 
     def end_period(self, elapsed_s: float, is_detailed: bool = False) -> None:
-        """Adapt the sampling rate to the last period's load, taken as zero if it lasted twice `PERIOD_S` or more."""
+        """Adapt the sampling rate to the load of the period that ended. An overlong period is treated as idle."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
         self._stride = ceil(count / (DETAILED_SAMPLES if is_detailed else SAMPLES)) if count > EXACT else 1
         self._spent = self._estimate = 0
