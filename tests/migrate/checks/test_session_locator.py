@@ -6,7 +6,7 @@ from tests.migrate.checks.members import Members
 from tests.tree.world import EPHEMERAL, TreeHarness
 from znoded.access.viewer import Viewer
 from znoded.config.old_ensemble import OldServer
-from znoded.migrate.checks import whereabouts
+from znoded.migrate.checks import session_locator
 from znoded.migrate.checks.session_locator import Straggler, Strays, stragglers_of
 from znoded.tree.migration.state import ELSEWHERE
 from znoded.tree.sessions import AT_A_PROXY, as_long
@@ -51,8 +51,8 @@ def test_a_session_that_writes_at_an_old_server_after_it_was_cleared_is_a_stray(
 
 
 def test_of_too_many_sessions_those_with_ephemerals_that_no_proxy_hears_are_asked_about_first(cluster, monkeypatch):
-    monkeypatch.setattr(whereabouts, "MAX_QUERIES", 2)
-    monkeypatch.setattr(whereabouts, "MAX_ADDRESSES", 1)
+    monkeypatch.setattr(session_locator, "MAX_QUERIES", 2)
+    monkeypatch.setattr(session_locator, "MAX_ADDRESSES", 1)
     cluster.session(3, "host:3", last_at=AT_A_PROXY, silent_ms=3_999).add_ephemeral(b"/a")
     cluster.session(4, "host:4")
     cluster.session(5, "host:5", last_at=AT_A_PROXY, silent_ms=4_000)
