@@ -22,7 +22,6 @@ from tests.api.harness import ApiHarness
 from tests.client.loops import Process, Task, Timer
 from znoded.client import ApiError, Client
 from znoded.common import multiplex
-from znoded.server.state import ServerState
 
 PORT = 2380
 #: Of the network in each direction, and of a commit.
@@ -212,7 +211,7 @@ class World:
     def __init__(self, loop="asyncio", multiplexes=True):
         self.now_s = 0.0
         self._timers, self._order = [], count()
-        with patch.object(ServerState, "monotonic_ms", staticmethod(lambda: 1_000_000)):
+        with self._fake_monotonic_clock():
             self.server = ApiHarness()
         self.tree = self.server.member.tree
         self.commits = Direction(self)
@@ -232,9 +231,7 @@ class World:
                 self.errors.append(event["log_failure"].value)
 
         self.exits = ExitStack()
-        self.exits.enter_context(
-            patch("znoded.api.watches.feed.TIME_SLICE_S", math.inf)
-        )  # it is measured on the real clock
+        self.exits.enter_context(self._fake_monotonic_clock())
         globalLogPublisher.addObserver(note_failure)
         self.exits.callback(globalLogPublisher.removeObserver, note_failure)
         return self
@@ -290,6 +287,12 @@ class World:
             wire.close_at_server()
 
     # ---- time
+
+    def _fake_monotonic_clock(self):
+        """Make the server read the world's time. Its pipeline calls `time.monotonic`, and not the server's clock."""
+        return patch.multiple(
+            "time", monotonic=lambda: 1000 + self.now_s, monotonic_ns=lambda: round((1000 + self.now_s) * 1e9)
+        )
 
     def at(self, time_s, timer):
         heapq.heappush(self._timers, (time_s, next(self._order), timer))
