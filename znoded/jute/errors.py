@@ -43,7 +43,7 @@ class ErrorCode(IntEnum):
 class Refused(Exception):
     """Raised as `Refused(err)` to reject a request with an error code. A rejected request changes nothing.
 
-    `Refused(err, rule, number)` also names the exceeded limit and its value, or "role" and the missing permission.
+    Two more arguments may give the cause: an exceeded limit's name and value, or "role" and the missing permission.
     """
 
     args: tuple[ErrorCode] | tuple[ErrorCode, str, int]

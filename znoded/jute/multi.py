@@ -102,6 +102,9 @@ class MultiRequest(Record):
 
 @record
 class MultiReply(Record):
-    """The reply to a multi: one result per op. Creates with a Stat appear as CREATE2; on failure, all are ERROR."""
+    """The reply to a multi: an (op, result) per operation. If any operation failed, every op is ERROR.
+
+    Every kind of create that returns a Stat has the op CREATE2.
+    """
 
     results: Annotated[MultiItems, Codec(reader_of_items(_WRITE_RESULTS), encode_results, MULTI_HEADER.size)]

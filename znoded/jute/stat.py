@@ -11,9 +11,9 @@ STAT = struct.Struct(">qqqqiiiqiiq")
 
 
 class Stat(NamedTuple):
-    """A znode's Stat as it is on the wire: times in ms since the epoch, `cversion` computed, `data_length` in bytes.
+    """A znode's Stat as it is on the wire, with times in ms since the epoch and `data_length` in bytes.
 
-    `ephemeral_owner` is the owning session's id, 0 for a znode that is not ephemeral.
+    `cversion` counts creations and deletions of children. `ephemeral_owner` is a session id, or 0 if not ephemeral.
     """
 
     czxid: int

@@ -24,7 +24,10 @@ _CREATES = ops_with(Trait.CREATE)
 
 
 class Create(NamedTuple):
-    """A znode's creation. `op` marks containers and TTL nodes; `parent_cversion` is the parent's new create count."""
+    """A txn that creates a znode. `op` is the kind of create, such as createContainer or createTTL.
+
+    `parent_cversion` is the number of children ever created under the parent, including this one.
+    """
 
     op: int
     path: bytes

@@ -54,7 +54,7 @@ class Histogram:
         return sum(self.counts)
 
     def count_above(self, bound_s: float) -> int:
-        """The number of observations above one of `BOUNDS_S`."""
+        """Return the number of observations above `bound_s`, which must be a bucket boundary in `BOUNDS_S`."""
         return sum(self.counts[BOUNDS_S.index(bound_s) + 1 :])
 
     def quantile_s(self, rank: float, earlier: Sequence[int] = ()) -> float:

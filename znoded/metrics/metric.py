@@ -90,7 +90,7 @@ class Metric:
 
     @property
     def has_zookeeper_form(self) -> bool:
-        """Whether the labels fit ZooKeeper's format: none but `key`, whose value `mntr` prefixes to the name."""
+        """Whether `mntr` can express the labels: there are none, or only `key`, whose value is prefixed to the name."""
         return self.labels.keys() <= {"key"}
 
     def __add__(self, other: Metric) -> Metric:
@@ -134,9 +134,9 @@ def info(name: str, value: str) -> Metric:
 
 
 def zookeeper_only(metric: Metric) -> Metric:
-    """Return a copy that is reported only under its ZooKeeper name.
+    """Return a copy of the metric that is reported only under its ZooKeeper name, and not as `znoded_*`.
 
-    Proxies use this for member metrics, so that sums and alerts over znoded's names cover only members.
+    A proxy uses this for metrics that members also report, so that sums and alerts on `znoded_*` cover only members.
     """
     return replace(metric, has_znoded_name=False)
 

@@ -107,8 +107,8 @@ async def until_next_signal(reactor: Reactor, waiting: Deferred[Any]) -> None:
 def exit_on_fatal_errors() -> None:
     """Install hooks that exit the process wherever it runs out of memory or threads. Call this after any fork.
 
-    Twisted catches every exception in timers, protocols, Deferreds and pool threads, and a Deferred may never log it.
-    All of them create a `Failure` first, as `log.failure` does, so the check is in `Failure.__init__`.
+    Twisted catches every exception in timers, protocols, Deferreds and pool threads, and may never log it. But it
+    always wraps the exception in a `Failure`, as `log.failure` does too, so one hook patches `Failure.__init__`.
     """
     _deadline.prepare()
     make_failure, thread_hook, unraisable_hook = Failure.__init__, threading.excepthook, sys.unraisablehook

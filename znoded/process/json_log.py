@@ -12,7 +12,8 @@ from twisted.logger import LogEvent, LogLevel, formatEvent
 def json_line(event: LogEvent) -> str:
     """Format a log event as one line of ASCII JSON, even if it contains untrusted text.
 
-    Only events with an `event` name get `fields`. Others may carry whole objects, of which the message shows a part.
+    The event's other keys are output as `fields` only if it has an `event` name. Unnamed events may carry whole objects
+    that are not meant to be logged.
     """
     record = {
         "time": datetime.fromtimestamp(event["log_time"], UTC).isoformat(timespec="milliseconds"),

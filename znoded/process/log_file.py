@@ -79,7 +79,7 @@ class LogFile:
 
     @contextmanager
     def _rotation_lock(self) -> Iterator[None]:
-        """Lock the file for rotation, or raise BlockingIOError if another process has it. Closing also unlocks it."""
+        """Hold an exclusive flock on the file during a rotation. Raises BlockingIOError if another process holds it."""
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

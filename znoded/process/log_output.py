@@ -26,7 +26,7 @@ from znoded.process.log_file import LogFile
 
 @implementer(ILogObserver)
 class LogOutput:
-    """Passes the events that the level allows to `write`."""
+    """A Twisted log observer that passes each event at or above the configured log level to a `write` function."""
 
     def __init__(self, write: Callable[[LogEvent], None]) -> None:
         self._write = write

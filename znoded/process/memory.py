@@ -27,11 +27,11 @@ class MemoryLimit(NamedTuple):
 def process_limit(
     processes: int, stated_bytes: int | None = None, root: Path = Path("/"), map_bytes: int = 0
 ) -> MemoryLimit:
-    """Return the memory limit for each of a server's `processes`.
+    """Return the memory limit for each process of a server that runs `processes` of them.
 
-    They share the machine's RAM and the cgroup's limit, or `stated_bytes` instead of both. `map_bytes` is the size of a
-    file mapping, which counts against `ulimit -v` even before it is made.
-    Raises OSError if a file is temporarily unreadable, for example when no descriptor is free.
+    They share the lower of the machine's RAM and the cgroup's limit, or else the configured `stated_bytes`. `map_bytes`
+    is the size of a file that is or will be memory-mapped, which leaves that much less under `ulimit -v`. Raises
+    OSError if a file is temporarily unreadable, for example when no descriptor is free.
     """
     if stated_bytes:
         shared = [MemoryLimit(stated_bytes, "limits.memory_bytes")]

@@ -32,13 +32,13 @@ class Supervisor:
         self._failure = "znoded was stopped while it started"
 
     def starting(self) -> None:
-        """Keep the parent of a daemon waiting: twistd would let it exit with 0 before anything was opened."""
+        """Make a daemon's parent process wait for `started`. Otherwise it exits with 0 before the service is up."""
         self._status_pipe = self._options.pop("statusPipe", None)
         if self._status_pipe is not None:
             globalLogPublisher.addObserver(self._remember_failure)  # type: ignore[arg-type]
 
     def started(self, status: str) -> None:
-        """Report readiness, once the process has done all it can on its own. May be repeated with a newer status."""
+        """Tell systemd and a daemon's parent process that the service is ready. Call it again to update `status`."""
         self._notify(f"READY=1\nSTATUS={status}")
         self._release_parent(b"0")
 

@@ -28,9 +28,9 @@ def in_background(work: Callable[[], T]) -> Future[T]:
 
 
 def query_disk(query: Callable[..., T], *paths: str) -> T:
-    """Run `query(*paths)` in a thread and return its result, or the previous result after `DISK_TIMEOUT_S`.
+    """Run `query(*paths)` in a thread and return its result. If it times out, return the previous call's result.
 
-    Raises TimeoutError if there is no previous result, and immediately if the previous call is still hanging.
+    Raises TimeoutError if it times out without a previous result, or at once if the previous call still hangs.
     """
     last: Future[T] | None = _last_results.get((query, paths))
     if last and not last.done():

@@ -99,7 +99,10 @@ class ApiRules:
         return reactor.seconds() - began_s
 
     def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None:
-        """Count a watch stream against its tenant's `max_watches` until it ends, or raise quota_exceeded."""
+        """Count a watch stream against its tenant's `max_watches`, or raise quota_exceeded.
+
+        `on_end` registers a callback for the end of the stream, which then stops counting.
+        """
         tenancy, tenants = self._tenancy, self._tree.tenants
         tenant = None if tenants is None else tenants.of(path)
         if tenant is None:

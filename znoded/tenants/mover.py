@@ -76,7 +76,7 @@ def view_of(cluster: Cluster, name: str) -> View:
 
 
 def take_step(cluster: Cluster, route: str, name: str, placement: Placement, **fields: object) -> Any:
-    """Call a move route with the move id and generation of `placement`, so that a stale step is refused."""
+    """Run one step of a tenant's move on `cluster`. It is refused if `placement`, the move record, is out of date."""
     return cluster.call(
         route, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields}
     )
@@ -247,9 +247,9 @@ class Mover:
         self._progress.copied(there.total, there.total)
 
     def _switch(self, here: Placement, there: Placement) -> None:
-        """Verify the target's copy of the tenant, and take the next step of the handover.
+        """Verify the target's copy of the tenant, and take the next step. `here` and `there` are the two move records.
 
-        That step is the release at the source or, once that is done, the activation at the target.
+        First the source (`here`) gives the tenant up. On a later call, the target (`there`) makes it writable.
         """
         name = self._name
         expected = here.checksum if here.has_left else take_step(self._source, "survey", name, here)["checksum"]
@@ -400,7 +400,7 @@ def _read_views(name: str, source: Cluster, target: Cluster) -> tuple[View, View
 
 
 def _is_pair(source: View, target: View) -> bool:
-    """Return whether `target` is the destination of the source's last move, even if a restore changed its id."""
+    """Return whether `target` is where the source last moved the tenant, even if a restore gave it a new cluster id."""
     return target.placement.move_id == source.placement.move_id or target.cell == source.placement.peer_cell
 
 

@@ -102,7 +102,7 @@ class TenantMoves(TreeObserver):
     def _end_watchers(self, name: bytes) -> None:
         """End the sessions that watch a departing tenant, since no watch event could describe the move.
 
-        A client with a recursive watch above the tenant is only disconnected: its session is not the tenant's.
+        A client that only watches an ancestor such as / recursively is disconnected, but keeps its session.
         """
         watches = self._watches_of(name)
         end_clients(self._backend, {watcher for watcher, path, _ in watches if not is_above_tenants(path)})
@@ -111,9 +111,9 @@ class TenantMoves(TreeObserver):
                 watcher.abort()
 
     def _notify_arrival(self, name: bytes) -> None:
-        """Send creation events to the clients that watch znodes of a newly arrived tenant.
+        """Send creation events to the clients that watch znodes of a tenant that has just moved to this cluster.
 
-        Persistent watchers may be due very many events. They are disconnected, and catch up through `missed_arrivals`.
+        Clients with persistent watches could get very many, so they are disconnected and catch up when they reconnect.
         """
         tree = self._state.tree
         watches = self._watches_of(name)

@@ -71,7 +71,7 @@ class Moves:
         return placement.move_id == move_id and (is_loaded or placement.phase in (Phase.FROZEN, Phase.RELEASED))
 
     async def status(self, call: Call) -> Answer:
-        """Return the tenant's move record, and the facts about this cluster that are needed to plan a move."""
+        """Return the tenant's move record, and this cluster's id, zxid, free space and any obstacle to a move."""
         tree, name = self._tree, (await self._read_step(call)).name
         placement, occupied = tree.moves.of(name), occupied_path(tree, name)
         return {
@@ -88,7 +88,10 @@ class Moves:
         }
 
     async def survey(self, call: Call) -> Answer:
-        """Return a tenant's znode count, size, largest znode and checksum. Without `move_id`, they are estimates."""
+        """Return a tenant's znode count, size, largest znode and checksum.
+
+        If the request has no `move_id`, clients may still be writing to the tenant, so the results are estimates.
+        """
         step = await self._read_step(call)
         manifest = await (self._manifest(step) if step.move_id else self._build_manifest(step.name))
         largest_bytes, largest_path = manifest.largest
@@ -127,7 +130,7 @@ class Moves:
         return manifest
 
     async def drain(self, call: Call) -> Answer:
-        """Start to expire the sessions with ephemerals in a released tenant, and report how many remain."""
+        """Start expiring the sessions with ephemerals in a tenant that was handed over, and report how many remain."""
         step, tree = await self._read_step(call), self._tree
         key = step.name, step.move_id
         if not self._has_copy(*key) or tree.moves.of(step.name).phase is not Phase.RELEASED:

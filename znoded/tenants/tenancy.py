@@ -104,7 +104,7 @@ class Tenancy(TreeObserver):
         self._start()
 
     def costs(self, perm: int, paths: Counter[bytes], identities: Identities) -> Costs:
-        """Return the tokens that each bucket charges for these accesses. Accesses that roles deny are free."""
+        """Return the rate tokens, by bucket, for accessing `paths` with `perm`. Accesses that roles deny are free."""
         tenants = self._state.tree.tenants
         costs: Costs = Counter()
         for path, count in paths.items():
@@ -119,7 +119,7 @@ class Tenancy(TreeObserver):
         return costs
 
     def claim(self, costs: Costs, flow: Flow) -> list[Claim]:
-        """Claim a request's tokens from each bucket, and return the claims that are not yet granted."""
+        """Request rate tokens from each bucket, in the client's queue `flow`. Return the claims that have to wait."""
         for usage, _ in costs:
             self.activate(usage)
         claims = [bucket.claim(flow, count) for (_, bucket), count in costs.items()]
@@ -264,9 +264,9 @@ def from_sender(sender: int, report: bytes) -> bytes:
 
 
 def is_charged(tenants: Tenants, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:
-    """Return whether a request counts against the tenant's rate, which it does if the roles might allow it.
+    """Return whether a request counts against the tenant's rate, which it does if the tenant's roles might allow it.
 
-    A sequential create makes a sibling of `path`, which a role prefix at exactly `path` does not cover.
+    A write might be a sequential create, which appends to `path`, so the roles for such a longer name are tried too.
     """
     return tenants.grants(tenant, perm, path, identities) or (
         perm != READ and tenants.grants(tenant, perm, path + b"\0", identities)

@@ -39,7 +39,7 @@ _unpack_int = INT.unpack_from
 class _Held:
     """The rate tokens that a throttled connection is waiting for.
 
-    Once granted, `claims` prepay `count` requests at `paid_at`, which is a bucket, or `_MULTIS` for a multi.
+    Once granted, `claims` pay for its next `count` requests to `paid_at`: a token bucket, or `_MULTIS` for a multi.
     """
 
     claims: list[Claim]
@@ -63,8 +63,8 @@ class Throttle:
     ) -> Verdict:
         """Charge the request in `data[start:end]` to its tenant's rate limit, and return whether it may run now.
 
-        On HELD, the connection buffers `data[start:]`. A request that the roles forbid is free, so that an unauthorized
-        client cannot use up a tenant's rate.
+        If it must wait (HELD), the connection buffers `data[start:]`. A request that the tenant's roles forbid is free,
+        so that an unauthorized client cannot use up a tenant's rate.
         """
         perm = _PERMS.get(op)
         if perm is None or end < start + 16:

@@ -267,7 +267,7 @@ def shown_id(scheme: bytes | None, name: bytes) -> bytes:
 def public_id(scheme: bytes | None, name: bytes) -> bytes | None:
     """Return an ACL id without its password hash, so that it is safe to log or show.
 
-    Returns None for a digest login that had no colon, because its user name is then the whole secret.
+    Returns None for digest credentials without a colon: the user part of their id is then the whole secret.
     """
     if not scheme_of(scheme).has_hash:
         return name
@@ -329,7 +329,7 @@ class SharedAcls:
         return shared.znodes if shared else 0
 
     def stored(self, acl: Acls) -> Acls | None:
-        """Return the pooled object that equals `acl`, or else `acl` ready for storing; None for the open ACL."""
+        """Return the form of `acl` that a znode stores: None if open, else the equal pooled ACL or `indexed(acl)`."""
         if acl == OPEN_ACL:
             return None
         shared = self._by_acl.get(acl)

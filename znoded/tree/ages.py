@@ -17,10 +17,10 @@ SAMPLES_LIMIT = 4096
 
 
 class Ages:
-    """Records when this process applied which zxid, to find a change's minimum age. `now_ms` is always monotonic.
+    """Records when this process applied each zxid, to find a change's minimum age. `now_ms` is always monotonic.
 
-    The true age of a change from before the first sample is unknown. The wall clock is also used for such a change,
-    with `skew_ms` of tolerance: otherwise a member that restarts more often than a long TTL would never expire it.
+    A change from before the first sample also counts as old if its wall clock timestamp says so, with `skew_ms` of
+    margin. Otherwise, a member that restarts more often than a znode's TTL would never expire that znode.
     """
 
     def __init__(self, zxid: int, now_ms: int, skew_ms: int) -> None:
@@ -49,7 +49,7 @@ class Ages:
         return zxid <= self.recovered_zxid and wall_ms - time_ms > age_ms + self._skew_ms
 
     def _thin_out(self, now_ms: int) -> None:
-        """Drop the samples that `PRECISION` does not need. Their changes count as applied at the next sample."""
+        """Drop old samples to save memory, such that no age is underestimated by more than the fraction `PRECISION`."""
         times_ms, kept = self._times_ms, [0]
         for index in range(1, len(times_ms) - 1):
             next_ms = times_ms[index + 1]

@@ -23,7 +23,7 @@ _MIN_ALARM_BYTES = 20
 
 
 class Alarm(NamedTuple):
-    """The log index and time at which a process' state first differed. `subject` names it, such as b"member 2"."""
+    """A divergence alarm: which process had a different state (such as b"member 2"), and since which index and time."""
 
     subject: bytes
     log_index: int

@@ -113,7 +113,11 @@ T = TypeVar("T")
 def encode_command(
     time_ms: int, session: int, attach: int, sequence: int, op: int, identities: bytes, record: bytes
 ) -> bytes:
-    """Encode a command. `time_ms` is wall clock time; `identities` is an encoded vector, or empty for internal ops."""
+    """Encode a request as a log entry for the tree to apply.
+
+    `time_ms` is wall clock time. `attach` identifies the session's connection, and `sequence` numbers that connection's
+    commands. `identities` is the sender's identities as an encoded vector, or empty for internal ops.
+    """
     return HEAD.pack(time_ms, session, attach, sequence, op, len(identities)) + identities + record
 
 

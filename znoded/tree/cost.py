@@ -56,7 +56,7 @@ _unpack_op = struct.Struct(f">{HEAD_BYTES - 8}xii").unpack_from
 
 
 def reply_bytes(tree: Tree, op: int, record: bytes, session_id: int) -> int:
-    """Estimate the size of the reply to a read that has `Trait.LARGE`."""
+    """Estimate the reply size of a read whose reply can be large, such as getData, getChildren or getEphemerals."""
     path = record[INT.size : -1] or b"/"
     if op == _GET_DATA:
         return len(tree.nodes.get(path, b""))
@@ -81,7 +81,7 @@ class _PendingWrite(NamedTuple):
 
 
 class CommandCosts:
-    """Estimates the costs of commands in execution order, taking account of large values that are still in flight."""
+    """Estimates how many bytes each command will process. Counts large values that are proposed but not yet applied."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
@@ -104,7 +104,7 @@ class CommandCosts:
         return True
 
     def of(self, command: bytes) -> int:
-        """Return a command's cost in bytes, and track the large values that it writes. Refusals are not predicted."""
+        """Estimate the bytes that a command processes if it succeeds. Remember its large values for later estimates."""
         _, session_id, attach, sequence, op, identities_bytes = HEAD.unpack_from(command)
         at, has_pending = HEAD_BYTES + identities_bytes, self._has_pending()
         if op == _MULTI and len(command) <= SMALL_BYTES and self._tree.largest_bytes <= LARGE_BYTES and not has_pending:
@@ -161,14 +161,14 @@ class CommandCosts:
                 yield _CREATE, path, 0
 
     def _touched_bytes(self, op: int, path: bytes) -> int:
-        """Return the bytes of existing znodes that one operation copies and records. A setACL records them twice."""
+        """Return the size of the existing znodes that an operation copies or adds to the history; double for setACL."""
         touched_bytes = 0 if op in _CREATES else self._znode_bytes(path)
         if op in _CHILD_OPS:
             return touched_bytes + self._znode_bytes(parent_of(path))
         return 2 * touched_bytes if op == _SET_ACL else touched_bytes
 
     def _touched_together(self, operations: list[tuple[int, bytes, int]]) -> int:
-        """Return the total size of the znodes that the operations touch. Repeated reads add up; writes count once."""
+        """Return the total size of the znodes touched. A written znode counts once, and a read znode once per read."""
         paths = {path for op, path, _ in operations if op not in (CHECK, _GET_DATA)}
         paths.update(parent_of(path) for op, path, _ in operations if op in _CHILD_OPS)
         read = [path for op, path, _ in operations if op == _GET_DATA]

@@ -37,9 +37,9 @@ class Totals(NamedTuple):
 
 
 class Indexes:
-    """Caches subtree totals and lock queues.
+    """Caches the total size of subtrees, and the order of each lock's contenders.
 
-    Code that changes a znode's size must call `update`. It may skip that while `credit` is 0, as nothing is cached.
+    Code that changes a znode's size must call `update`, unless the attribute `credit` is 0: nothing is cached then.
     """
 
     def __init__(self, tree: Tree) -> None:
@@ -146,9 +146,9 @@ class _Walk:
 
 
 def _contender(path: bytes) -> Contender | None:
-    """Parse a path as a lock contender for the lock-delay, or return None if it is not a contender.
+    """Parse a path as an entry in a lock's queue, or return None if it is not one.
 
-    As in earlier releases, the marker of a shared lock is recognized anywhere in the name, even in a very long name.
+    A read-lock marker counts anywhere in the name, however long, so that all releases apply the same lock-delays.
     """
     contender = parse(path)
     return contender._replace(is_shared=True) if contender and is_shared(path) else contender

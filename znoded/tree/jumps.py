@@ -67,7 +67,10 @@ class Jumps(NamedTuple):
         return first, self._replace(lead=first - now_us)
 
     def precedes_loss(self, zxid: int) -> bool:
-        """Return whether writes after `zxid` may have been lost. A client at that zxid may have seen their events."""
+        """Return whether writes after `zxid` may have been lost, for example by a restore from a backup.
+
+        A client whose last zxid is `zxid` may then have seen watch events for writes that the cluster does not have.
+        """
         return bool(self.gaps) and zxid < self.gaps[-1].first_new
 
     def is_lost(self, zxid: int) -> bool:

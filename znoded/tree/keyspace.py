@@ -47,9 +47,9 @@ def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
 
 
 def set_limit(tree: Tree, setting_bytes: int) -> None:
-    """Set the keyspace limit from the leader's `limits.keyspace_bytes`.
+    """Set the limit on the tree's size from the leader's `limits.keyspace_bytes`: 0 is none, negative is the default.
 
-    The first call also fixes the default limit, high enough for a large upgraded or imported tree to double.
+    The first call also determines the default, high enough that a large upgraded or imported tree can double in size.
     """
     if not tree.keyspace_default_bytes:
         tree.keyspace_default_bytes = max(DEFAULT_LIMIT_BYTES, 2 * tree.keyspace_bytes)

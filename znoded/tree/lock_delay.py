@@ -101,9 +101,9 @@ class Delays:
         self._since_ms: dict[tuple[bytes, int], int] = {}
 
     def expired(self, tree: Tree, now_ms: int, limit: int) -> list[tuple[bytes, int, int]]:
-        """Return up to `limit` kept znodes whose lock-delay has ended, each as (path, mzxid, pzxid).
+        """Return up to `limit` lock znodes of expired sessions whose lock-delay is over, as (path, mzxid, pzxid).
 
-        Also starts timing newly kept znodes. `now_ms` is monotonic time.
+        Also starts timing the delay of each such znode that it sees for the first time. `now_ms` is monotonic time.
         """
         found: list[tuple[bytes, int, int]] = []
         before, self._since_ms = self._since_ms, {}

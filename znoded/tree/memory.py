@@ -87,7 +87,10 @@ def load(tree: Tree, encoded: bytes) -> None:
 
 
 def command(time_ms: int, term: int, voter_memory: Mapping[int, int]) -> bytes:
-    """Build a SET_MEMORY command. It is ignored after `term`, since the next leader may have newer values."""
+    """Build the command that stores each voter's memory capacity.
+
+    It is ignored once the Raft `term` is over, since the next leader may have newer values.
+    """
     return encode_command(time_ms, 0, 0, 0, Command.SET_MEMORY, b"", LONG.pack(term) + encode(voter_memory))
 
 

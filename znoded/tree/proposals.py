@@ -19,12 +19,16 @@ def new_session(time_ms: int, session: int, attach: int, timeout_ms: int, passwo
 
 
 def attach_session(time_ms: int, session: int, attach: int, timeout_ms: int) -> bytes:
-    """Build the command that moves a session to a new connection and timeout. `attach` comes from `next_attach`."""
+    """Build the command that moves a session to a new connection, whose number is `attach` (see `next_attach`)."""
     return encode_command(time_ms, session, attach, 0, ATTACH, b"", encode_int(timeout_ms))
 
 
 def close_unconnected(time_ms: int, session: int, attach: int, sequence: int) -> bytes:
-    """Build the command that closes a session with no connection. It is refused if the session has written since."""
+    """Build the command that closes a session with no connection, as the HTTP API does.
+
+    `attach` identifies the session's last connection, and `sequence` is the number of its next command. The close is
+    refused if the session writes first.
+    """
     return encode_command(time_ms, session, attach, sequence, Op.CLOSE_SESSION, b"", b"")
 
 

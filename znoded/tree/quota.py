@@ -127,7 +127,7 @@ def find_quotas(tree: Tree) -> None:
 
 
 def recount(tree: Tree) -> None:
-    """Recompute the usage of every quota. The usage in ZooKeeper's own files is stale."""
+    """Recompute the usage of every quota after an import, because the usage in ZooKeeper's data files is stale."""
     for top in tree.quotas:
         if ROOT + top + _STATS in tree.nodes:
             _write_usage(tree, top, _count_subtree(tree, top))

@@ -33,7 +33,10 @@ _DATA_CHANGED = int(EventType.NODE_DATA_CHANGED)
 
 
 class CheckedReconfig(NamedTuple):
-    """A checked reconfig request and its sender's encoded identities. `operator` is `BY_TOKEN`, `BY_FILES` or None."""
+    """A reconfig request that meets its preconditions, and its sender's encoded identities.
+
+    `operator` is None for a client's request, and `BY_TOKEN` or `BY_FILES` if a member makes the change itself.
+    """
 
     request: ReconfigRequest
     identities: bytes
@@ -64,7 +67,7 @@ def set_membership(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def clear_membership(tree: Tree) -> None:
-    """Clear the membership and /zookeeper/config for a standalone server, or Curator would dial the old members."""
+    """Clear the membership and /zookeeper/config on a standalone server, so that Curator does not try old members."""
     tree.membership = b""
     tree.config_version = 0
     if data_bytes_of(tree.nodes[CONFIG]):
@@ -102,7 +105,7 @@ def check_rights(tree: Tree, identities: bytes) -> None:
 
 
 def original(command: bytes) -> bytes:
-    """Unwrap the client's command from a DECIDED_RECONFIG, so its proposer can match it. Others pass unchanged."""
+    """Return the client's command inside a DECIDED_RECONFIG, for its proposer to match; any other command as it is."""
     if not is_decided(command):
         return command
     reader = Reader(command, HEAD_BYTES)

@@ -48,7 +48,10 @@ def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
 
 
 def create_fields(record: bytes, at: int) -> CreateFields:
-    """Decode a create request without a TTL. If the flags are valid, an open ACL is the `OPEN_ACL` object itself."""
+    """Decode a create request into (path, data, ACL, flags, None for the TTL, end offset).
+
+    If the flags are valid, an open ACL is returned as the `OPEN_ACL` object itself.
+    """
     try:
         (size,) = _unpack_int(record, at)
         at += 4
@@ -84,9 +87,9 @@ def create_ttl_fields(record: bytes, at: int) -> CreateFields:
 
 
 def multi_ops(record: bytes, at: int) -> MultiOps:
-    """Decode the operations of a multi. As in ZooKeeper, a null path makes it all malformed (protocol facts 8).
+    """Decode a multi into (op, fields) pairs. Raises JuteError if it is malformed (protocol facts 8).
 
-    So does a create with a null ACL or invalid flags, except a createTTL, where only that operation fails.
+    As in ZooKeeper, that includes any null path, and a null ACL or invalid flags in any create but a createTTL.
     """
     ops: MultiOps = []
     fields: tuple[Any, ...]

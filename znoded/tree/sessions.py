@@ -126,7 +126,8 @@ def _new_password(tree: Tree, session_id: int) -> bytes:
 def password_unless_ended(tree: Tree, session_id: int) -> bytes | None:
     """Return a session's password, or None if the session has ended.
 
-    A session id that is newer than this tree may not be replicated here yet, so its password is derived.
+    An unknown id that is newer than the last one from its member may belong to a session that has not been replicated
+    here yet. Its password is then computed from the id.
     """
     session = tree.sessions.get(session_id)
     if session is not None:
@@ -142,7 +143,7 @@ def _keyed_hmac(cell_secret: bytes) -> hmac.HMAC:
 
 
 def create_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply a createSession command. Refuses the id 0 (no owner), and an id that is not above its member's last.
+    """Apply a createSession command. Refuses the id 0, and any id not above the last that the same member issued.
 
     A command can be logged twice, and a late duplicate must not revive a session that has ended.
     """

@@ -20,7 +20,8 @@ _Row = tuple[int, int, int, bytes]
 class Sizes:
     """Accumulates the total size of `root`, and of the `limit` largest subtrees at most `depth` levels below it.
 
-    As in quotas, only data bytes count. No subtree is larger than its parent, so each row's parent also has a row.
+    `order` ranks the subtrees by "bytes", "znodes" or "ephemerals". As in quotas, bytes count only znode data. A
+    subtree is never larger than its parent, so the parent of every reported subtree is reported too.
     """
 
     def __init__(self, root: bytes, depth: int, limit: int, order: str) -> None:
@@ -75,7 +76,10 @@ class Sizes:
         del self._rows[self._limit :]
 
     def report(self) -> dict[str, Any]:
-        """Finish the walk and return the totals, with `children` largest first. The totals include `omitted` rows."""
+        """Return the root's totals, and under `children` its largest subtrees, largest first. Call this after the walk.
+
+        `omitted` is the number of subtrees left out because of `limit`. Their znodes still count in the root's totals.
+        """
         self._close_to(1)
         self._keep_largest()
         (size_bytes, znodes, ephemerals), root = self._open[0]

@@ -68,7 +68,8 @@ Writer: TypeAlias = tuple[bytes, Identities | None, bytes]
 class Dirty:
     """The keys that changed since the last checkpoint, with their encoded values (None: deleted).
 
-    A checkpoint can thus take them in constant time. Only sessions are encoded then, as they change with every write.
+    Values are kept encoded so that a checkpoint can take them in constant time. Sessions change with every write, so
+    only their ids are kept, and the checkpoint encodes them.
     """
 
     __slots__ = (
@@ -89,7 +90,7 @@ class Dirty:
         self._last_encoded = b""
 
     def add_writer(self, session_id: int, encoded: bytes) -> Writer:
-        """Mark a session dirty, and return the `Writer` (sender details) for its encoded identities."""
+        """Mark a session dirty, and return its identities as (encoded, decoded or None, author for the history)."""
         self.sessions.add(session_id)
         author = client_author(session_id, encoded)
         if len(self.writers) < CACHED_SHORT_IDENTITIES and len(encoded) <= SHORT_IDENTITIES_BYTES:
@@ -129,17 +130,17 @@ def take_everything(tree: Tree) -> Changes:
 
 
 def digest_input(tree: Tree) -> tuple[dict[bytes, Changed], bytes]:
-    """Return the input for the state digest: the dirty entries by table, and the compared part of `meta` as bytes.
+    """Return what the members hash to detect divergence: the dirty entries by table, and part of `meta` as bytes.
 
-    The entries are copied and stay dirty. The cost depends on their number, not on the size of the tree. Members of
-    different versions compare digests, so a new key or table must stay absent until the cluster reaches its level.
+    The entries are copied and stay dirty, so the cost does not depend on the size of the tree. Members of different
+    versions compare hashes, so a new key or table must stay absent until the cluster reaches its feature level.
     """
     changes = _state_changes(tree, tree.dirty)
     return {table: values.copy() for table, values in changes.items()}, compared_meta(tree)
 
 
 def take_compared(tree: Tree) -> dict[bytes, Changed]:
-    """Return and clear the dirty entries of the tables in the state digest. For a tree without a checkpoint."""
+    """Return and clear the dirty entries that are hashed to detect divergence. For a proxy, which has no checkpoint."""
     dirty, tree.dirty = tree.dirty, Dirty()
     return _state_changes(tree, dirty)
 
@@ -190,7 +191,7 @@ def meta_of(tree: Tree) -> Changed:
 def _zxid_mapping(tree: Tree) -> Changed:
     """Return the `meta` entries `base` and `jumps`, which map log indexes to zxids.
 
-    Both are None (absent) while storage format 1 can express the state, so that members of that format store the same.
+    Both are None (absent) if the older storage format 1 implies them, so that old and new members store equal tables.
     """
     if not tree.base and tree.jumps in (Jumps(), Jumps.of_format_1(tree.zxid)):
         return {b"base": None, b"jumps": None}

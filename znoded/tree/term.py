@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class _Start(NamedTuple):
-    """The fields of a NEW_TERM record that do not depend on the level. `version` is the leader's znoded version."""
+    """The fields of a NEW_TERM record that can be decoded at any feature level. `version` is the leader's release."""
 
     term: int
     cell_secret: bytes

@@ -57,9 +57,10 @@ _SEQUENTIAL = frozenset((CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERA
 
 
 def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Apply a TXN and return an encoded TxnReply. If an op is refused, all are rolled back and the reply says so.
+    """Apply a compare/then/otherwise transaction and return an encoded TxnReply. A refused op rolls back all ops.
 
-    Compares and GETs need READ. Raises JuteError, or Refused if the owner has expired or a compare lacks READ.
+    Compares and GETs need READ. The reply reports a refused op. Raises JuteError, or Refused if a compare lacks READ or
+    the session that is to own new ephemerals has expired.
     """
     request = TxnRequest.decode(Reader(command, at))
     owner = tree.sessions.get(request.owner) if request.owner else None

@@ -40,7 +40,7 @@ class Relation(IntEnum):
 
 
 class Kind(IntEnum):
-    """The type of a transaction op. PUT creates or sets a znode; an ephemeral PUT sets only its owner's znode."""
+    """The type of a transaction op. PUT creates or sets a znode; if ephemeral, it sets only its session's own znode."""
 
     GET = 0
     CREATE = 1

@@ -48,7 +48,7 @@ def parsed_stat(node: bytes) -> Stat:
 
 
 def created_count(stat: Stat) -> int:
-    """Return the number of children ever created, which is the next sequence number. `cversion` counts deletes too."""
+    """Return the number of children ever created (the next sequence number), derived from cversion and numChildren."""
     return (stat.cversion + stat.num_children) % (1 << 32) // 2
 
 

@@ -79,8 +79,8 @@ def catch_up(
 ) -> list[Missed]:
     """Restore the watches of a setWatches or setWatches2, and return the events that `watcher` missed since `zxid`.
 
-    Persistent watches do not repeat events up to `received_zxid`, which the watcher is known to have received. Only
-    their events are filtered by read permission; as in ZooKeeper, those of one-shot watches are not.
+    Events for persistent watches need read permission, and skip those up to `received_zxid`, which the watcher is known
+    to have received. As in ZooKeeper, events for one-shot watches need no permission.
     """
     persistent_paths, recursive_paths = list(dict.fromkeys(persistent)), list(dict.fromkeys(recursive))
     for path in persistent_paths:
@@ -116,7 +116,7 @@ def catch_up(
 
 
 class _Triggered:
-    """Finds the one-shot watches that the replayed events already trigger in the client, and so need no extra event."""
+    """Finds the one-shot watches that need no event of their own, because a persistent watch's event fires them."""
 
     def __init__(self, replayed: Iterable[Missed]) -> None:
         self._events = {(event.event_type, event.path) for event in replayed}
@@ -186,7 +186,7 @@ def _may_have_gone(view: TreeView, path: bytes, zxid: int) -> bool:
 def nearest_ancestors(path: bytes, limit: int = 8) -> list[bytes]:
     """Return up to `limit` ancestors of `path`, parent first.
 
-    A missing znode cannot have been deleted after the `pzxid` of its nearest existing ancestor.
+    Callers use them to date a deletion: it cannot be later than the `pzxid` of the nearest ancestor that exists.
     """
     return [path.rsplit(b"/", steps)[0] or b"/" for steps in range(1, min(limit, path.count(b"/")) + 1)]
 

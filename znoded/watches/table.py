@@ -50,9 +50,9 @@ Lasting = dict[tuple[int, bytes], tuple[W, ...]]
 
 
 class Watches(Generic[W]):
-    """The watches of all connections of one member.
+    """Stores the watches of all of a member's connections (watchers), and finds those to notify of an event.
 
-    The keys of `watchers` are the watchers with at least one watch. It is read-only, and cheaper than a method call.
+    `watcher in watchers` tests whether a watcher has any watch, faster than a method call. Do not modify `watchers`.
     """
 
     def __init__(self, pulse: Callable[[], None] = lambda: None) -> None:
@@ -158,7 +158,7 @@ class Watches(Generic[W]):
             del self._path_bytes[watcher]
 
     def _leave_tables(self, before: int, path: bytes, watcher: W, after: int = 0) -> None:
-        """Remove `watcher` from the tables that its watch modes `before` needed, and its modes `after` do not."""
+        """Remove `watcher` from the lookup tables it stops needing when its modes go from `before` to `after`."""
         if before & _IN_DATA_TABLE and not after & _IN_DATA_TABLE:
             _remove_watcher(self._data, path, watcher)
             self._data_count -= 1
@@ -252,7 +252,10 @@ class Watches(Generic[W]):
         return len(self._modes.get(watcher, ()))
 
     def usage_with(self, paths: Iterable[bytes], watcher: W) -> tuple[set[bytes], int, int]:
-        """Return the `paths` that are new to `watcher`, and its path count and path bytes if it watched them too."""
+        """Return the `paths` that `watcher` does not watch yet, and its usage if it watched them too.
+
+        The usage is the number of watched paths, and their total length in bytes.
+        """
         watched, size_bytes = self._modes.get(watcher, ()), self._path_bytes.get(watcher, 0)
         added: set[bytes] = set()
         for path in paths:

@@ -43,7 +43,7 @@ class Cause(IntEnum):
 
 
 class Author(NamedTuple):
-    """The decoded author of a change. `logins` are `scheme:name`; a digest name is the client's unverified claim."""
+    """Who made a change. `logins` are `scheme:name` texts; a digest name is unverified, as any client can claim it."""
 
     cause: Cause
     session_id: int

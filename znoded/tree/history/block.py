@@ -63,7 +63,7 @@ _CHANGES_PER_REPEAT = 4
 
 
 def kept_acl(acl: Acls | None) -> Acls | None:
-    """Return the ACL to record in the history: `acl` itself, or NOBODY if it is too long."""
+    """Return the ACL to record in the history: `acl` itself or, if it is too long, an ACL that denies everyone."""
     if acl is None or size_bytes(acl) <= MAX_ACL_BYTES:
         return acl
     return NOBODY
@@ -123,7 +123,10 @@ class Block:
         self.kinds = bytes(kinds)
 
     def pack(self, with_authors: bool = True) -> list[bytes]:
-        """Serialize the block as pieces to concatenate, copying nothing large. `with_authors` also adds lifetimes."""
+        """Serialize the block as byte strings to concatenate, so that large values are not copied.
+
+        `with_authors` also stores who made each change, and whether its znode had a TTL or was a container.
+        """
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
         numbers, acl_list = (b"", []) if acls.count(None) == count else _pack_acls(acls)
@@ -138,9 +141,10 @@ class Block:
         return [head, *columns, self.kinds, numbers, *path_list, *acl_list, parent_ends, *nodes, authors]
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
-        """Return the new znode value to store for each change. If paths repeat often, only each path's last is kept.
+        """Return the znode after each change, as it is to be stored. If paths repeat often, some are left empty.
 
-        The other values can be rebuilt from the next change. That fails for quota stats, which change without a record.
+        Only each path's last value is then stored, since the others can be rebuilt from the path's next change. With
+        `changes_quotas` all are stored, because a quota's usage znode also changes without a history record.
         """
         count = len(self.paths)
         if changes_quotas or len(self._distinct_paths) > count - count // _CHANGES_PER_REPEAT:

@@ -82,7 +82,7 @@ class LargeRevision(Exception):
 class Change(NamedTuple):
     """One change to a znode. `previous` and `current` are encoded as getData replies, or None for a missing znode.
 
-    `acl` must grant a watcher READ; None is the open ACL. For a deletion or a setACL, it is the ACL before the change.
+    A watcher needs READ in `acl` (None: open) to see the change. For a deletion or a setACL, `acl` is the old ACL.
     """
 
     revision: int
@@ -108,7 +108,7 @@ class Deletion(NamedTuple):
 
 
 class PastNode(NamedTuple):
-    """A znode at some revision: its getData reply, its ACL (None: open), and its TTL in ms (0: a container)."""
+    """A znode at some revision. `node` is its getData reply; `kind` is its TTL in ms, 0 for a container, or None."""
 
     path: bytes
     node: bytes
@@ -160,13 +160,16 @@ class History:
         return self.log.oldest
 
     def record(self, kind: int, path: bytes, before: bytes, after: bytes, acl: Acls | None, end: bytes = b"") -> None:
-        """Record a change by the current command (see `Record`). The most common writes call `log.add` directly."""
+        """Append a change to the history, with the zxid, time and author of the command that is being applied.
+
+        `before` and `after` are the znode, or empty. `end` is the parent's old Stat, cversion to pzxid (see `Record`).
+        """
         tree = self._tree
         lifetime = tree.kinds.get(path) if before else None
         self.log.add((tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime))
 
     def acl_changed(self, revision: int) -> None:
-        """Record that some ACL changed at `revision`, which the zxids in a Stat do not show."""
+        """Remember `revision` as the latest ACL change. This is tracked here because a setACL updates no Stat zxid."""
         self.last_acl_revision = revision
 
     # ---- times
@@ -393,7 +396,7 @@ class History:
     def may_have_protected(self, after: int, is_wanted: Callable[[bytes], bool]) -> bool:
         """Return whether any path that `is_wanted` accepts may have been given an ACL since the revision `after`.
 
-        Only a few blocks are read. The result is True if they do not rule it out.
+        To stay cheap, this reads only a few blocks of the history, and returns True when in doubt.
         """
         if after < max(self.last_acl_revision, self.oldest):
             return True

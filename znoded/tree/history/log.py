@@ -71,7 +71,7 @@ DeletionSummary = tuple[tuple[Acls, bytes], ...]
 
 
 def nothing_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
-    """Return None for every key. This is the `ReadStored` of a tree without a checkpoint."""
+    """Return None for every key. This replaces the function that reads the checkpoint, for a tree that has none."""
     return None
 
 
@@ -180,7 +180,7 @@ class HistoryLog:
     def pack_if_long(self) -> None:
         """Pack the buffered changes if they need several blocks. Do not call this during a multi.
 
-        The size limit is not enforced yet, because streams still have to read these changes.
+        This drops nothing, even if the history is over its size limit: watch streams still have to read these changes.
         """
         if self._has_long_revision:
             self._pack_newest()
@@ -271,8 +271,8 @@ class HistoryLog:
     def expire(self, now_ms: int, aged_revision: int) -> None:
         """Drop the changes that are older than the retention period. Raises Unreadable.
 
-        Changes after `aged_revision` stay whatever their timestamps, since a leader's clock may be wrong. `oldest` only
-        advances to the revision of a change, so a reader that has seen the last change can still resume from it.
+        A leader's clock may be wrong, so changes after `aged_revision` stay even if their timestamps are old. The last
+        dropped change becomes the `oldest` readable revision, so a reader that has seen it can still resume.
         """
 
         def is_expired(revision: int, time_ms: int) -> bool:
@@ -311,7 +311,7 @@ class HistoryLog:
         self.oldest, self.dropped_time_ms = oldest, 0
 
     def _oldest_end(self) -> Segment | TailBlock | None:
-        """Return the segment that is dropped next or, if none is sealed yet, the last unsealed block."""
+        """Return the oldest segment, which is dropped next. If that segment is still open, return its last block."""
         if self._stored:
             return self._stored[0]
         if self._sealed:
@@ -383,7 +383,7 @@ class HistoryLog:
         return list(self._stored), [*self._tail, *packed]
 
     def restore(self) -> None:
-        """Queue the result of the last `take` again, after the checkpoint failed to store some or all of it."""
+        """Make the next checkpoint write the updates from the last `take` again, because storing them failed."""
         self._sealed_in_flight = self._pinned_bytes = self._newest_stored = 0
         self._dropped[:0] = self._dropped_in_flight
         self._untaken_bytes += self._bytes_in_flight
@@ -401,7 +401,10 @@ class HistoryLog:
         self.compact()
 
     def _take_tail(self) -> Changed:
-        """Return the updates for the TAIL table: write the blocks that are in no segment, and delete the others."""
+        """Return the updates for the checkpoint's TAIL table, which holds the blocks that are in no full segment yet.
+
+        New and changed blocks are written. Blocks that have since joined a segment or been dropped are deleted.
+        """
         keys = self._tail_keys
         self._tail_keys = dict.fromkeys(self._unsealed, True)
         unsealed = islice(self._tail, len(self._tail) - len(self._unsealed), None)
@@ -433,7 +436,7 @@ class HistoryLog:
         return max((end.last_revision for end in ends), default=self.oldest)
 
     def touches_of(self, path: bytes, revision: int) -> Iterator[Touch]:
-        """Yield a `Touch` for each block that may change `path` or its child list after `revision`, oldest first."""
+        """Yield the index entry of each block that may change `path` or its children after `revision`, oldest first."""
         for segment in self._stored_after(revision):
             yield from segment.touches_of(path, self.read_stored)
         needle = SEPARATOR + path + SEPARATOR
@@ -467,7 +470,7 @@ class HistoryLog:
     def newest_first(self, path: bytes, before: int) -> Iterator[Block | None]:
         """Yield the blocks that may affect the subtree at `path` before the revision `before`, newest first.
 
-        Also yields None between searches. The caller may pause at any item; blocks dropped meanwhile are skipped.
+        Also yields None regularly, so that the caller can pause a long search. Blocks dropped in a pause are skipped.
         """
         for key in self.keys_newest_first(path, self.oldest, lambda key: first_revision(key) < before):
             yield None if key is None else self.block(key)

@@ -44,10 +44,10 @@ class PastRights:
         return revision >= self._denied_before.get(path, revision) and self._tree.may_read(path, acl, self._identities)
 
     def look_up(self, versions: Iterable[Version]) -> Generator[None, None, None]:
-        """Find the later ACLs that deny reading these versions, for `allow`. Yields between short steps.
+        """Find which of these past versions are blocked by a later ACL of their path, and remember that for `allow`.
 
-        Only deleted znodes need a search, and the tree may change between its steps. A deleted version that is no
-        longer in the history is denied. Raises Unreadable.
+        For deleted znodes this searches the history, and yields between short steps, when the tree may change. A
+        deleted version that has been dropped from the history is denied. Raises Unreadable.
         """
         tree, deleted, after = self._tree, set(), LAST_REVISION
         for path, revision in () if SUPER in self._identities else versions:
@@ -107,7 +107,7 @@ class PastRights:
 def _summary(block: Block) -> DeletionSummary:
     """Return each ACL of the znodes that a block deletes, with the common prefix of their paths.
 
-    Too many or too long ACLs are replaced by NOBODY, which denies everyone and so makes searches read the block itself.
+    If the ACLs are too many or too long, return one ACL that denies everyone. A search then reads the block itself.
     """
     acls: dict[int, Acls] = {}  # by id, since a long ACL is slow to hash
     paths: dict[int, list[bytes]] = {}

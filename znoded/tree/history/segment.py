@@ -68,14 +68,17 @@ def first_revision(key: bytes) -> int:
 
 
 def mark(marks: dict[bytes, bytes], paths: Iterable[bytes], number: int, how: int) -> None:
-    """Record in a segment's directory, `marks`, that its block `number` affects `paths` in the way `how`."""
+    """Add block `number` to `marks`, a segment's index by path. `how` says how it affects `paths` (see `Touch`)."""
     new = bytes((_FIRST_NUMBER + number, how))
     for path in paths:
         marks[path] = marks.get(path, b"") + new
 
 
 class Touch(NamedTuple):
-    """An index entry: the block with `key` affects `path`. `how` is ABSENT, CHANGED or OF_CHILDREN."""
+    """An entry of the history's index by path: the block with `key` affects `path`.
+
+    `how` is ABSENT (the znode did not exist before the block), CHANGED, or OF_CHILDREN (only its child list changed).
+    """
 
     path: bytes
     key: bytes

@@ -31,7 +31,7 @@ class TailBlock(NamedTuple):
 
     @property
     def memory_bytes(self) -> int:
-        """The block's approximate memory use, including the copies of its paths in `touched` and the directory."""
+        """The block's approximate memory use, including two more copies of its paths that are kept for searching."""
         return self.size_bytes + 2 * len(self.touched)
 
     @property
@@ -41,7 +41,7 @@ class TailBlock(NamedTuple):
 
 
 class SealedSegment(NamedTuple):
-    """A complete segment that may not be in the checkpoint yet. Its `blocks` also start `HistoryLog._tail`."""
+    """A full history segment that may not be in the checkpoint yet. `HistoryLog._tail` shares its `blocks`."""
 
     segment: Segment
     blocks: Sequence[TailBlock]

@@ -52,9 +52,10 @@ _NO_REPLY = HEAD.pack(0, 0, 0, 0, Command.NOTE, 0)
 
 
 def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: Listener) -> Iterator[Run]:
-    """Apply log entries lazily, yielding groups of commands with an iterator of their results.
+    """Apply log entries lazily, and yield them in runs: (commands, iterator that applies them and yields results).
 
-    Consume all results of a run before fetching the next run, but abandon a run as soon as it begins a migration.
+    Consume all results of a run before fetching the next run. But if a command begins a migration, stop consuming that
+    run: its remaining commands come again in later runs.
     """
     position = 0
     while position < len(commands):
@@ -222,9 +223,9 @@ class _Entry:
         return True
 
     def _attach_frozen(self, session_id: int, command: bytes) -> Applied:
-        """Reconnect a session while the cluster is frozen, and drop the held commands of its old connection.
+        """Reconnect a session while writes are frozen, and drop the commands that its old connection has queued.
 
-        They would be rejected later anyway. A closeSession stays held, because a member may be waiting for its result.
+        They would be rejected later anyway. A closeSession stays queued, because a member may await its result.
         """
         applied = self._tree.apply(self._index, command)
         for index, held in () if applied[3] else self._migration.take_held(session_id):
@@ -370,7 +371,7 @@ class _Entry:
             yield from self._release_held()
 
     def _commit(self, txn: Txn, request: TxnRequest, session_id: int, attach: int, sequence: int) -> Applied:
-        """Apply a txn at ZooKeeper's zxid and return the client's reply. Enter DIVERGED if the txn does not fit."""
+        """Apply a txn at ZooKeeper's zxid and return the client's reply. Enter DIVERGED if the tree conflicts."""
         tree, migration = self._tree, self._migration
         zxid_before, is_new = tree.zxid, txn.session not in tree.sessions
         tree.move_zxid(txn.zxid)

@@ -39,12 +39,15 @@ class TxnRequest(NamedTuple):
 
 
 def decision(time_ms: int, op: int, generation: int, record: bytes = b"") -> bytes:
-    """Encode a command that takes effect only if `Migration.generation` still equals `generation`."""
+    """Encode a migration command that is ignored if the phase or the ZooKeeper link has changed since `generation`."""
     return encode_command(time_ms, 0, 0, generation, op, b"", record)
 
 
 def begin(time_ms: int, phase: Phase, term: int, generation: int = 0) -> bytes:
-    """Encode MIGRATION_BEGIN, which makes a new cluster follow ZooKeeper, or freezes an independent cluster."""
+    """Encode MIGRATION_BEGIN, which starts a migration in `phase`.
+
+    FOLLOWING makes a new cluster replicate ZooKeeper. FROZEN pauses a running cluster's writes, for an export.
+    """
     return decision(time_ms, Command.MIGRATION_BEGIN, generation, BEGINNING.pack(phase, term))
 
 

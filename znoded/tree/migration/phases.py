@@ -141,7 +141,10 @@ def is_pristine(tree: Tree) -> bool:
 
 
 def freeze(tree: Tree, migration: Migration) -> None:
-    """Enter FROZEN, which holds all writes. A ZooKeeper ensemble started from this tree uses the next epoch."""
+    """Enter FROZEN, in which client writes are queued, so that the tree can be exported to ZooKeeper.
+
+    A ZooKeeper ensemble that starts from the export uses the epoch after that of the tree's zxid.
+    """
     migration.phase, migration.is_holding = Phase.FROZEN, True
     migration.link, migration.is_up = 0, False
     migration.legacy_zxid, migration.epoch = tree.zxid, (tree.zxid >> EPOCH_SHIFT) + 1

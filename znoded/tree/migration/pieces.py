@@ -65,7 +65,10 @@ def in_pieces(items: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def load_piece(tree: Tree, reader: Reader) -> None:
-    """Apply one piece of a snapshot diff, without events or history. Raises JuteError if an item does not fit."""
+    """Apply one log entry's part of the diff to a ZooKeeper snapshot. It fires no watches and records no history.
+
+    Raises JuteError if an item is malformed or conflicts with the tree.
+    """
     while reader.remaining:
         kind = reader.data[reader.position]
         reader.position += 1

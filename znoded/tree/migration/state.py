@@ -106,7 +106,7 @@ class Migration:
     def serves_clients(self) -> bool:
         """Whether clients may be served in the current state of the migration.
 
-        While ZooKeeper is unreachable it may be expiring their sessions, so not even pings may be answered.
+        If ZooKeeper is in charge but unreachable, it may be expiring the clients' sessions, so even pings get no reply.
         """
         return self.phase is Phase.OWN or self.is_up or self.is_holding
 

@@ -79,7 +79,7 @@ def apply_txn(tree: Tree, txn: Txn, request: TxnRequest, rehearse: Rehearse = _s
 
 
 def add_session(tree: Tree, session_id: int, timeout_ms: int) -> None:
-    """Add a session from ZooKeeper. It adopts existing ephemerals that carry its id, as after a restart."""
+    """Add a session from ZooKeeper, and make it the owner of any ownerless ephemerals that carry its id."""
     if session_id == NO_OWNER or session_id in tree.sessions:
         return
     session = tree.sessions[session_id] = Session(session_id, timeout_ms, zookeeper_password(session_id), 0, ELSEWHERE)
@@ -178,8 +178,8 @@ def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
 def _creates_after(tree: Tree, parent: bytes, create: Create) -> int:
     """Return the parent's sequence counter after `create`. Raises Mismatch if a sequence number went backwards.
 
-    ZooKeeper's servers can disagree on this counter, and the leader's value names the child. This cluster's counter
-    never decreases. The value is not positive after a wraparound, or in very old txns.
+    ZooKeeper's servers can disagree on this counter, so the result is the higher of this cluster's and the txn's. The
+    txn's counter is not positive after a wraparound or in very old txns; this cluster's is then just incremented.
     """
     ours, theirs = tree.created.get(parent, 0), create.parent_cversion
     if tree.level < Level.SAFETY or ours < 0 or theirs <= 0:

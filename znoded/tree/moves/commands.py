@@ -36,10 +36,10 @@ _NUMBERS = struct.Struct(">5Q")
 
 
 class Step(NamedTuple):
-    """The arguments of a MOVE_* command for tenant `name`. `Command` documents what each op uses.
+    """The arguments of one step in moving tenant `name` between clusters. `Command` says which each MOVE_* op uses.
 
-    `zxid` and `lead` (the zxid clock's offset, see `jumps`) are the other cluster's: the source's in MOVE_RECEIVE and
-    MOVE_ACTIVATE. In MOVE_FREEZE, `lead` is the target's.
+    `lead` is how far a cluster's zxids may run ahead of the clock (see `jumps`). `zxid` and `lead` describe the other
+    cluster: the source in MOVE_RECEIVE and MOVE_ACTIVATE, and the target (`lead` only) in MOVE_FREEZE.
     """
 
     name: bytes
@@ -68,7 +68,7 @@ class Step(NamedTuple):
 
 
 def step_command(time_ms: int, token: int, op: int, step: Step) -> bytes:
-    """Encode a step as a log command. `token`, in the attach field, lets the proposer recognize its command."""
+    """Encode a step of a tenant move as a log command. `token` lets the proposer recognize it when it is applied."""
     return encode_command(time_ms, 0, token, 0, op, b"", step.encode())
 
 
@@ -133,10 +133,10 @@ def _begin(tree: Tree, step: Step, phase: Phase, **fields: Any) -> None:
 
 
 def _raise_zxid(tree: Tree, step: Step) -> None:
-    """Raise this cluster's zxid above that of the tenant's source cluster.
+    """Raise this cluster's zxid above that of the tenant's source cluster. No write is lost, so no gap is recorded.
 
-    The source's clock offset (`Jumps.lead`) is adopted too, so that zxids stay higher even after a restore. No write is
-    lost, so the jump is not recorded as a gap.
+    A restore restarts zxids at the clock plus `Jumps.lead`. That offset is raised to the source's too, so that zxids
+    stay above the source's even after a restore.
     """
     tree.move_zxid(max(tree.zxid, step.zxid + 1))
     tree.jumps = tree.jumps._replace(lead=max(tree.jumps.lead, step.lead))
@@ -152,10 +152,11 @@ def _freeze(tree: Tree, step: Step) -> None:
 
 
 def _thaw(tree: Tree, step: Step) -> None:
-    """Abort a move at the source. After the release, this is only safe if the target's copy is known to be gone.
+    """Abort a move at the source cluster, and make the tenant writable there again.
 
-    After a release or a restore, the target may have issued fencing tokens. No token is ahead of the clock (see
-    `jumps`), so the zxid then jumps to the clock.
+    If the source has already handed the tenant over, this is safe only if the target's copy is known to be gone. After
+    a handover, or a restore that may have lost one, the target may have issued zxids as fencing tokens. The zxid then
+    jumps to the clock time, which no such token exceeds (see `jumps`).
     """
     placement = _current(tree, step, Phase.FROZEN, Phase.RELEASED)
     may_have_left = placement.phase is Phase.RELEASED or tree.jumps.precedes_loss(placement.start_zxid)
@@ -221,7 +222,7 @@ def _activate(tree: Tree, step: Step) -> None:
 def _purge(tree: Tree, step: Step) -> None:
     """Delete a batch of the tenant's znodes, or finish the move if none are left.
 
-    Finishing takes a separate command, so that no deletion event is delivered once the tenant is no longer hidden.
+    Finishing is a separate command, so that the last deletions still happen while the tenant is hidden from watchers.
     """
     placement = _current(tree, step, Phase.RELEASED, Phase.PURGING, Phase.INCOMING, Phase.DISCARDING)
     paths = [path for path in Reader(step.payload).strings() or () if tenant_of(path) == step.name]

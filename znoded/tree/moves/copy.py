@@ -68,9 +68,10 @@ class Item(NamedTuple):
 
 
 class Manifest:
-    """Lists a tenant's persistent znodes, parents first, with their size and checksum. Exhaust `survey` first.
+    """Lists a tenant's persistent znodes, parents first, with their total size and checksum.
 
-    If the tenant is still being written to, the sizes are estimates and the other fields are meaningless.
+    Iterate over `survey()` to its end to fill in the fields. If clients can still write to the tenant, the sizes are
+    estimates and the other fields are meaningless.
     """
 
     def __init__(self, tree: Tree, name: bytes) -> None:

@@ -86,7 +86,7 @@ NEVER_MOVED = Placement()
 
 
 class TenantState(Enum):
-    """A tenant's state in one cell, simplified for a proxy's routing."""
+    """A tenant's state in one of the clusters behind a proxy, simplified to what the proxy needs for routing."""
 
     ABSENT = auto()
     ACTIVE = auto()
@@ -96,10 +96,10 @@ class TenantState(Enum):
 
 
 class TenantStatus(NamedTuple):
-    """A tenant's state and move generation in one cell. A proxy compares these to route the tenant.
+    """A tenant's state in one cluster, and its `generation`, which grows with each move. A proxy routes by these.
 
-    The tenant's home is the ACTIVE or FROZEN cell with the highest generation. If some cell reports MOVED with a still
-    higher generation, the tenant is between two cells.
+    Of the clusters that report ACTIVE or FROZEN, the one with the highest generation has the tenant. If another reports
+    MOVED with a still higher generation, the tenant is between two clusters.
     """
 
     state: TenantState
@@ -144,7 +144,7 @@ class Moves:
         return TenantStatus(_STATES.get(placement.phase, settled), placement.generation)
 
     def put(self, name: bytes, placement: Placement) -> None:
-        """Store a tenant's move record, and freeze, hide or unblock the tenant according to its phase."""
+        """Store a tenant's move record. By its phase, the tenant becomes writable, read-only or hidden from clients."""
         self.by_name[name] = placement
         self.frozen.discard(name)
         self.hidden.discard(name)
@@ -156,7 +156,7 @@ class Moves:
         return sorted(name for name, placement in self.by_name.items() if placement.is_unfinished)
 
     def oldest_revision(self, path: bytes, with_descendants: bool = False) -> int:
-        """Return the revision before which a move left the history of `path` (or its subtree) incomplete, or 0."""
+        """Return the revision from which the history of `path` is complete, or 0. Tenant moves leave gaps in it."""
         if with_descendants and is_above_tenants(path):
             return max((placement.history_zxid for placement in self.by_name.values()), default=0)
         return self.at(path).history_zxid
@@ -180,7 +180,10 @@ class Moves:
 
 
 def roots_of(name: bytes) -> tuple[bytes, ...]:
-    """Return the roots of a tenant's subtrees. Policy and quotas come first, so they count the data as it loads."""
+    """Return the roots of a tenant's subtrees: its policy, quotas and lock-delays in /zookeeper, and then /NAME.
+
+    A move loads them in this order, so that the policy and the quotas exist in time to count the data.
+    """
     return (*(b"/zookeeper/%s/%s" % (area, name) for area in _AREAS), b"/" + name)
 
 

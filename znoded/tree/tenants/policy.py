@@ -39,7 +39,7 @@ class InvalidPolicy(Exception):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Roles:
-    """The role assignments for a subtree, expressed as an equivalent ACL. Hashed by identity."""
+    """The role assignments for the subtree at `path`, as an equivalent ACL. Instances compare and hash by `id()`."""
 
     path: bytes
     acl: Acls
@@ -47,7 +47,10 @@ class Roles:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """A tenant's parsed policy. None means no limit, or no role checks. `prefixes` is sorted longest first."""
+    """A tenant's parsed policy. A limit of None is unlimited, and `roles` None means no tenant-wide role checks.
+
+    `prefixes` holds the roles for subtrees within the tenant, longest path first.
+    """
 
     max_znodes: int | None = None
     max_bytes: int | None = None

@@ -31,8 +31,8 @@ if TYPE_CHECKING:
 def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: int, is_plain: bool) -> None:
     """Raise Refused if a write exceeds a tenant's quota, contains a forbidden secret, or sets an invalid policy.
 
-    Call this after all other checks, because accepting the first policy enables tenants. `is_plain` means that the
-    znode is persistent, and neither a container nor a TTL znode.
+    Call this after all other checks: accepting the cluster's first policy switches tenants on, so that write must not
+    fail afterwards. `is_plain` means that the znode is persistent, and neither a container nor a TTL znode.
     """
     tenants = tree.tenants
     if tenants is not None and (tenant := tenants.of(path)) is not None:
@@ -81,9 +81,10 @@ def exceeded_overhead(
 
 
 def check_frozen(tree: Tree, perm: int, path: bytes) -> None:
-    """Refuse a write to a tenant that is frozen for a move.
+    """Refuse a write to a tenant that is read-only while it moves to another cluster.
 
-    An ephemeral may be deleted: it is not copied, and a lock that could not be released would stay after an abort.
+    Deleting an ephemeral is allowed: the move does not copy ephemerals, and clients must be able to release their
+    locks, which would otherwise stay held if the move were aborted.
     """
     if perm != READ and tenant_of(path) in tree.moves.frozen:
         node = tree.nodes.get(path)
