@@ -102,7 +102,8 @@ async def listen(
 ) -> Listener:
     """Listen at `endpoint`. Raises CannotListenError or TlsFilesError.
 
-    `framed` is as for `TlsFactory`. Connections from `balancers` begin with a PROXY header, before any TLS.
+    With `framed`, each length-prefixed message that the protocol writes starts a new TLS record. Connections from
+    `balancers` begin with a PROXY header, before any TLS.
     """
     tcp = _parse(endpoint)
     factory = wrapped_factory(reactor, endpoint, factory, framed=framed, balancers=balancers)

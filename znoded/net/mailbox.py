@@ -54,7 +54,7 @@ class Mailbox:
         return True
 
     def receive(self) -> tuple[str, list[socket.socket]] | None:
-        """Return the next (label, sockets), or None. The kernel closes sockets for which no descriptor is free."""
+        """Return the next (label, sockets), or None. Sockets are lost if this process is out of file descriptors."""
         try:
             text, descriptors, _flags, _address = socket.recv_fds(self._end, MAX_TEXT_BYTES, MAX_SOCKETS)
         except OSError:

@@ -30,10 +30,10 @@ _WRAP = 1 << 32
 
 
 class LossMeter:
-    """Measures the recent packet loss of some connections, as a count (`packets`) and a `percent` (0 if normal).
+    """Measures the recent packet loss of some connections: `packets` lost, and their `percent` (0 if negligible).
 
-    Under heavy loss it turns Nagle's algorithm on. With several small packets in flight, TCP counts retransmission time
-    as round-trip time, waits longer for each retransmission, and never catches up.
+    Under heavy loss it turns Nagle's algorithm on, so that only one small packet is in flight. With several, TCP counts
+    retransmission time as round-trip time, waits longer for each retransmission, and never catches up.
     """
 
     def __init__(self) -> None:

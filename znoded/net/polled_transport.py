@@ -21,9 +21,9 @@ DONE = Failure(ConnectionDone())
 
 
 def filter_input(transport: Any, consume: Callable[[bytes], bytes], served: Any = None) -> None:
-    """Install `consume` as the input filter of a polled transport. Its output is delivered to the protocol `served`.
+    """Make a transport pass its input through `consume`, such as TLS decryption, and on to the protocol `served`.
 
-    Other transports are left unchanged: they call `dataReceived`.
+    This affects only a transport that a `SocketPoller` reads. Any other keeps calling its protocol's `dataReceived`.
     """
     if isinstance(transport, PolledServer) and transport.connected:
         transport.consume, transport.receive, transport.served = consume, transport.receive_filtered, served

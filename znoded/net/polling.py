@@ -78,14 +78,16 @@ class SocketPoller:
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
         """Accept one batch of connections now, and queue further batches with the scheduler.
 
-        Otherwise a busy process, whose iterations are long, would take minutes to accept a failed server's clients.
+        With only one batch per reactor iteration, a busy process would take minutes to accept all the clients that
+        reconnect after another server fails.
         """
         self._scheduler.repeat(partial(self._accept_batch, port, accept_by_twisted), port)
 
     def _accept_batch(self, port: Port, accept_by_twisted: Callable[[], None]) -> bool:
         """Accept a batch of connections and read them immediately, since most clients send a request right away.
 
-        Return whether more may be pending and descriptors are left for them: rejected connections close only later.
+        Return whether to accept another batch: this one was full, and file descriptors are left. Descriptors can run
+        out despite the connection limit, because a rejected connection keeps its own until the reactor closes it.
         """
         if not port.connected or port.disconnecting:
             return False

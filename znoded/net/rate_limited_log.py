@@ -82,7 +82,8 @@ class RateLimitedLog:
     def admit(self, key: Hashable = None, is_counted: bool = True) -> int:
         """Apply the rate limit to a line that the caller will log. Return 0 if the line must be suppressed.
 
-        Otherwise return the line count of `key` in this period. A suppressed line enters the summary if `is_counted`.
+        Otherwise return how many lines `key` has had in this period, including this one. If `is_counted` is false, a
+        suppressed line is left out of the "suppressed N lines" summary.
         """
         self.end_period()
         lines = self._lines.get(key, 0)
@@ -121,7 +122,7 @@ class ClientLog:
         self._subjects = RateLimitedLog(log, seconds, lambda _count: None, max_per_key=LINES_PER_SUBJECT)
 
     def add(self, host: str, port: int, what: str, outcome: str = "closed") -> None:
-        """Log why the client at an address was closed or refused. Lines beyond the limit have the level debug."""
+        """Log why the client at an address was closed or refused. Over the rate limit, log at debug level."""
         number = self._closed.admit(host)
         if number or threshold.is_debug:
             level = LogLevel.info if number else LogLevel.debug

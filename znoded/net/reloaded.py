@@ -35,8 +35,8 @@ class Reloaded(Generic[Value]):
     ) -> None:
         """Load the first value. If `load` raises ValueError (unusable files), use `fallback`, or re-raise without one.
 
-        A value that `is_outdated` is reloaded even if its files are unchanged. `subject` names the value in the log,
-        for a value that is only a part of its files.
+        If `is_outdated(value)` is true, the value is reloaded even if its files are unchanged. `subject` names the
+        value in log messages; the default is the list of `paths`.
         """
         self._is_outdated = is_outdated
         self._paths = paths

@@ -77,14 +77,14 @@ def push(transport: Any) -> None:
 
 
 def allow_bulk(transport: Any) -> None:
-    """Raise a TCP or TLS transport's write size to `BULK_BYTES`. Also call `fit_reads` after each read."""
+    """Let a TCP or TLS transport write up to `BULK_BYTES` per system call. For large reads, use `fit_reads`."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
         tcp.SEND_LIMIT = BULK_BYTES
 
 
 def fit_reads(transport: Any, received_bytes: int) -> None:
-    """Size the read buffer by the last read, because allocating a large buffer takes longer than a small read."""
+    """Use a large read buffer only after a large read, because allocating one takes longer than a small read."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
         # With TLS, a full read may yield up to one record less than the buffer size.

@@ -12,7 +12,10 @@ class SlowConsumer(Protocol):
     """A client that has not read everything that was written for it."""
 
     def cut(self) -> int:
-        """Drop the unread output and call `Unread.remove_consumer`. Return the number of clients cut off."""
+        """Abort this client and any that share its unread output, to free that memory. Return how many were aborted.
+
+        This must call `Unread.remove_consumer`.
+        """
 
 
 class Unread:

@@ -234,7 +234,7 @@ class LimitedChannel(HTTPChannel):
         self.loseConnection()
 
     def written(self, size_bytes: int) -> None:
-        """Count response bytes that were just written as unread, if the transport's write buffer is full."""
+        """Add `size_bytes` just written to the site's total of unread responses, if the transport's buffer is full."""
         if self.is_blocked:
             self._unread_bytes += size_bytes
             self.site.unread.add(size_bytes)

@@ -27,8 +27,8 @@ class State(Enum):
 class Readiness(NamedTuple):
     """The result of probing another member's `/readyz`.
 
-    `revision` is the pod revision that the member's own probe passes. It is reported only until the member has had a
-    leader.
+    `revision` identifies the version of the member's Kubernetes pod, as given in the URL of its readiness probe. It is
+    empty unless the member is not ready and has had no leader since it started.
     """
 
     state: State
@@ -36,7 +36,7 @@ class Readiness(NamedTuple):
 
 
 def connection_to(host: str, port: int, is_tls: bool, timeout_s: float = TIMEOUT_S) -> http.client.HTTPConnection:
-    """Create an HTTP(S) connection that, like the kubelet, verifies no certificate. Send secrets only to loopback."""
+    """Create an HTTP(S) connection. It verifies no certificate, so send secrets over it only to a loopback `host`."""
     if not is_tls:
         return http.client.HTTPConnection(host, port, timeout=timeout_s)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -23,8 +23,8 @@ EARLY_US = 0.01
 class Periodic:
     """Calls `call` at a regular interval. If `call` returns a Deferred, runs are skipped until it fires.
 
-    Missed runs are dropped. A late run does not postpone the next, unless `fixed_delay` is set: then a busy process has
-    a full pause between runs in which to read its sockets.
+    Missed runs are dropped, and a late run does not postpone the next. With `fixed_delay`, a late run does postpone the
+    next, so that a busy process has time to read its sockets between two runs.
     """
 
     def __init__(self, clock: IReactorTime, call: Callable[[], object], fixed_delay: bool = False) -> None:

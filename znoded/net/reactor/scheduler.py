@@ -21,7 +21,10 @@ T = TypeVar("T")
 
 
 def scheduled(reactor: Reactor, event: Deferred[T], lane: Hashable) -> Deferred[T]:
-    """Return a Deferred that relays the result of `event` when the time budget allows. Cancelling cancels `event`."""
+    """Return a Deferred that fires with the result of `event`, once the reactor has time for more client work.
+
+    Until then the result waits in the scheduler's queue named `lane`. Cancelling the Deferred cancels `event`.
+    """
     resumed: Deferred[T] = Deferred(lambda _resumed: event.cancel())
 
     def queue(result: Any) -> None:
@@ -87,16 +90,19 @@ class Scheduler:
         self._schedule()
 
     def repeat(self, step: Callable[[], bool], lane: Hashable) -> None:
-        """Run `step` now, ignoring the budget, and requeue it while it returns True. No other work may use `lane`."""
+        """Run `step` now, ignoring the time budget. While it returns True, rerun it from `lane`, a queue of its own."""
         if step() and lane not in self._lanes:
             self.defer(partial(self.repeat, step, lane), lane)
 
     def is_waiting(self, lane: Hashable) -> bool:
-        """Whether anything is queued in this lane."""
+        """Return whether any call is waiting in the queue named `lane`."""
         return lane in self._lanes
 
     def spent(self, ends_s: float) -> None:
-        """Charge work that timed itself to the budget. `ends_s` is `clock() + left_s` from when the work began."""
+        """Subtract from this iteration's time budget the duration of work that the caller ran itself.
+
+        `ends_s` is when the budget would run out: `clock() + left_s`, computed before the work began.
+        """
         self.left_s = ends_s - self.clock()
         # Resetting the budget costs an extra iteration, so a small charge is carried over to the next one instead.
         if self.left_s < 0.75 * BUDGET_S:

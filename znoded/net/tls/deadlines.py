@@ -36,8 +36,8 @@ def is_znoded_ca(name: Name) -> bool:
 def deadline(what: str, issuer: Name, since: datetime, until: datetime) -> Deadline:
     """Return the warning and expiry times for a certificate or CRL that is valid from `since` to `until`.
 
-    Short lifetimes get less notice, since a program renews those. znoded's own CAs get full notice: `znoded certs` is
-    run by hand.
+    A short-lived one is presumably renewed automatically, so the warning covers at most the last quarter of its life.
+    One issued by znoded's own CA always gets the full `NOTICE_S`, because an operator renews it with `znoded certs`.
     """
     notice_s = NOTICE_S if is_znoded_ca(issuer) else min(NOTICE_S, (until - since).total_seconds() / 4)
     return Deadline(until.timestamp() - notice_s, until.timestamp(), what)
@@ -51,7 +51,7 @@ class ClientChains:
         self._recent: dict[str, tuple[float, tuple[Deadline, frozenset[Certificate]]]] = {}
 
     def add(self, connection: object, host: str, verified: Sequence[X509], now_s: float) -> None:
-        """Record a client's verified chain. It replaces the last recent handshake with the same subject and host."""
+        """Record the expiry and CAs of a client's verified chain, both for `connection` and as a recent handshake."""
         with suppress(Exception):  # OpenSSL accepts certificates on which `cryptography` raises various errors
             own, *cas = (each.to_cryptography() for each in verified)
             first = min([own, *cas[:-1]], key=lambda each: each.not_valid_after_utc)

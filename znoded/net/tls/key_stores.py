@@ -33,9 +33,9 @@ AS_SERVER, AS_CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIE
 
 
 def choose_keys(keys: Sequence[KeyEntry], role: x509.ObjectIdentifier, now: datetime) -> list[KeyEntry]:
-    """Choose the keys to offer in the client or server `role`: among the best-ranked, the first of each algorithm.
+    """Choose the keys to offer in the client or server `role`: at most one per algorithm, for the peer to pick from.
 
-    Certificates rank first by whether they allow the role, then by whether they are valid now. The peer picks a key.
+    Keys whose certificate allows the role are preferred, and among them those whose certificate is valid now.
     """
 
     def faults(key: KeyEntry) -> tuple[bool, bool]:
@@ -207,7 +207,10 @@ def _pkcs12_keys(data: bytes, password: str) -> list[KeyEntry]:
 
 
 def _pkcs12_certificates(data: bytes, password: str) -> tuple[list[Certificate], list[list[Certificate]]]:
-    """Return (trusted entries, key chains). With no key, trust all entries: `openssl pkcs12 -nokeys` marks none."""
+    """Return a PKCS12 store's trusted certificates, and the certificate chain of each of its keys.
+
+    In a store without keys all certificates are trusted, because `openssl pkcs12 -nokeys` marks none as trusted.
+    """
     keys, certificates = _pkcs12(data, password)
     if not keys:
         return certificates, []
@@ -222,7 +225,10 @@ def _key_matches(key: PrivateKeyTypes, certificate: Certificate) -> bool:
 
 
 def _chain(own: Certificate, certificates: Sequence[Certificate]) -> list[Certificate]:
-    """Build the chain of `own`, as PKCS12 stores none. Among same-named CAs, prefer the signer that expires last."""
+    """Build the certificate chain of `own` from `certificates`, because PKCS12 does not store chains.
+
+    If several CAs have the issuer's name, prefer one whose signature matches, and then the one that expires last.
+    """
     chain = [own]
     while chain[-1].issuer != chain[-1].subject:
         issuers = [each for each in certificates if each.subject == chain[-1].issuer and each not in chain]
@@ -243,7 +249,7 @@ def has_signed(issuer: Certificate, certificate: Certificate) -> bool:
 
 
 def _jks(data: bytes, password: str) -> tuple[list[Certificate], list[tuple[bytes, list[Certificate]]]]:
-    """Parse JKS into (trusted entries, encrypted keys with chains). As in Java, no password skips the checksum."""
+    """Parse JKS into (trusted certificates, encrypted keys with chains). An empty `password` skips the checksum."""
     secret, body = password.encode("utf-16-be"), data[:-_SHA1_BYTES]
     if password and not hmac.compare_digest(_sha1(secret + _JKS_SALT + body), data[-_SHA1_BYTES:]):
         raise PasswordError("the password is wrong, or the file is damaged")

@@ -118,7 +118,7 @@ _TRUSTED_KEY_USAGE = "2.16.840.1.113894.746875.1.1"
 def iteration_counts(data: bytes) -> Iterator[int]:
     """Yield the key derivation iteration counts of a PKCS12 file's checksum and of each of its parts.
 
-    Raises ValueError. Unlike the error of `cryptography`, it says when the file is truncated.
+    Raises ValueError for a malformed file. The message says if the file is truncated, which `cryptography` does not.
     """
     for checksum in next(elements(data)).parts[2:]:
         digest, _salt, *count = checksum.parts

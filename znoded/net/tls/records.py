@@ -29,7 +29,7 @@ _bio_read, _bio_write, _bio_size = lib.BIO_read, lib.BIO_write, lib.BIO_get_mem_
 
 
 class UnwantedRequestError(Exception):
-    """The peer requested renegotiation or too many key updates. OpenSSL's replies would pile up if it never reads."""
+    """The peer requested renegotiation or too many key updates, which could fill memory with replies it never reads."""
 
 
 class Records:
@@ -38,10 +38,10 @@ class Records:
     __slots__ = ("_connection", "_frame_left_bytes", "_incoming", "_outgoing", "_handle", "_stopped", "held", "is_open")
 
     def __init__(self, connection: TlsConnection, stopped: Callable[[Exception], None], *, framed: bool) -> None:
-        """Wrap `connection`. If `framed`, the output is length-prefixed frames, and each frame starts a new record.
+        """Wrap `connection`. If `framed`, the output is length-prefixed frames, and each frame starts a new TLS record.
 
-        Kazoo reads one frame and then waits on the socket, even if the rest of the record is already in its buffer.
-        The response to a four-letter word is treated as one very long frame.
+        The Kazoo client needs that: it reads one frame and then waits on the socket, so it would miss a second frame in
+        the same record. The response to a four-letter word, which has no length, is treated as one very long frame.
         """
         self._connection = connection
         self._handle: Any = connection._ssl
@@ -55,7 +55,7 @@ class Records:
         self.held: list[bytes] | None = []
 
     def open(self) -> bytes:
-        """Start encrypting after the handshake. Return its last output, followed by the buffered data as records."""
+        """Start encrypting. Return the bytes to send: the end of the handshake, then the buffered data, encrypted."""
         held, self.held, self.is_open = self.held, None, True
         return self.encrypt(b"".join(held or ()))
 

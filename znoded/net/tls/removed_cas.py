@@ -40,8 +40,8 @@ class RemovedCas:
     def rejects(self, connection: SSL.Connection, is_between_servers: bool) -> bool:
         """Return whether to close a connection because the peer's CA has been removed since the handshake.
 
-        Links between servers stay open if this server's own CA was removed too. They could not be reopened, so one
-        wrong file on all members would cost the quorum.
+        A connection between servers stays open if the CA of this server's own certificate was removed too. It could not
+        be reopened, so deploying one wrong CA file to all members would otherwise cost the quorum.
         """
         context, presented = self._settled, connection.get_peer_certificate()
         if presented is None or context is None or context is not self._current():

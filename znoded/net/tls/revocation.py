@@ -68,7 +68,7 @@ class RevocationList:
         return certificate.serial_number in self.serials or bool(self.keys and key_id(certificate).value in self.keys)
 
     def supersedes(self, old: RevocationList) -> bool:
-        """Return whether this CRL can replace `old`. It may drop serial numbers, but not revoked keys."""
+        """Return whether this CRL can replace `old`: it has the same issuer, and revokes every key that `old` does."""
         return self.issuer == old.issuer and self.keys >= old.keys
 
     def is_signed_by(self, issuer: x509.Certificate) -> bool:
@@ -103,7 +103,8 @@ class RevocationList:
 def key_id(certificate: x509.Certificate) -> x509.UnrecognizedExtension:
     """Return the CRL entry extension that revokes every certificate with the same key as `certificate`.
 
-    It is needed because the serial numbers from before a renewal are unknown. Other programs ignore the extension.
+    A renewed certificate may keep its key, and the serial numbers of the earlier certificates with that key are
+    unknown. Only znoded understands this extension; other programs ignore it.
     """
     identifier = x509.SubjectKeyIdentifier.from_public_key(certificate.public_key())
     return x509.UnrecognizedExtension(identifier.oid, identifier.public_bytes())

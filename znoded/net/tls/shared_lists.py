@@ -30,7 +30,7 @@ class OpenConnection(Protocol):
 
 
 class CaFile(Protocol):
-    """The interface of `RemovedCas` that connections use."""
+    """A watched file of trusted CAs, which tells whether an open connection's CA was removed. See `RemovedCas`."""
 
     def poll(self) -> bool: ...
 
@@ -45,7 +45,10 @@ def revocations_of(reactor: Reactor) -> Revocations:
 
 
 class _ListFile:
-    """A watched CRL file, which need not exist yet. A CRL stays in force until the file has its successor."""
+    """A watched file of certificate revocation lists (CRLs), which need not exist yet.
+
+    A CRL that disappears from the file stays in force until the file has a replacement from the same issuer.
+    """
 
     def __init__(self, path: str, in_force: list[RevocationList], clock: Callable[[], float]) -> None:
         self._path = path
@@ -117,7 +120,7 @@ class Revocations:
         return [each for file in self._files.values() for each in file.current()]
 
     def _is_revoked(self, presented: crypto.X509, issuer: crypto.X509, lists: Iterable[RevocationList]) -> bool:
-        """Return whether `issuer` has revoked the certificate. A malformed one is revoked if `issuer` has any CRL."""
+        """Return whether `issuer` has revoked the certificate. An unparsable one is revoked if `issuer` has any CRL."""
         issued = []
         with suppress(Exception):  # OpenSSL accepts certificates on which `cryptography` raises various errors
             ca = issuer.to_cryptography()

@@ -1,4 +1,4 @@
-"""Verifies a peer's certificate chain. It adds revocation, and CAs that share a name ("namesakes"), to OpenSSL."""
+"""Verifies a peer's certificate chain with OpenSSL, adding revocation checks and support for CAs with the same name."""
 
 from __future__ import annotations
 
@@ -125,9 +125,10 @@ class Trust:
         return self._why_revoked(connection.chain) or connection.why_revoked()
 
     def _has_list_for(self, chain: Sequence[crypto.X509]) -> bool:
-        """Return whether a CRL's issuer name matches a CA in the chain, ignoring CRLs signed by other trusted CAs.
+        """Return whether the configured CRLs apply to this certificate chain, so that it must pass a revocation check.
 
-        Also return True if no trusted CA has signed any of the CRLs: the file is wrong, and no peer may pass unchecked.
+        A CRL applies if its issuer has the name of a CA in the chain, unless another trusted CA of that name signed it.
+        If no trusted CA signed any of the CRLs, the file is wrong; return True, so that no peer passes unchecked.
         """
         if self._lists and not any(each.is_signed_by(ca) for each in self._lists for ca in self._trusted):
             return True

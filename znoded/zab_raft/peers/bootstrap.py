@@ -1,7 +1,8 @@
 """Decides whether a member without a cluster bootstraps a new one, joins an existing one or waits. Pure.
 
 Such an *unjoined* member polls all other configured members, in rounds. If any of them welcomes it, it joins that
-cluster, unless another denies it the same raft id: perhaps only one member knows that the id belongs to a lost disk.
+cluster. A denial of the same raft id overrides the welcome, because perhaps only one member knows that the id belongs
+to a lost disk. The exception is a welcome that shows the id to be bound to this member's data directory.
 
 The lowest-numbered voter bootstraps a cluster when all voters respond, are unjoined and agree on the set of voters. A
 majority is not enough: members that lost their disks are unjoined too, and the unreachable one may be all that is left
@@ -15,9 +16,9 @@ cannot split a running cluster. If there are seeds, the member with the newest o
 comparable only within one history; between seeds of different histories, the operator has to choose. An *unused* seed,
 to which no client has written, is discarded in favour of any other seed or an existing cluster.
 
-A member that was installed earlier and now has no data objects to a bootstrap, until it sees a seed with data or a
-voter forwards the operator's request for an empty tree. The member withdraws the objection itself, so the member that
-bootstraps may run any version.
+A member that the installer set up earlier, and that finds no data, may have lost it and so blocks a bootstrap. It stops
+blocking when another member reports a seed with data, or a voter forwards the operator's request for an empty tree. It
+does so by changing its own response, so the member that bootstraps may run any version.
 """
 
 from __future__ import annotations
@@ -155,7 +156,8 @@ class Table(NamedTuple):
 class Empty(NamedTuple):
     """A join response: the responder has neither a cluster nor a seed (initial data).
 
-    `digest` is the hash of its member list. `voters`, the hash of its voters, needs feature level 5.
+    `digest` is a hash of its member list. `voters` is a hash of its voters' numbers and data directory ids, and is sent
+    only to members that support feature level 5.
     """
 
     digest: bytes
@@ -447,7 +449,8 @@ def _why_objected(own_number: int, table: Table, objectors: Iterable[int]) -> st
 def _have_diverged(seeds: Collection[Seeded]) -> bool:
     """Return whether the members' seeds (initial data) may hold conflicting writes, making their zxids incomparable.
 
-    A standalone server that ran on a plain copy of a directory has the original's history id, but different writes.
+    That is so if their history ids differ. It is also so if standalone servers left seeds with different zxids: two
+    servers that ran on copies of one directory share a history id, but not their writes.
     """
     histories = {seed.history for seed in seeds if seed.history}
     return len(histories) > 1 or len({seed.zxid for seed in seeds if seed.was_standalone}) > 1

@@ -62,9 +62,9 @@ class ConnectTimeouts:
         return self._timeouts_s.get(address, CONNECT_TIMEOUT_S)
 
     def ended(self, result: Any, address: str, began_s: float) -> Any:
-        """Set the address' next timeout to twice this attempt's duration, within limits, and return `result`.
+        """Set the next connect timeout for `address` to twice this attempt's duration, within limits. Return `result`.
 
-        A success counts as well as a timeout, because the network path will be just as slow next time.
+        Only attempts that succeeded or timed out are used, since they show how slow the network path is.
         """
         if not isinstance(result, Failure) or result.check(TimeoutError):
             self._timeouts_s.pop(address, None)
@@ -156,7 +156,7 @@ class Dialled(PeerConnection):
             self.opened.callback(self)
 
     def _handle_verdict(self, payload: bytes) -> None:
-        """Handle the peer's final handshake message. A rejection's cause is trusted, as the peer is authenticated."""
+        """Handle the peer's final handshake message. The peer is authenticated, so trust its reason for a rejection."""
         try:
             self._handshake.receive_verdict(payload)
         except Refused as refusal:

@@ -71,8 +71,8 @@ class Gate:
     def why_not_certificate(self, other: Identity, purpose: Purpose, transport: Any, *, incoming: bool) -> str:
         """Return why the peer's TLS certificate does not match the member that it claims to be, or "" if it does.
 
-        Call this before any check that records state. An unlisted or removed peer passes here, so that a later check
-        rejects it with that reason instead.
+        Call this before any check that records state. A peer that is unlisted or was removed passes this check, so that
+        a later check can give it the more useful reason: that it is not a member.
         """
         is_outsider = other.raft_id not in self.members and other.raft_id <= self.highest_id
         if not self.pinning.knows(other.number) and (purpose is Purpose.ENTER or is_outsider):
@@ -106,8 +106,8 @@ class Gate:
     def why_not_process(self, other: Identity, versions: Versions, address: str) -> str:
         """Return the reason to reject a peer that may run on a copy of a live member's data directory, or "".
 
-        Call this before acting on the peer's identity. `znoded recover` keeps the directory's id, so this check also
-        stops a recovered copy from making the original cluster shut down.
+        Call this before acting on the peer's identity. A copy on which `znoded recover` was run keeps its directory id
+        and claims to have replaced the cluster. Without this check, it would make the original members shut down.
         """
         own = self.identity
         if not own.unjoined and other.incarnation == own.incarnation:
@@ -120,9 +120,10 @@ class Gate:
         return f"{_name(other)} {cause}: it has just restarted, or one of the two runs on a copy of the data directory"
 
     def supersedes(self, other: Identity) -> bool:
-        """Return whether this cluster has replaced the peer's cluster in a recovery.
+        """Return whether this cluster was created by a quorum-loss recovery to replace the peer's cluster.
 
-        False if the peer runs on the original of a data directory that was copied into this cluster.
+        Return False if this cluster knows the peer's raft id and data directory id. The recovery then ran on a copy of
+        the peer's directory, and the peer's cluster is meant to keep running.
         """
         is_original = self._incarnations.has(other.raft_id, other.incarnation)
         return is_successor(self.identity.cell, of=other.cell) and not is_original
@@ -147,9 +148,9 @@ class Gate:
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
         """Return the reason to reject a dialled member before authenticating to it, or "" to continue.
 
-        A peer with a raft id other than `raft_id` passes in two cases. If its id is newer than any known here, it may
-        report that this member was replaced too. If `raft_id` has replaced it, it may have no other way to find that
-        out.
+        `raft_id` and `number` are the expected ids. A peer with another raft id passes in two cases. If its id is
+        higher than any known here, this member is out of date, and may learn from the peer that it was replaced too. If
+        the peer is an old member that `raft_id` has replaced, this connection may be its only way to learn that.
         """
         if why := self.why_not_number(other, number):
             return why
@@ -165,7 +166,10 @@ class Gate:
         return f"it is member {other.number}, not member {number}: check the peer addresses"
 
     def why_not_incarnation(self, other: Identity, raft_id: int) -> str:
-        """Return an error text if another data directory owns `raft_id`; else record the peer's and return ""."""
+        """Return an error text if `raft_id` belongs to a data directory other than the peer's, or else "".
+
+        If the raft id is new, durably record the peer's directory as its owner.
+        """
         try:
             if self._incarnations.admit(raft_id, other.incarnation):
                 return ""
@@ -202,8 +206,9 @@ class Gate:
     def _why_not_of_another_cluster(self, other: Identity) -> str:
         """Return the reason to reject a peer of another cluster. Call `on_abandoned` if that cluster replaced this one.
 
-        The peer's cluster id shows a replacement. After a recovery by an older version, or two in a row, the recovered
-        member's known incarnation shows it instead. A removed member cannot make its former cluster shut down.
+        A quorum-loss recovery derives the new cluster id from the old one, so the peer's id normally shows the
+        replacement. It does not after a recovery by an older version, or two in a row; the peer is then recognized by
+        its data directory id. `on_abandoned` is never called for a peer that was removed from this cluster.
         """
         clusters = (
             f"member {other.number} belongs to cluster {other.cell.hex()}, member {self.identity.number} to cluster "

@@ -24,7 +24,7 @@ def new_cluster_id(*, pinned: bool = True) -> bytes:
 
 
 def successor_id(cell: bytes) -> bytes:
-    """Return an id for a cluster that replaces `cell`. Its prefix is a hash of `cell`, which old members recognize."""
+    """Return an id for a cluster that replaces cluster `cell`. It starts with a hash of `cell`, so peers can tell."""
     return _predecessor_mark(cell) + new_cluster_id(pinned=is_pinned(cell))[_PREDECESSOR_BYTES:]
 
 

@@ -34,9 +34,10 @@ class Incarnations:
         return self._known
 
     def bind(self, bindings: Mapping[int, bytes], has_left: Callable[[int], bool] = lambda raft_id: False) -> None:
-        """Merge the cluster's replicated raft id -> incarnation bindings into the map, dropping removed ids.
+        """Store the cluster's replicated map of raft id -> data directory id, and drop the ids that have left.
 
-        A failed write is ignored: the bindings are durable in the log, and the file only keeps them through a repair.
+        A failed write is ignored, because the Raft log holds `bindings` too. The file's copy is needed only when a
+        repair discards the log.
         """
         if not bindings.items() <= self._known.items():
             kept = {raft_id: each for raft_id, each in self._known.items() if not has_left(raft_id)}

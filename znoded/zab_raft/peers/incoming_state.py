@@ -30,8 +30,8 @@ _STAMP_KEY, _TABLE_KEY, _KEY_KEY = b"stamp", b"table", b"key"
 class IncomingState:
     """A partly received snapshot on disk, identified by `index`, `term` and the sender's data directory id.
 
-    `table` and `key` are the last durable key at opening; both are empty for a new transfer. Data left from any other
-    snapshot is discarded. All methods raise lmdb.Error or OSError on a disk failure.
+    The transfer resumes after `key` in `table`, the last item on disk when this object was created; both are empty for
+    a new transfer. Data of any other snapshot is discarded. A disk failure raises lmdb.Error or OSError.
 
     `on_step()` is called whenever `write` or `finish` makes progress. If it raises, the call aborts and can be retried.
     """
@@ -108,7 +108,8 @@ class IncomingState:
     def _verify(self) -> str:
         """Verify the snapshot's index, term and table digests. Return an error text, or "" if all are correct.
 
-        Chunk checksums cover only the network, not the sender's disk, and older senders verify nothing.
+        The chunks' checksums detect only damage in transit. This also detects a checkpoint that was corrupt on the
+        sender's disk, which older releases send without checking it.
         """
         try:
             with closing(CheckpointSource(self._environment, self._on_step)) as source:

@@ -46,8 +46,9 @@ log = Logger()
 class Joiner:
     """Polls the other members until this member can bootstrap or join, and fires `decided` with that decision.
 
-    `on_met()` is called once if an empty member finds a cluster that does not admit it yet. A one-member cluster
-    without client writes does not count: it takes part in the bootstrap once its configuration lists the others.
+    `on_met()` is called once if this member has no data and finds a running cluster that does not admit it yet. A
+    one-member cluster that no client has written to is ignored, because that member will take part in the new bootstrap
+    once its configuration lists the others.
     """
 
     def __init__(self, dialler: Dialler, table: Table, random: Callable[[], float], on_met: Callable[[], None]) -> None:

@@ -4,9 +4,9 @@ Heartbeats, votes, acknowledgements, read confirmations and periodic reports use
 uses the entries connection. Each keeps its frames in order, and both are opened and closed together. Sessions rely on
 that order: a read request never overtakes a report, and no report is lost without a reconnect.
 
-Control frames must not keep a member leader, or its clients connected, while its entries are stuck. So the acceptor
-sends *receipts*, which count the bytes received on the entries connection. While that count stalls, a control frame
-waits for the entries sent before it, as on a single connection. Members below `Level.SAFETY` use a single connection.
+A member whose log entries do not get through must not stay leader, or keep its clients, on heartbeats alone. So the
+receiver sends *receipts*, which count the bytes received on the entries connection. While that count stalls, a control
+frame waits for the entries sent before it. Members below `Level.SAFETY` use a single connection.
 
 Connections that deliver no data are closed and redialled: see `liveness`.
 """
@@ -99,10 +99,10 @@ class Receipts:
 
 
 class Overtaking:
-    """Decides whether control frames to one member may overtake log entries. Its state survives reconnects.
+    """Decides whether heartbeats and other control frames to one member may overtake log entries sent before them.
 
-    Overtaking stops when sent entries go unacknowledged for `timeout_s`. A reconnect proves nothing, since a small
-    handshake may get through where entries do not. So after a stuck connection, overtaking stays off for twice as long.
+    Overtaking stops when entries go unacknowledged for `timeout_s`. If the link then reconnects, overtaking stays off
+    for another `2 * timeout_s`, since a small handshake may get through where large entries do not.
     """
 
     def __init__(self, timeout_s: float) -> None:
@@ -136,7 +136,7 @@ class Overtaking:
 
 
 class Lanes:
-    """The outgoing entries and control connections to one member. Calls `on_ended(by_other, why)` once on close."""
+    """The two outgoing connections to one member, for log entries and for heartbeats. Closing calls `on_ended` once."""
 
     def __init__(
         self,
@@ -189,7 +189,7 @@ class Lanes:
         return ""
 
     def start(self, control: Dialled | None) -> Lanes:
-        """Add the control connection, start the health checks and return self. With None, all frames share one lane."""
+        """Add the connection for heartbeats and votes, if there is one. Start the health checks and return self."""
         self._timer.start(CHECK_S, now=False)
         self._requests.clear()
         if control:
@@ -249,9 +249,10 @@ class Lanes:
         return is_sent
 
     def _send_control(self, control: Dialled, encoded: bytes) -> bool:
-        """Send a control frame, or buffer it if it is a small report. Close both connections if sending fails.
+        """Send a control frame, such as a heartbeat or vote. Close both connections if sending fails.
 
-        Reports are not buffered during packet loss, because measuring the loss takes many packets.
+        A small periodic report is buffered instead, to share a packet with the next frame. That is not done during
+        packet loss, because measuring the loss takes many packets.
         """
         is_report = encoded and encoded[_KIND_AT] in REPORT_KINDS
         if is_report and not self.loss.packets and len(self._reports) + len(encoded) <= REPORTS_BYTES:
@@ -311,7 +312,10 @@ class Lanes:
 
 
 class LaneDialler:
-    """Opens the entries and control connections to one member on each reconnect. `timeout_s` is for `Overtaking`."""
+    """Opens both connections to one member on each reconnect: one for log entries, one for heartbeats and votes.
+
+    If entries go unacknowledged for `timeout_s`, heartbeats and votes wait behind them (see `Overtaking`).
+    """
 
     def __init__(self, dialler: Dialler, raft_id: int, number: int, timeout_s: float, log: RateLimitedLog) -> None:
         self.reactor = dialler.reactor

@@ -4,7 +4,8 @@ A member stores a required level in its data directory before it can receive any
 never opens a log that it would misread. The required level is sent ahead of such data: in the handshake, or in a LEVEL
 frame on an open connection. It never decreases.
 
-An operator's *hold* makes a member allow a lower level than it supports. Newer frames that store nothing stay in use.
+An operator can cap the level that a member allows (a *hold*), which keeps the cluster from raising its required level.
+The cap does not disable newer kinds of frame that write nothing to disk.
 """
 
 from __future__ import annotations
@@ -28,7 +29,11 @@ _RELEASE = tuple(int(part) for part in re.findall(r"\d+", __version__)[:3])
 
 
 class Versions(NamedTuple):
-    """The feature levels that a peer supports, requires and allows, and its release, as sent in the handshake."""
+    """A peer's release and feature levels, as sent in the handshake.
+
+    `supported` is the highest level that its code understands, and `allowed` is that level capped by its operator.
+    `required` is the level that every member of its cluster must support.
+    """
 
     supported: int
     required: int
@@ -49,10 +54,10 @@ class Versions(NamedTuple):
 
 
 class Levels:
-    """This member's supported, allowed and required feature levels.
+    """This member's feature levels: the highest that it supports, and the one that its cluster requires of all members.
 
-    `reported` maps member numbers to the level that each allowed when last dialled. `on_raised()` is called when the
-    required level rises.
+    `allowed` is the supported level, capped by the operator. `reported` maps member numbers to the level that each
+    allowed when last dialled. `on_raised()` is called when the required level rises.
     """
 
     def __init__(self) -> None:

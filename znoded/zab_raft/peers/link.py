@@ -78,7 +78,7 @@ class Link:
 
     @property
     def allowed_level(self) -> int:
-        """The feature level that the member allows; 0 without a connection."""
+        """The member's supported feature level, capped by its operator's limit; 0 without a connection."""
         return self._connection.versions.allowed if self._connection is not None and self.connected else 0
 
     @property

@@ -61,8 +61,8 @@ class SilenceWatch:
 class RequestTimeout:
     """Detects that a member has stopped responding to heartbeats, votes and reads. Its state survives reconnects.
 
-    Below `Level.HEALING`, responses are the only proof that control frames arrive. A response may just be queued behind
-    a large frame on a slow link, so the timeout doubles each time that it closes a connection.
+    With members below feature level `HEALING`, only a response proves that such requests arrive. A response may just be
+    queued behind a large frame on a slow link, so the timeout doubles each time that it expires.
     """
 
     def __init__(self, election_s: float) -> None:

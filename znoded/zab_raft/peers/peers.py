@@ -133,11 +133,15 @@ class PeerHandler(SnapshotHandler, StreamEvents, Protocol):
     def refused(self, cause: Cause | None) -> None:
         """Called for every connection attempt in which a peer rejects this member.
 
-        `cause` is None if a dialler, still unauthenticated, claims that another process holds this member's raft id.
+        `cause` is None if the rejection is unverified: a connecting peer claimed, before authenticating, that another
+        process holds this member's raft id.
         """
 
     def original_answers(self, address: str) -> None:
-        """Called when another process with this member's identity is found at its address in the membership."""
+        """Called when another process runs as this member at `address`, this member's address in the membership.
+
+        This process therefore runs on a copy of the data directory.
+        """
 
 
 class Peers:
@@ -351,7 +355,7 @@ class Peers:
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)
 
     def fetch_server_lines(self, number: int, address: str) -> Deferred[tuple[Identity, str]]:
-        """Fetch the identity and the configured `server.N` lines of the process at `address`.
+        """Fetch the identity of the process at `address`, and the `server.N` lines in its configuration.
 
         The lines are empty unless that process has no data and may replace member `number`.
         """
@@ -496,9 +500,11 @@ class Peers:
             event(argument)
 
     def _probed(self, response: Dialled | Failure, address: str) -> None:
-        """Handle the result of dialling this member's own address, and notify the handler if another process is there.
+        """Handle the result of dialling this member's address in the membership, to detect a copied data directory.
 
-        A higher raft id there also means that this process is a copy: the original has been replaced since.
+        This process is a copy if another process of the same cluster answers there with an equal or higher raft id. An
+        equal id is the original member, and a higher id is the member that replaced the original. The handler then gets
+        `original_answers`; any other result goes to `placement`.
         """
         self._probe = None
         if isinstance(response, Failure):

@@ -27,8 +27,8 @@ log = Logger()
 class Pinning:
     """Checks the host names in the TLS certificates of members, proxies and a proxy's upstream.
 
-    `configured` maps member numbers to peer addresses. `verify` is `cluster.tls.verify_hosts`; with None, a flag in the
-    cluster id decides. If `incoming` is false, only outgoing connections are checked.
+    `configured` maps member numbers to peer addresses. `verify` turns the checks on or off; with None, the default
+    stored in the cluster id applies. If `incoming` is false, only outgoing connections are checked.
     """
 
     def __init__(self, configured: Mapping[int, str], verify: bool | None = False, incoming: bool = True) -> None:

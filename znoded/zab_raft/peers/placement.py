@@ -1,10 +1,10 @@
 """Decides which addresses a member may dial, so that a copy of a cluster never contacts the original. Pure.
 
-A member that starts at a different address than the membership records has either moved or been copied. It first probes
-the recorded address. No response proves little: the original may be down, or become reachable later. So if the
-configuration file also gives at least half of the other members new addresses, it is taken to describe a different
-cluster, and the membership's addresses that it lacks are *left behind*. The membership may keep those for a long time,
-so they are stored in the checkpoint and sent with snapshots.
+A member that starts at a different address than the membership records has either moved or been copied. It first dials
+the recorded address to look for an original. Silence does not rule one out: it may be down or unreachable for now. So
+if the configuration file also gives at least half of the other members new addresses, this is assumed to be a copied
+cluster. Addresses that are in the membership but not in the file are then *left behind*, and are not dialled. The
+membership may keep them for a long time, so that set is stored in the checkpoint and sent with snapshots.
 
 A left-behind address is dialled again only if the file lists it, or a member connects and announces it.
 """
@@ -53,9 +53,10 @@ class Placement:
         self._stored.update(left_behind)
 
     def set_members(self, own_id: int, members: Mapping[int, tuple[int, str]]) -> None:
-        """Recompute the addresses to avoid from a new membership. The first call detects whether this member has moved.
+        """Recompute which addresses must not be dialled, because the original of a copied cluster may run there.
 
-        Replaying the log may add more addresses of the old cluster.
+        The first call detects whether this member's configured address differs from its address in the membership.
+        Later calls, made as the log is replayed, may reveal more addresses of the original cluster.
         """
         others = [member for raft_id, member in members.items() if raft_id != own_id and member[1]]
         kept = {address for number, address in others if self._listed.get(number, "").lower() == address.lower()}
@@ -71,9 +72,9 @@ class Placement:
             self._moved_from = ""
 
     def probed(self, found_itself: bool) -> None:
-        """Record that the probe of this member's recorded address found no other process with its identity.
+        """Record that dialling this member's address in the membership found no other process running as this member.
 
-        `found_itself` means that the probe reached this process, so that address is an alias of the configured one.
+        `found_itself` means that the dial reached this very process, so that address is an alias of the configured one.
         """
         self.awaits_probe = False
         if found_itself:
@@ -87,6 +88,10 @@ class Placement:
         self._callers[number] = announced
 
     def addresses(self, number: int, recorded: str, announced: str) -> list[str]:
-        """Return the addresses to try for a member, in order: from the membership, the configuration, and its hello."""
+        """Return the addresses to try for member `number`, in order: `recorded`, the configured one, and `announced`.
+
+        `recorded` is from the membership, and is omitted if it may belong to the original of a copied cluster.
+        `announced` is from the member's handshake, and is the only one until this member has probed its old address.
+        """
         known = ["" if recorded in self.avoided else recorded, self._listed.get(number, "")]
         return [address for address in dict.fromkeys([*([] if self.awaits_probe else known), announced]) if address]

@@ -53,7 +53,7 @@ log = Logger()
 
 
 class SnapshotSource(Protocol):
-    """A read transaction on a checkpoint. Only one thread may use it at a time, and its recipient must close it."""
+    """A read transaction on a checkpoint. Only one thread may use it at a time, and its last user must close it."""
 
     index: int
     term: int
@@ -313,7 +313,8 @@ class SnapshotStream:
     def _silent_until_s(self) -> float:
         """Return the time from which the transfer's no-progress timeout counts.
 
-        That is the last progress, plus any wait for the rate limit or for an old receiver that reports no progress.
+        That is the time of the last progress. It is moved later while the rate limit delays sending, and for a receiver
+        of an older release, which reports no progress while it receives a chunk or verifies the snapshot.
         """
         if self._fruitless_connections >= FRUITLESS_CONNECTIONS:
             return self._progressed_s

@@ -136,10 +136,11 @@ class Checkpoint:
 
     @contextmanager
     def reading(self) -> Iterator[ReadTable]:
-        """Open a read transaction, and yield a function that iterates over a named table's items once, at C speed.
+        """Open a read transaction, and yield a function that takes a table name and iterates once over its items.
 
-        The iterator raises `CheckpointDamaged` at the end of a corrupt table. A decoding error in the `with` block
-        becomes only `CheckpointFailed`: all members may have stored the same data, so none may discard it.
+        The iterator raises `CheckpointDamaged` at the end of a corrupt table. If the `with` block cannot decode intact
+        data, `CheckpointFailed` is raised instead. A member discards a damaged checkpoint, and must not do that here,
+        because all members may have stored the same undecodable data.
         """
         with self._environment.begin() as transaction:
             try:
@@ -228,7 +229,7 @@ class Checkpoint:
 
     @property
     def is_being_read(self) -> bool:
-        """Whether a read view from `source` is open. `install` would close it."""
+        """Whether a read view returned by `source` is still open. Replacing the checkpoint would close that view."""
         return any(source.is_open for source in list(self._sources))
 
     def used_bytes(self) -> int:
@@ -341,10 +342,11 @@ class Checkpoint:
             self._commit(first, index, term)
 
     def _store_ahead(self, changes: Changes) -> Changes:
-        """Write the new items of `loose_tables` first, outside the atomic update, and return the remaining changes.
+        """Write the new items of `loose_tables` before the atomic update, and return the remaining changes.
 
-        Such items may be most of an increment, and a large atomic update is written twice. If a crash comes before the
-        rest is stored, the next increment deletes the items that it does not contain itself.
+        Such items have no effect until another table refers to them. Writing them early keeps the atomic update small;
+        a large one is written twice, to a file and then to LMDB. If a crash leaves them without their update, the next
+        update deletes those that it does not write again.
         """
         marked = self._written_ahead()
         deleted: dict[bytes, dict[bytes, bytes | None]] = {table: {} for table, _ in marked}
@@ -375,14 +377,14 @@ class Checkpoint:
         return {**rest, **deleted, _AHEAD: dict(_ahead_markers(marked, None).items)}
 
     def _written_ahead(self) -> list[tuple[bytes, bytes]]:
-        """Return (table, key) for each item that was written ahead of an update that may never have completed."""
+        """Return (table, key) for each item that was stored early, for an atomic update that may not have followed."""
         with self._environment.begin() as transaction:
             handle = self._existing_table(transaction, _AHEAD)
             markers = [] if handle is None else list(transaction.cursor(handle).iternext(values=False))
         return [(table, key) for table, _, key in (marker.partition(_SEPARATOR) for marker in markers)]
 
     def _apply_increment(self, groups: Iterable[list[Chunk]], index: int, term: int) -> None:
-        """Commit each group of changes, then the new position, and remove the increment file. Safe to repeat."""
+        """Commit each group of changes, then the new index and term, and delete the changes' file. Safe to repeat."""
         for group in groups:
             self._commit(group, self.index, self.term)
         self._commit([], index, term)
@@ -646,7 +648,7 @@ def _transactions(parts: Iterable[Chunk], max_items: int = sys.maxsize) -> Itera
 
 
 def _ahead_markers(keys: Iterable[tuple[bytes, bytes]], value: bytes | None) -> Chunk:
-    """Return changes that mark these (table, key) pairs as written ahead, or unmark them if `value` is None."""
+    """Return changes that mark these (table, key) pairs as stored before their update, or with None unmark them."""
     items = [(table + _SEPARATOR + key, value) for table, key in keys]
     return Chunk(_AHEAD, items, 0)
 
@@ -672,7 +674,7 @@ def _as_stored(parts: Iterable[Chunk]) -> Iterator[Chunk]:
 
 
 def digest_as_stored(items: Iterable[tuple[bytes, bytes]]) -> int:
-    """Return the amount that these items of a table contribute to `Checkpoint.digest`."""
+    """Return the sum of these items' checksums as the checkpoint computes it, with long keys in their hashed form."""
     return digest_of(item if len(item[0]) <= KEY_BYTES_LIMIT else _long_item(*item) for item in items)
 
 

@@ -87,7 +87,7 @@ def checkpoint_pool() -> ThreadPool:
 
 
 class Increment(NamedTuple):
-    """The next checkpoint update: its log position, `snapshot`, and the `cluster` metadata to store with it."""
+    """Describes the next checkpoint: `snapshot` is its log position, and `cluster` the metadata to store with it."""
 
     snapshot: Snapshot
     cluster: Changes
@@ -170,9 +170,10 @@ class Checkpointer:
         return self._ended_calls + self.store.steps if self._begun_calls > self._ended_calls else None
 
     def digest(self, changes: Changes, rest: bytes) -> Deferred[int | None]:
-        """Compute the state's 64-bit digest from the stored tables' digests and the unstored `changes`.
+        """Compute the 64-bit digest of the whole state, from the checkpoint's table digests and the unstored `changes`.
 
-        `rest` is the state outside those tables. Runs in the checkpoint thread; fires with None while checkpoints fail.
+        `rest` is the encoded state that is in no table. The work runs in the checkpoint thread. Fires with None if the
+        checkpoint is unreadable or its last write failed.
         """
 
         def compute(index: int) -> int | None:
@@ -204,8 +205,8 @@ class Checkpointer:
     def has_work(self, index: int) -> bool:
         """Return whether a checkpoint at the applied index `index` would have anything to write.
 
-        It may even at an unchanged index: without a command, the state machine can drop old data or pack its history,
-        which counts as backlog until it is stored.
+        That can be true even if no command was applied since the last checkpoint. The state machine drops old data and
+        packs its history by itself, and those changes count towards the memory limit until they are stored.
         """
         is_changed = index == self.store.index and self._machine.dirty_bytes + self._machine.unstored_bytes > 0
         return index > self.store.index or is_changed or bool(self.store.damage)
@@ -221,7 +222,8 @@ class Checkpointer:
     def unstored_bytes(self) -> int:
         """The memory held by changes that are not checkpointed yet, as counted for backpressure.
 
-        One deletion can be many times the limit. It counts as at most 3/4 of the limit, so that other writes continue.
+        A single large deletion can hold many times the memory limit (`unstored_limit_bytes`). Unless checkpoints are
+        failing, such a burst and the checkpoint in progress count as at most 3/4 of the limit, so that writes continue.
         """
         waiting_bytes = self._machine.unstored_bytes
         if self.has_failed:
@@ -237,7 +239,10 @@ class Checkpointer:
 
     @property
     def free_bytes(self) -> int | None:
-        """The bytes still allowed for new changes while the running checkpoint alone exceeds the limit; else None."""
+        """The memory still allowed for new changes during an oversized checkpoint; None at other times.
+
+        A checkpoint is oversized if the changes that it is writing exceed `unstored_limit_bytes` by themselves.
+        """
         limit_bytes = self._options.unstored_limit_bytes
         return limit_bytes - self._machine.unstored_bytes if self._storing_bytes > limit_bytes else None
 

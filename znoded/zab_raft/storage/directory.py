@@ -61,8 +61,8 @@ class Meta:
     A cluster member has a `raft_id` and an `incarnation`, the directory's random id (32 hexadecimal digits); a
     standalone server has neither. Until a member has joined its cluster, `cell` is empty and `raft_id` is 0.
 
-    `seed` is set while the directory holds data that belongs to no cluster yet; any member may start on it. `stamp`
-    then distinguishes the directory that the incarnation was generated for from its copies.
+    `seed` is set while the directory holds restored or imported data that belongs to no cluster yet; any member may
+    start on it. `stamp` then holds a file's inode and ctime, so that a copy is detected and gets its own incarnation.
     """
 
     cell: str
@@ -165,10 +165,10 @@ class DataDirectory:
         log_dir: str | None = None,
         lock_only: bool = False,
     ) -> None:
-        """Lock and open the directory, creating it if necessary. `Startup` decides whether this member may use it.
+        """Lock and open the directory, creating it if necessary. Raises `DirectoryError` if it is locked or damaged.
 
-        Raises `DirectoryError` if it is locked or damaged. With `lock_only`, `meta` describes a new, empty member and
-        is only in memory; existing files stay untouched until `open` or `begin_empty`.
+        This does not check that `member` may use the directory; `Startup` does. With `lock_only`, existing files stay
+        untouched until `open` or `begin_empty`, and `meta` describes a new, empty member in memory only.
         """
         self.has_old_files = True
         self.log_dir = log_dir
@@ -215,7 +215,10 @@ class DataDirectory:
         return Identity(cell, meta.member, raft_id, bytes.fromhex(meta.incarnation))
 
     def has_other_files(self) -> bool:
-        """Return whether a volume was mounted over the directory, or files not yet opened have changed. Thread-safe."""
+        """Return whether the directory's contents were swapped since it was locked. Thread-safe.
+
+        That is so if a volume was mounted over it, or if its id or list of files changed before it was opened.
+        """
         for path, held in tuple(self._folders.items()):
             with suppress(OSError):  # a folder that is merely missing makes the log fail instead
                 if not os.path.samestat(os.stat(path), held):
@@ -243,8 +246,8 @@ class DataDirectory:
     def renew(self, member: int, standalone: bool, seed: Origin | None) -> None:
         """Assign a directory that belongs to no cluster to `member`, and generate new ids for it.
 
-        A member that merely restarts on a seed (restored or imported data) keeps its incarnation, the directory's id:
-        the cluster may already have bound a raft id to it.
+        `seed` is the origin of its restored or imported data, if any. If the same member restarts on such data, the
+        directory keeps its id (incarnation), because the cluster may already have bound a raft id to it.
         """
         cell = os.urandom(CLUSTER_ID_BYTES).hex() if standalone and not seed else ""
         incarnation = "" if standalone else os.urandom(INCARNATION_BYTES).hex()
@@ -268,7 +271,7 @@ class DataDirectory:
             self.set_meta(meta)
 
     def write_backup_meta(self, path: str) -> None:
-        """Write the `meta` file of the backup in `path`, as a seed that cannot be mistaken for this member."""
+        """Write the `meta` file of the backup in `path`, without the ids that would let it pose as this member."""
         self.files.make_directory(path)
         meta = replace(self.meta, cell="", initialised=False, raft_id=0, incarnation="", format=FORMAT, stamp="")
         meta = replace(meta, seed=Origin.RESTORE, copy_of=self.meta.cell)
@@ -280,7 +283,7 @@ class DataDirectory:
             os.close(descriptor)
 
     def _hold(self, *paths: str) -> None:
-        """Keep these folders open and record their inodes. Some file systems keep inode numbers only for open files."""
+        """Record these folders' inodes to detect a later mount, and keep the folders open so the inodes stay stable."""
         for path in paths:
             with suppress(FileNotFoundError):  # recovery reports a missing log
                 self._descriptors.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
@@ -298,7 +301,7 @@ class DataDirectory:
         return found
 
     def _stamp(self) -> str:
-        """Return the inode and ctime of the SEED_STAMP file, creating it if necessary. No copy has the same."""
+        """Return a text that no copy of the directory shares: the inode and ctime of a file created on demand."""
         path = os.path.join(self.path, SEED_STAMP)
         if not os.path.exists(path):
             self.files.replace(path, b"")
@@ -328,7 +331,7 @@ class DataDirectory:
         return self.set_meta(self.meta)
 
     def set_meta(self, meta: Meta) -> Meta:
-        """Set `meta`, and replace its file atomically and durably, unless the directory is still `lock_only`."""
+        """Set `meta`, and replace its file atomically and durably unless the directory is only locked, not open."""
         if not self.has_old_files:
             self.files.replace(self.meta_path, meta.encode())
         self.meta = meta

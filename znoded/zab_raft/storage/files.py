@@ -115,7 +115,7 @@ class Files:
 
 
 def _if_supported(module: object, name: str, *arguments: object) -> int | None:
-    """Call the function `name` of `module` and return its result or 0, or None if the system does not support it."""
+    """Call `module.name(*arguments)`. Return its result (0 in place of None), or None if the call is unsupported."""
     call = getattr(module, name, None)
     try:
         return None if call is None else call(*arguments) or 0

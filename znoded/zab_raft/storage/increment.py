@@ -62,8 +62,8 @@ class Chunk(NamedTuple):
 def yield_gil(items: int = CHUNK_ITEMS) -> None:
     """Sleep briefly so that the reactor thread gets the GIL. Call this after at most 0.5 ms of work, on `items` items.
 
-    Without a real sleep, this thread would retake the GIL before the reactor wakes up. After only a few items the sleep
-    is skipped, because waking up takes the GIL from the reactor once more.
+    Without a real sleep, this thread would retake the GIL before the reactor wakes up. If `items` is small, the sleep
+    is skipped: waking from it would interrupt the reactor again, for very little work.
     """
     if items > FEW_ITEMS:
         time.sleep(YIELD_GIL_S)

@@ -57,7 +57,7 @@ class Batch:
 class Readies(Batch):
     """A log write that merges consecutive Raft `Ready` objects into one record.
 
-    Readies that store nothing new may be appended to `readies` later.
+    A later `Ready` with nothing new to store may be appended to `readies`, and then completes with this write.
     """
 
     readies: list[Ready]
@@ -103,7 +103,8 @@ class Log:
 
     A copy-on-write file system or a quota can fail any operation for lack of space, even within an allocated file. That
     raises `DiskFull`, and the call may be retried. A file whose write or sync failed is never written again, since a
-    second sync could report success without the lost pages: the spare is dropped, and the current segment is copied.
+    second sync could report success without the lost pages. Instead, the preallocated next segment is deleted, and the
+    current segment is replaced by a copy.
 
     After any other `OSError` the log's state on disk is unknown, and it must not be written again.
     """
@@ -204,8 +205,8 @@ class Log:
         """Replace the last segment with a synced copy, and continue appending to that copy. Raises `DiskFull`.
 
         Only the last segment can be torn or unsynced: every other was durable before its successor began. The copy
-        needs little space, because the segment's unused blocks are freed first. On a full disk that is usually most of
-        them, since writes are refused as soon as the next segment cannot be allocated.
+        usually fits even on a full disk, because the segment's unused blocks are freed first. Most of its blocks are
+        then unused, since writes are refused as soon as the next segment cannot be allocated.
         """
         *sealed, last = segments
         with closing(SegmentReader(last.path)) as reader:
@@ -289,8 +290,9 @@ class Log:
     def forget(self, index: int) -> None:
         """Remove or recycle the segments whose entries are all at or before `index`, except the current segment.
 
-        One is kept as a second spare, because a checkpoint frees several at once, and often more than half a segment
-        later than a spare is needed. Recycling avoids zero-filling, which would double the bytes written.
+        A recycled file becomes a future segment without being zero-filled, which would double the bytes written. One is
+        kept in reserve besides the next segment, because a checkpoint frees several files at once, and the following
+        checkpoint often comes too late to supply the segment after that.
         """
         with suppress(DiskFull), self._detect_disk_full():  # the next call continues the work
             self._forget(index)
@@ -379,9 +381,9 @@ class Log:
             raise
 
     def _raise_if_full(self, error: OSError, size_bytes: int = 0) -> None:
-        """If `error` means that the disk is full, remove the spare segment files and raise `DiskFull`.
+        """If `error` means that the disk is full, remove the preallocated segment files and raise `DiskFull`.
 
-        The spares cannot be trusted after the error, and the checkpoint may need their space more.
+        Those files cannot be trusted after the error, and the checkpoint may need their space more.
         """
         if error.errno not in DISK_FULL:
             return

@@ -38,7 +38,7 @@ def cut_log(path: str, checkpoint_index: int, checkpoint_term: int) -> int:
 
 
 class _Tail:
-    """Collects the entries after the checkpoint from a damaged log. The result is a state that the log once had."""
+    """Collects the entries after the checkpoint from a damaged log, never mixing replaced entries with later ones."""
 
     def __init__(self, checkpoint_index: int, checkpoint_term: int) -> None:
         self._index, self._term = checkpoint_index, checkpoint_term
@@ -66,7 +66,8 @@ class _Tail:
     def _continues(self, record: Record, is_adjacent: bool) -> bool:
         """Return whether the record's entries provably continue the entries collected so far.
 
-        A lost record may have replaced the preceding entry, unless that entry is committed or has the same term.
+        A corrupt record just before this one may have overwritten the collected entry that this record follows. That is
+        ruled out if `is_adjacent` (no gap), or the entry is committed, or it has the term of the record's first entry.
         """
         count = record.first_index - self._index - 1
         if count > len(self.entries) or (count >= 0 and any(term < self._term for term in record.terms)):

@@ -100,7 +100,8 @@ class LogReader:
 def trim_log(path: str, checkpoint_index: int, tail_bytes: int, files: Files) -> None:
     """Remove old segments that were kept only for lagging followers, before startup reads the log into memory.
 
-    Before the segment with `checkpoint_index`, keep `tail_bytes` of segments and one more. Raises `OSError`.
+    Keep the segment that holds `checkpoint_index`, all later ones, and just enough earlier ones to exceed `tail_bytes`.
+    Raises `OSError`.
     """
     try:
         newest = _segment_with(path, checkpoint_index) or 0
@@ -114,7 +115,10 @@ def trim_log(path: str, checkpoint_index: int, tail_bytes: int, files: Files) ->
 
 
 def _segment_with(path: str, index: int) -> int | None:
-    """Return the number of the newest segment that starts at or before `index`, or None. It overrides older ones."""
+    """Return the number of the newest segment that starts at or before `index`, or None.
+
+    An older segment may hold that index too, but the newer one overrides it.
+    """
     newest_first = reversed(_sequences(path))
     return next((each for each in newest_first if _header_of(_path_of(path, each)).first_index <= index), None)
 

@@ -104,7 +104,8 @@ class Recovery:
     def stored(self, configuration: Configuration) -> StoredLog:
         """Return the `StoredLog` that the Raft core starts with. `configuration` must be the checkpoint's.
 
-        If the log starts before the checkpoint, its first entry only supplies the previous term for the second.
+        If the log starts before the checkpoint, its first entry is kept only as an index and term, which Raft needs as
+        `prevLogIndex` and `prevLogTerm` to send the second entry.
         """
         checkpoint = Snapshot(self._checkpoint_index, self._checkpoint_term, configuration)
         if self.unread:
@@ -125,9 +126,10 @@ class Recovery:
         yield self.entries
 
     def cut_tail(self, limit_bytes: int) -> None:
-        """Drop the oldest entries before the checkpoint until the log fits in `limit_bytes`, before it is rewritten.
+        """Drop the oldest entries that the checkpoint covers, until `entries` fits in `limit_bytes`.
 
-        Only lagging followers need them. Otherwise the log would keep growing if each run writes less than a segment.
+        Only lagging followers need those entries. Startup rewrites `entries` into one new segment, so without this the
+        log would keep growing on a member that always restarts before it has filled a segment.
         """
         left_bytes = size_bytes(self.entries)
         position = 0
@@ -168,9 +170,9 @@ class Recovery:
                 yield reader
 
     def _check_leftovers(self) -> None:
-        """Raise DirectoryError if a leftover segment, which startup would remove, belongs to another cluster's log.
+        """Raise DirectoryError if an obsolete segment, which startup would remove, belongs to another cluster's log.
 
-        Within one cluster, entries with the same index and term are equal.
+        Such a segment is recognized by an entry that differs from the current log's entry of the same index and term.
         """
         for sequence in self._sequences[: len(self._sequences) - len(self.segments)]:
             path = os.path.join(self._path, segment_name(sequence))

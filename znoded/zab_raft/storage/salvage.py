@@ -1,7 +1,7 @@
 """Extracts a member's term, its vote and the end of its log from log files that may be damaged.
 
 Every record holds all three, so the last record of the newest segment is enough, whatever is damaged before it. The
-sync note is enough too, if no valid record follows the offset that it records.
+file `log/synced` holds them as of a recent sync, and is used if no valid record follows that sync.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from znoded.zab_raft.storage.sync_note import SyncNote, read_note
 
 
 class Promises(NamedTuple):
-    """The Raft state that a member must honour after discarding its log. `floor` is at or after that log's end."""
+    """The Raft state that a member must remember after discarding its damaged log.
+
+    `floor` is a (term, index) at or after that log's end. The member votes as if its log still reached that far.
+    """
 
     term: int
     vote: int
@@ -25,7 +28,7 @@ class Promises(NamedTuple):
 
 
 def salvage(log_path: str) -> Promises | None:
-    """Return the term, vote and end of a damaged log, or None if its end is lost, and with it perhaps a vote."""
+    """Return the term, vote and last position of a damaged log; None if its end, which may hold a vote, is lost."""
     sequences = [number for name in os.listdir(log_path) if (number := sequence_of(name)) is not None]
     if not sequences:
         return None
@@ -68,8 +71,9 @@ def _promises(reader: SegmentReader, note: SyncNote | None) -> Promises | None:
 
 
 def _beyond_term(state: HardState) -> Promises:
-    """Return the state to keep if the term is known but the last entries are lost: require a log of the next term.
+    """Return the state to keep if the term is known but the last entries are lost: the start of the next term.
 
-    Any entry of a later term is newer than the lost ones, and the next election creates such an entry.
+    The member then votes only for a candidate with an entry of a later term, whose log is more up to date than the lost
+    one. The next election creates such an entry.
     """
     return Promises(state.term + 1, NOBODY, LogEnd(state.term + 1, 0))

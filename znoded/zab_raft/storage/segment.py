@@ -192,7 +192,8 @@ class SegmentReader:
     def valid_records(self, offset: int = HEADER_BYTES) -> Iterator[Record]:
         """Yield all valid records from `offset` on, skipping over corrupt data.
 
-        Raises `LogDamaged` after too many invalid candidates, because checking each one may read most of the file.
+        Raises `LogDamaged` if too many places look like the start of a record but are invalid. Checking each one may
+        read most of the file, so the search has to be bounded.
         """
         start, left_bytes = offset, _SEARCH_PASSES * self.size_bytes + _SEARCH_TRIES * _TRY_BYTES
         while (offset := self._data.find(self._mark, offset)) >= 0:

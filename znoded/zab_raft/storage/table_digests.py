@@ -81,7 +81,8 @@ class TableDigests:
     def update(self, table: bytes, handle: Any, items: Sequence[Item]) -> None:
         """Update a table's stored digest for the changes in `items`. Call this before writing them.
 
-        Deletes alone never create a digest, so replaying an increment file need not know which tables have none.
+        If the table has no digest and `items` only deletes, none is created. Some tables must stay without a digest,
+        and this way an update can be replayed after a crash without knowing which they are.
         """
         if table not in self.by_table and all(value is None for _, value in items):
             return
@@ -136,7 +137,10 @@ def _digests(tables: Tables) -> Mapping[bytes, int]:
 
 
 def _scan_table(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
-    """Yield a table's items in chunks. Also look up each key: a scan skips the inner B-tree keys that updates use."""
+    """Yield a table's items in chunks. Raises DigestDiffers if a lookup by key does not find the same items.
+
+    A scan alone would miss corrupt keys in the B-tree's inner pages, which only lookups and updates use.
+    """
     after = b""
     while items := tables.items(table, after, CHUNK_ITEMS, CHUNK_BYTES):
         if items[-1][0] <= after or tables.look_up(table, [key for key, _ in items]) != items:
