@@ -55,9 +55,10 @@ class DynamicFile:
     def write(self, lines: str, version: int, drop_client_port: bool) -> None:
         """Save new server lines. Raises OSError or ValueError if the file at `self.path` could not be updated.
 
-        `drop_client_port` removes `clientPort` from zoo.cfg, so that the member's own server line sets the port.
-        The configured dynamic file is also rewritten if its name has no version, because container start scripts refer
-        to it in each new zoo.cfg. If zoo.cfg is read-only, the current dynamic file is rewritten in place.
+        `drop_client_port` removes `clientPort` from zoo.cfg, so that the member's own server line sets the port. The
+        lines normally go to a new versioned file. If zoo.cfg is read-only, they overwrite the current dynamic file. If
+        the configured `dynamicConfigFile` has no version suffix, it is overwritten too, because container start scripts
+        regenerate zoo.cfg with that name.
         """
         lines = self._with_tls_ports(lines)
         if self._zoo_cfg is not None:

@@ -48,7 +48,10 @@ def name_in_files(declared: dataclasses.Field[Any]) -> str:
 
 
 def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[tuple[str, str]]:
-    """Yield (dotted key, attribute path) for each key or table in `kind` whose `OnProxy` mode is in `traits`."""
+    """Yield (dotted key, attribute path) for the keys and tables declared with a `proxy=` value in `traits`.
+
+    `kind` is a configuration dataclass, and its nested tables are searched too.
+    """
     for declared in dataclasses.fields(kind):
         name = name_in_files(declared)
         if declared.metadata["proxy"] in traits:

@@ -31,7 +31,8 @@ def settings_of(config: Config) -> dict[str, Any]:
 def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, Any]) -> Config:
     """Return a proxy's `config` with its upstream's `settings` (decoded JSON) applied. Raises ConfigError.
 
-    The proxy keeps its values for `own_keys`, except that a capped key cannot exceed the upstream's value.
+    `own_keys` are the keys that the proxy's operator has set, and they keep their values. The exceptions are limits on
+    the size of a command (`OnProxy.CAPPED`), which are lowered to the upstream's if they exceed it.
     """
     problems: list[Problem] = []
     for key, path in INHERITED.items():

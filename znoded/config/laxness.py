@@ -20,7 +20,7 @@ EXPOSURE = "exposure"
 
 
 class Reach(IntEnum):
-    """How widely a set of listeners can be reached."""
+    """How exposed a set of listeners is: to nobody, to clients on this machine only, or to the network."""
 
     NOBODY = 0
     THIS_MACHINE = 1
@@ -28,9 +28,10 @@ class Reach(IntEnum):
 
 
 def exposure_of(config: Config) -> dict[str, int]:
-    """Return how widely this server can be reached without each security feature that it uses, as a `Reach` value.
+    """For each security feature that this server uses, return how exposed its listeners without that feature are.
 
-    The features are TLS, client certificates and the admin login.
+    The features are TLS, client certificates and the admin login. The values are those of `Reach`: exposed to nobody,
+    to this machine only, or to the network.
     """
     tables = [table for table in (config.client.tls, config.api.tls) if table]
     has = {
@@ -72,7 +73,10 @@ def _compare_keys(config: Config, settings: Mapping[str, Any]) -> Iterator[tuple
 
 
 def _reach_without(config: Config) -> dict[str, Reach]:
-    """Return, for each security feature, the widest reach of the listeners that lack it."""
+    """For TLS, client certificates and the admin login, return how exposed the listeners without that feature are.
+
+    The most exposed listener counts: there is none, it accepts only local clients, or it is open to the network.
+    """
     client, api = config.client, config.api
     ports: list[tuple[str, TlsTable | None]] = [(endpoint, None) for endpoint in client.listen]
     ports += [(endpoint, client.tls) for endpoint in client.tls_listen]

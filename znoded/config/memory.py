@@ -46,10 +46,10 @@ def unstored_limit_bytes(config: Config) -> int:
 
 
 def tree_capacity_bytes(config: Config, memory_bytes: int) -> int:
-    """Return the tree's memory capacity: the largest estimated size it may have in a process with `memory_bytes`.
+    """Return the largest estimated size that the znode tree may reach in a process with `memory_bytes`.
 
-    The rest is `BASE_BYTES`, up to a quarter for buffers, and an eighth for clients and heap fragmentation. A lower
-    bound ensures that a small tree always fits.
+    The process reserves `BASE_BYTES` for itself, up to a quarter of its memory for buffers, and an eighth for clients
+    and heap fragmentation. The result has a minimum, so that a small tree fits however little memory there is.
     """
     reserve_bytes = BASE_BYTES + min(memory_bytes, FULL_BUFFERS_AT_BYTES) // 4 + memory_bytes // 8
     copies = 2 if config.is_proxy or config.client.workers else 1  # the old tree stays while a snapshot loads

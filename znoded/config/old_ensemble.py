@@ -26,7 +26,7 @@ _STORE_KEYS = ("location", "password", "passwordPath")
 
 @dataclass(frozen=True, slots=True)
 class OldServer:
-    """A server of the ZooKeeper ensemble. Addresses are HOST:PORT; the first of `clients` is published to Curator."""
+    """A ZooKeeper server, with HOST:PORT addresses. Clients that are sent back to it get the first of `clients`."""
 
     number: int
     peer: str
@@ -161,9 +161,9 @@ def _positive(file: Translation, key: str, default: int) -> int:
 
 
 def _servers(file: Translation) -> tuple[tuple[OldServer, ...], tuple[SharedPort, ...]]:
-    """Return the ensemble's servers, and the client ports that they are assumed to share.
+    """Return the ensemble's servers, and the `clientPort` and `secureClientPort` that they are assumed to share.
 
-    The file belongs to one server. Its client ports are assumed for every server whose line has none.
+    The zoo.cfg is that of one server. Any server whose `server.N` line has no client port is assumed to use the same.
     """
     lines = dict(_lines(file))
     more: dict[int, list[str]] = {number: [] for number in lines}

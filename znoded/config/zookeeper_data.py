@@ -35,9 +35,9 @@ def find_zookeeper_data(data_dir: str, log_dir: str | None = None) -> ZooKeeperD
 
 
 def why_fenced(*directories: str | None) -> str:
-    """Return an error message if `znoded migrate run` has retired the ZooKeeper in these directories, else "".
+    """Return an error message if `znoded migrate run` has disabled the ZooKeeper in these directories, else "".
 
-    Version 0.4 left no `FENCE` file, so a renamed `myid` counts too.
+    The signs are `FENCE`, an invalid snapshot that blocks its start, or a renamed `myid`, the only sign in znoded 0.4.
     """
     paths = (
         os.path.join(each, name) for each in directories if each for name in (f"version-2/{FENCE}", f"myid{ASIDE}")

@@ -72,8 +72,9 @@ def _query(host: str, port: int, request: bytes) -> str:
 def health() -> int:
     """Run the container's health check, and return its exit status. Raises ContainerError.
 
-    The server must respond. A standalone server must also be serving, and a cluster member must have caught up.
-    A member needs no quorum: Swarm gives a container its DNS name only once it is healthy, and restarts it otherwise.
+    The server must respond. A standalone server must also be serving, and a cluster member must have caught up. A
+    member is healthy without a quorum, or a cluster could never form on Docker Swarm: Swarm gives a container its DNS
+    name only once it is healthy, and restarts it otherwise.
     """
     server = _load_listeners()
     response = _query(server.client_host, server.client_port, b"" if server.is_tls else b"srvr")

@@ -51,7 +51,8 @@ def prepare_server(options: list[str]) -> list[str]:
 def prepare_program(name: str, arguments: list[str]) -> None:
     """Set up the container for a command other than `zkServer.sh start-foreground`.
 
-    `znoded` and `twistd` drop root. A shell stays root, and gets a zoo.cfg to extend before it starts the server.
+    `znoded` and `twistd` drop root. Any other program, such as a shell, stays root. It gets a generated zoo.cfg, so
+    that a script can add to that file before it starts the server.
     """
     variables = Variables(os.environ)
     if name == "twistd" or (name == "znoded" and _has_former_volume(variables)):
@@ -107,7 +108,8 @@ def _create(path: str, text: str, undo: ExitStack) -> None:
 def _provide_jaas(text: str) -> None:
     """Write `text`, if any, to a JAAS file, and point the JVM flags at that file.
 
-    The scratch directory keeps the passwords out of the volumes. `_JAVA_OPTIONS` is read last, so its flag wins.
+    The file is in a temporary directory, so that no password is stored on a volume. The flag is added to
+    `_JAVA_OPTIONS`, which overrides the other variables with JVM flags.
     """
     if text:
         path = os.path.join(probes.scratch_directory(), "jaas.conf")
@@ -204,8 +206,9 @@ def _corrects_default_id(data_dir: str, variables: Variables) -> bool:
 def _check_volumes(config: Config, variables: Variables) -> None:
     """Check that the server's choice of volumes neither hides nor loses data.
 
-    Raises ContainerError if it would start empty, or import outdated ZooKeeper files, while data exists elsewhere.
-    Keeps a new log in the data directory if only that directory outlives the container.
+    Raises ContainerError if the server would start empty, or import outdated ZooKeeper files, while data exists
+    elsewhere. If the data directory is on a persistent volume and the log directory is not, arrange for a new
+    write-ahead log to be created in the data directory.
     """
     used = [path for path in (config.data_dir, config.log.dir) if path]
     unused = volumes.unused_data_dirs(used, variables.own_dirs)
@@ -241,7 +244,7 @@ def _check_volumes(config: Config, variables: Variables) -> None:
 def _hides_writes(config: Config, others: list[str]) -> bool:
     """Return whether the data directories `others` may hold client writes while the server's own directory has none.
 
-    A trial start leaves such an unused data directory.
+    This can happen after a trial start, which leaves the server's directory initialized but without client data.
     """
     if config.migrate is not None or _may_have_writes(config.data_dir, config.log.dir):
         return False

@@ -46,7 +46,7 @@ def is_persistent(path: str) -> bool:
 
 
 def _mounted_dirs(patterns: Iterable[tuple[str, str]]) -> list[str]:
-    """Expand (root glob, subpath) pairs, and return the paths that are on a volume mounted at or below their root."""
+    """Return the paths ROOT/SUBPATH, for each (ROOT glob, SUBPATH), that are on a volume mounted at or below ROOT."""
     paths = (
         (root, os.path.normpath(f"{root}/{below}")) for each, below in patterns for root in sorted(glob.glob(each))
     )
@@ -61,7 +61,7 @@ def conf_dir(own: str) -> str:
 
 
 def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
-    """Choose the (data, log) directories among this image's, which are passed in, and those of other images.
+    """Return the (data, log) directories to use: the given defaults, or those of another ZooKeeper image.
 
     Existing data stays where it is. New data goes to a persistent volume if there is one.
     """
@@ -79,7 +79,8 @@ def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
 def detached_log(data_dir: str) -> str:
     """Return the path of the missing log volume if `data_dir` has ZooKeeper snapshots without logs, else "".
 
-    Confluent's image keeps the logs on an anonymous volume, which Compose does not pass on to another image.
+    Confluent's image keeps the transaction logs on an anonymous volume. Docker Compose does not mount that volume again
+    after the service is switched to this image.
     """
     if find_zookeeper_data(data_dir) and not (is_znoded_directory(data_dir) or _has_logs(data_dir)):
         for root, below in OTHER_LOG_DIRS:

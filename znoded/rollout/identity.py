@@ -87,7 +87,7 @@ def _present_peers(state: State, cluster_id: str) -> set[str]:
 
 
 def _former_peers(state: State, cluster_id: str) -> set[str]:
-    """Return every peer address that the members were ever configured with. A server may still use an old one."""
+    """Return every peer address that the members ever had. A server's installed configuration may list an old one."""
     own = [each.machine for each in state.members if cluster_id and each.machine and each.machine.cluster_id]
     lines = [line for each in own for text in each.record.member_lists for line in text.split(",")]
     return {line.partition("=")[2].partition("/")[0] for line in lines}

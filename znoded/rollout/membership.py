@@ -20,7 +20,8 @@ def matches_line(member: LiveMember | None, line: Member) -> bool:
 def is_other_machine(server: Server, member: LiveMember) -> bool:
     """Return whether `server` is a different machine that replaces `member`, not the same one at a new address.
 
-    A server with data counts as different only if it was itself replaced earlier, and its successor is up.
+    Its peer address must differ from the member's, and normally it has no data. It may have data if it held this member
+    number earlier, was replaced by the machine that is now up, and no longer serves.
     """
     was_replaced = member.is_up and not server.serves and member.line.peer != server.installed.peer
     return member.line.peer != server.wanted.peer and (was_replaced or not server.has_tree)
@@ -77,7 +78,7 @@ def change_members(
     steps: list[Step] = []
 
     def order(change: tuple[Server, Action]) -> tuple[bool, bool, bool]:
-        """Sort membership changes that remove no vote first; within each group, down members, then replacements."""
+        """Return a sort key: changes that remove no voter first, then those of down members, then replacements."""
         server, action = change
         return _removes_vote(server, action), server.number in up, action is not Action.REPLACE
 

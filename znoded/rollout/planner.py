@@ -108,7 +108,8 @@ class _Planner:
     def _plan_machine(self, name: str, machine: Machine) -> None:
         """Compute the installer's options and changes for one machine, as the installer itself will.
 
-        If a new setting broke just this server, it may roll back to its previous bundle.
+        The installer normally refuses to install an older configuration. It is forced to if this is the only server
+        that goes back, the server is not serving, and only the settings of its last update are reverted.
         """
         options = self._start
         is_only_revert = [each for each, other in self._machines.items() if reverts_settings(other)] == [name]
@@ -152,7 +153,7 @@ class _Planner:
             rounds.check_trust(with_data, self._live)
 
     def _operator(self, steps: list[Step]) -> str:
-        """Choose the operator account for admin commands: the first whose superuser rights are not still pending."""
+        """Choose the operator account for admin commands: the first that is not waiting to be made a superuser."""
         wanted = {name for each in self._servers.values() for name in each.wanted.superusers}
         coming: set[str] = set()
         for server in (*self._serving_members, *self._leaving):
@@ -180,8 +181,9 @@ class _Planner:
     def _with_claims(self, steps: list[Step]) -> Iterator[Step]:
         """Yield `steps`, with CLAIM steps added that reserve the machines for this roll-out.
 
-        One machine is claimed first, so that of two concurrent runs, one gets all machines. The installer checks the
-        claim in each of its steps. Membership changes bypass the installer, so a further CLAIM precedes each.
+        One machine is claimed before the rest, so that of two concurrent roll-outs, one fails there and the other gets
+        all machines. The installer verifies the claim in each step that it runs. It does not run membership changes, so
+        the claim is repeated before each of those.
         """
         servers = [*self._servers.values(), *self._uninstalled]
         unclaimed = [each.name for each in servers if each.machine and each.machine.claim.run != self._state.run]
@@ -192,7 +194,7 @@ class _Planner:
             yield step
 
     def _prepare(self) -> Iterator[Step]:
-        """Yield the preparatory steps, which change no server. Replan after a build, which may take minutes."""
+        """Yield the steps that change no server, such as building the program. A build is slow, so a REPLAN follows."""
         state = self._state
         programs = {name: machine.program for name, machine in self._machines.items()}
         build = step_for(Action.BUILD, (name for name, each in programs.items() if each.changes and not each.is_built))
@@ -225,8 +227,8 @@ class _Planner:
         """Return a server's sort key for the rolling restart.
 
         Members that are unhealthy or partway through an address change go first, then proxies, then the other members.
-        In the last group, members that lack the client port of the operators' profiles come first. Then come members
-        that change address, with promotions first and demotions last.
+        In the last group, members that have yet to open the client port used by admin commands come first. Then come
+        members that change address: those that become voters first, and those that stop voting last.
         """
         if not server.is_member:
             return 1, bool(server.serves)
@@ -239,7 +241,8 @@ class _Planner:
     def _update_serving(self, started: list[str], moving: list[str]) -> Iterator[Step]:
         """Yield the steps of a rolling restart, one server at a time.
 
-        Before each restart, the other servers that could have the same fault must be healthy.
+        Before each restart, all other members must be healthy. Before a proxy's restart, so must the proxies that need
+        no restart.
         """
         pending = [each for each in self._serving if self._changes[each.name].restart or each.name in moving]
         # Proxies come first, unless all members move: then no address in a proxy's new configuration works yet.

@@ -12,7 +12,7 @@ OFFLINE = "stop all members with `ansible members -b -a 'systemctl stop znoded'`
 
 
 def loses_name(server: Server) -> bool:
-    """Return whether a member's new certificate lacks the host at which it is reached now."""
+    """Return whether a member moves to a new address, and its new certificate omits the host name of the old one."""
     is_moved = server.line is not None and server.installed.peer not in ("", server.line.peer)
     return is_moved and host_of(server.installed.peer) not in server.hosts
 
@@ -44,7 +44,10 @@ def check_without_leader(running: Sequence[Server], with_data: Sequence[Server],
 
 
 def check_joins(members: Sequence[Server], serving: Sequence[Server]) -> None:
-    """Reject a new member if all existing members change address: it joins before they move, and would reach none."""
+    """Raise InstallError if a member is to join while all existing members change their peer addresses.
+
+    It would join before they move, and it is configured with only their new addresses.
+    """
     joining = [each for each in members if each.machine and not each.has_tree]
     moving = list(filter(_moves_at_restart, serving))
     if joining and moving and len(joining) + len(moving) == len(members):
@@ -62,7 +65,10 @@ def _moves_at_restart(server: Server) -> bool:
 
 
 def check_names(members: Sequence[Server], voters: set[int]) -> None:
-    """Reject address changes that would cut off a quorum, for members or for clients that use the old host names."""
+    """Raise InstallError if changing the voters' addresses would lose the quorum or cut off clients.
+
+    That is so with two voters, or if too few of the new certificates keep the host names that are in use.
+    """
     moved = [each for each in members if each.number in voters and each.line and each.line.peer != each.installed.peer]
     if moved and len(voters) == 2:
         raise InstallError(
@@ -100,9 +106,10 @@ def check_secret(serving: Sequence[Server], new: str) -> None:
 
 
 def check_trust(with_data: Sequence[Server], live: Membership) -> None:
-    """Reject a CA rotation step that could split the quorum.
+    """Raise InstallError if a change of the CA could keep the voters from forming a quorum.
 
-    That risk exists if the quorum needs both updated members and members whose certificates this roll-out cannot see.
+    Voters that this roll-out leaves out have unknown certificates, so they and the updated voters may refuse each
+    other. The change is rejected if neither group is a quorum by itself.
     """
     voters = voters_of(live)
     known = voters & {each.number for each in with_data}

@@ -41,7 +41,7 @@ class Action(Enum):
 
 @dataclass(frozen=True)
 class Step:
-    """A roll-out action and its servers. WAIT_HEALTHY also requires that they respond to the operator's machine."""
+    """A roll-out action and the servers it applies to. WAIT_HEALTHY also checks that the operator can reach them."""
 
     action: Action
     servers: tuple[str, ...] = ()

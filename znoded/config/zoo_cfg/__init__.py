@@ -47,8 +47,9 @@ def read(
 ) -> Translation:
     """Translate the zoo.cfg at `path`, given the command line's `overrides` and the process's `environment`.
 
-    `as_zookeeper` skips the settings that ZooKeeper ignores, for a member that must behave like the running `jvm`.
-    Raises OSError when the zoo.cfg cannot be read, and ValueError when it is not a properties file.
+    With `as_zookeeper`, skip the settings that ZooKeeper ignores, so that the member behaves like the running
+    ZooKeeper. `jvm` has that process's flags and working directory. Raises OSError when the zoo.cfg cannot be read, and
+    ValueError when it is not a properties file.
     """
     return _run_steps(Translation(path, overrides, as_zookeeper, jvm), environment, STEPS)
 

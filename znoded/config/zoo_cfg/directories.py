@@ -39,7 +39,8 @@ def put_directories(result: Translation) -> None:
 def _directory(key: str, result: Translation) -> str | None:
     """Return the absolute path in a directory setting. As in Java, `~` is not expanded.
 
-    If the data is under another reading of the path (literal backslashes, or Latin-1), return that path instead.
+    The path's text can also be decoded with its backslashes kept, or as Latin-1, as ZooKeeper does. If the existing
+    data is at such a variant of the path, return that variant.
     """
     path = result.text(key)
     if not path or "\0" in path:

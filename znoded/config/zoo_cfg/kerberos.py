@@ -35,16 +35,16 @@ def put_table(result: Translation, module: LoginModule, where: str) -> None:
 
 
 def _exactly_true(text: str) -> bool:
-    """Parse a flag as ZooKeeper does: only "true" is on. Otherwise clients' names would not match their ACLs."""
+    """Parse a flag for shortening Kerberos names. Only "true" is on, as in ZooKeeper, so that ACLs still match."""
     if text != "true" and is_on(text):
         raise Ignored("as in ZooKeeper: only true, in lower case, switches it on")
     return text == "true"
 
 
 def refuse_unused_rules(result: Translation) -> None:
-    """Reject rules for Kerberos principals if no SASL login is configured.
+    """Reject rules for Kerberos principal names if no SASL login is configured.
 
-    That combination means that the JAAS file was not found, and clients would hang.
+    Such rules suggest that the JAAS file was not found. Clients that try to log in with Kerberos would then hang.
     """
     if result.result(TABLE) or any(problem.key.startswith(JAAS_FILE) for problem in result.problems):
         return

@@ -106,7 +106,7 @@ def _drop_unknown_words(result: Translation) -> None:
 def _cap_frames(result: Translation) -> None:
     """Lower `jute.maxbuffer` to znoded's maximum request size, instead of rejecting a larger value.
 
-    Operators raise it far beyond their largest znode, mostly for long lists of children.
+    Operators often set it very high to allow large getChildren replies, not because their requests are that large.
     """
     in_cluster = MAX_CLUSTER_COMMAND_BYTES - Limits().identity_bytes_per_connection
     limit = in_cluster if _in_cluster(result) else MAX_FRAME_BYTES
@@ -141,7 +141,7 @@ def _other_than(pattern: str) -> Callable[[str], bool]:
 class Unsupported(NamedTuple):
     """A ZooKeeper security setting that znoded does not support.
 
-    It prevents startup if `is_enabled` holds for its value, and the feature that it protects is `used`.
+    It prevents startup if `is_enabled(value)` is true and `used(translation)` says that the setting would matter.
     """
 
     pattern: str

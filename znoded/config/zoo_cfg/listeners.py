@@ -72,7 +72,7 @@ def put_tls(result: Translation) -> None:
 
 
 def put_admin(result: Translation) -> None:
-    """Translate `admin.*`. The host defaults to loopback, since znoded has extra routes, some without a login."""
+    """Translate `admin.*`. The host defaults to loopback: znoded has more admin URLs, and some need no login."""
     if (result.text("admin.enableServer") or "").lower() == "false":
         result.put("admin.listen", "", "admin.enableServer")
         if not result.result("admin.listen"):
@@ -119,7 +119,7 @@ def put_metrics(result: Translation) -> None:
 def _put_metrics_tls(result: Translation, plain_port: int | None) -> int | None:
     """Translate the HTTPS settings for metrics, and return the port to listen on.
 
-    These keys exist in ZooKeeper after 3.9, which requires a client certificate by default.
+    Only ZooKeeper releases after 3.9 have these keys. As there, a client certificate is required by default.
     """
     needs, wants = (result.text(f"{tls.METRICS}.{name}.client.auth") or "true" for name in ("need", "want"))
     auth_mode = "need" if needs.lower() != "false" else "want" if wants.lower() != "false" else "none"

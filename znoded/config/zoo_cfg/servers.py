@@ -184,7 +184,8 @@ def _member(line: ServerLine) -> dict[str, str]:
 def _drop_shared_client_addresses(members: dict[int, dict[str, str]], result: Translation) -> None:
     """Remove client addresses that several members have in common, so that they are not published.
 
-    Templates end every server line with the local client port, which is wrong for other members on the same host.
+    Some zoo.cfg templates end every `server.N` line with this server's own client port. If several servers run on one
+    host, that gives them all the same address.
     """
     keys = {number: listener_key(each["client"], each["peer"]) for number, each in members.items() if "client" in each}
     counts = Counter(keys.values())

@@ -107,8 +107,8 @@ def _access_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check,
 def _request_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
     """Yield (check, message) for differences in request size and four-letter words. A check of None means a note.
 
-    As in `settings.py`, a member's request limit may be raised on purpose. A word that the member lacks is no problem
-    if ZooKeeper allows all words, since that does not show which are in use.
+    A member may accept larger requests than ZooKeeper if the operator has set `limits.frame_bytes`. If ZooKeeper allows
+    all four-letter words, those that the member lacks are not reported, since clients may not use them.
     """
     size, allowed = config.limits.frame_bytes, config.words.allow
     if seen.sizes.get(size + 1) and size < MAX_CLUSTER_COMMAND_BYTES - config.limits.identity_bytes_per_connection:

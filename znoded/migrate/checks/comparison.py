@@ -85,7 +85,7 @@ class _Moment(NamedTuple):
 
 
 class _Passed(NamedTuple):
-    """A cached comparison that passed. Valid while ZooKeeper's epoch and the gap between the digests are unchanged."""
+    """A cached successful comparison. Valid while ZooKeeper's epoch and `gap`, its digest minus ours, are unchanged."""
 
     epoch: int
     gap: int | None
@@ -308,7 +308,10 @@ def _counts(tree: Tree, path: bytes) -> _Counts:
 
 
 def _digest_gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts, _Counts]]) -> int | None:
-    """Return ZooKeeper's digest minus ours, discounting the known differences in `counts`. None without a digest."""
+    """Return ZooKeeper's tree digest minus the cluster's, or None if ZooKeeper sent no digest.
+
+    `counts` has the znodes whose child-create count or pzxid is known to differ. Their effect is left out.
+    """
     if moment.digest is None:
         return None
     gap = moment.digest - our_digest
@@ -340,6 +343,6 @@ class Verdict:
 
 
 def verify(tree: Tree, compared: Outcome, config: Config) -> Verdict:
-    """Check the tree against `config`, and add the problems in `compared`. Slow: run it on a copy, in a thread."""
+    """Return the tree's conflicts with `config`, and the problems in `compared`. Slow: use a copy and a thread."""
     problems = compared.problems + findings(tree, config)
     return Verdict(tree.zxid, len(tree.nodes), compared.digest, problems, compared.notes)

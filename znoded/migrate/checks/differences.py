@@ -57,8 +57,9 @@ def differences(
 ) -> Iterator[Difference]:
     """Yield the differences between a ZooKeeper server's tree, `theirs`, and the cluster's tree at `our_zxid`.
 
-    Each znode of `theirs` must have been read at or after `our_zxid`. `later` is the cluster's tree after those reads,
-    if it got that far. `is_mixed` means that `ours` has parts of a later snapshot. Reads only nodes, ACLs and sessions.
+    Each znode of `theirs` must have been read at or after `our_zxid`. `later` is the cluster's tree once it has caught
+    up with those reads, if it has. `is_mixed` means that `ours` has partly loaded a newer ZooKeeper snapshot, so some
+    of its znodes are ahead of `our_zxid`. Only the trees' znodes, ACLs and sessions are read.
     """
     gone, added = list(ours.nodes.keys() - theirs.nodes.keys()), []
     for path, node in theirs.nodes.items():
@@ -127,9 +128,10 @@ def _znode_differences(
 def _unseen_changes(
     theirs: Tree, ours: Tree, our_zxid: int, gone: list[bytes], added: list[bytes]
 ) -> Iterator[Difference]:
-    """Yield the lost writes among the znodes that `theirs` lacks (`gone`) or has newly created (`added`).
+    """Yield the writes that ZooKeeper's tree, `theirs`, has lost, judging by its missing (`gone`) and `added` znodes.
 
-    The cluster has not seen the txns after `our_zxid`, so only the parent's Stat tells a deleted child from a lost one.
+    A missing znode may also have been deleted after `our_zxid`, by a txn that the cluster has not seen. Only the
+    parent's Stat shows whether there was such a delete.
     """
     added_below = Counter(map(parent_of, added))
 

@@ -21,7 +21,7 @@ RETIRE_OLD_SERVERS = (
 
 
 class Check(Enum):
-    """A check that can block migration steps. Its value is its name for `--waive`, then the steps that it guards."""
+    """A check that can block migration steps. Each value is (name for `--waive`, *names of the steps it can block)."""
 
     LINK = "link", "cutover"
     MEMBERS = "members", "verify", "cutover"

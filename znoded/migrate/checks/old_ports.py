@@ -57,7 +57,7 @@ class OldPorts:
 
     @property
     def servers(self) -> list[OldServer]:
-        """All known ZooKeeper servers: from zoo.cfg, from the replicated state, and as announced on the link."""
+        """All known ZooKeeper servers: from zoo.cfg, from the replicated state, and from ZooKeeper's leader."""
         migration, follower = self._state.tree.migration, self._follower
         configured = follower.ensemble.servers if follower else ()
         announced = follower.link.servers if follower and follower.link else ()
@@ -88,7 +88,8 @@ class OldPorts:
     async def _certain_addresses(self, shared: SharedPort) -> list[str]:
         """Return the HOST:PORT addresses at which ZooKeeper's servers are known to have the client port `shared`.
 
-        If zoo.cfg binds the port to a separate client interface, the other servers' interfaces are unknown.
+        `shared` comes from one server's zoo.cfg. If that file binds the port to an IP address that no `server.N` host
+        has, only that address is returned, because the other servers' client interfaces are unknown.
         """
         hosts: Iterable[str] = shared.hosts
         if shared.interface and shared.interface not in hosts:
@@ -112,7 +113,8 @@ class OldPorts:
     async def watch(self) -> None:
         """At the Raft leader after the cutover, scan the old client ports and log an alarm for each newly open one.
 
-        The observer connection is not enough: it never reaches an old server that has lost its data or runs standalone.
+        This detects a restarted ZooKeeper. The cluster's observer connection to ZooKeeper's leader would miss a server
+        that has lost its data or runs standalone.
         """
         migration = self._state.tree.migration
         is_watching = migration is not None and migration.phase is Phase.OWN and self._leads()

@@ -66,7 +66,7 @@ _UNIDENTIFIED = Finding(PortState.OTHER, UNIDENTIFIED)
 
 
 def finding_of(response: bytes) -> Finding:
-    """Identify a server from its response to the probe request. This cluster's own port counts as closed."""
+    """Identify a server from its response to the probe request. If it is this cluster, report the port as closed."""
     mode = re.search(rb"^Mode: ([a-z-]{1,20})$", response, re.MULTILINE)
     if response == THIS_CLUSTER:
         return _CLOSED

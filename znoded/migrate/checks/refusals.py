@@ -108,7 +108,7 @@ class Rules:
                 yield "tenant_value"
 
     def _is_full(self, tree: Tree, added_bytes: int) -> bool:
-        """Return whether the tree would outgrow its limit. As in `keyspace.check`, a multi may reuse freed space."""
+        """Return whether `added_bytes` would exceed the tree's size limit. A multi may reuse space that it frees."""
         setting_bytes = self._limits.keyspace_bytes
         limit_bytes = (tree.keyspace_default_bytes if setting_bytes is None else setting_bytes) or keyspace.NO_LIMIT
         before_bytes = tree.keyspace_bytes if tree.undo is None else tree.undo.keyspace_bytes
@@ -116,7 +116,7 @@ class Rules:
 
 
 def request_bytes(op: int, changes: tuple[Change, ...]) -> int:
-    """Return a lower bound on the size of a txn's request. Sequence suffixes and ids from `auth` are not counted."""
+    """Return a lower bound on the size of the client request behind a txn, omitting what the server may have added."""
     headers_bytes = _MULTI_HEADER_BYTES * (len(changes) + 1) if op == Op.MULTI else 0
     return _REQUEST_HEADER_BYTES + headers_bytes + sum(map(_record_bytes, changes))
 

@@ -166,7 +166,10 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
 
 
 def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
-    """Map each write rule to the highest refusal record among the members, since any member may become leader."""
+    """For each write limit, return the record of the member that would have refused the most writes because of it.
+
+    The worst case counts because any member may become the leader, whose limits then apply.
+    """
     counts = [each for report in reports for each in report["refused"].items()]
     return dict(sorted(counts, key=lambda each: each[1]["writes"]))
 

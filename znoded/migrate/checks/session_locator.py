@@ -63,8 +63,8 @@ class SessionLocator:
     async def strays(self, unconnected: Collection[int]) -> Strays:
         """Return the sessions whose clients may still be connected to ZooKeeper.
 
-        These are the sessions last seen at ZooKeeper, and those in `unconnected` (which have no connection at any
-        member) unless the Raft leader confirms that the cluster owns them.
+        A session counts if it was last seen at ZooKeeper. So does a session in `unconnected` (no member has a
+        connection for it), unless the Raft leader confirms that its client has not moved to a ZooKeeper server.
         """
         tree, suspects = self._state.tree, set(unconnected)
         message: dict[str, Any] = {"cleared": [], "addresses": []}
@@ -98,9 +98,9 @@ class SessionLocator:
         self._reactor.callLater(0, lambda: None if waiting.called else waiting.callback(result))
 
     async def _locate(self, ids: list[int], token: str) -> None:
-        """At the Raft leader, ask ZooKeeper which of the sessions `ids` are still ours, and broadcast the result.
+        """At the Raft leader, ask ZooKeeper which sessions in `ids` have not moved to its servers, and broadcast them.
 
-        If there are too many to query, a session that was recently active at a proxy is assumed to be ours.
+        If there are too many to query, a session that was recently active at a proxy is assumed not to have moved.
         """
         state, link = self._state, self._follower.link if self._follower else None
         now_ms, sessions = state.monotonic_ms(), state.tree.sessions

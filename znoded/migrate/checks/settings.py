@@ -41,7 +41,7 @@ class Pair(NamedTuple):
 
 
 class Kind(Enum):
-    """How a setting is reported. Only a VALUE is printed. A LOCATION (files or addresses) is expected to differ."""
+    """The kind of a setting. Messages show only a VALUE. A LOCATION (paths, addresses) may differ from ZooKeeper's."""
 
     VALUE = auto()
     SECRET = auto()
@@ -49,7 +49,7 @@ class Kind(Enum):
 
 
 class Row(NamedTuple):
-    """The rule for comparing one setting. `fails` runs only if the values differ. `unset` is ZooKeeper's default."""
+    """How to compare one setting with ZooKeeper's, whose default is `unset`. `fails` tests if a difference matters."""
 
     setting: str
     check: Check
@@ -96,9 +96,10 @@ def _if_a_user_is_missing(pair: Pair) -> bool:
 
 
 def _if_a_word_is_missing(pair: Pair) -> bool:
-    """Return whether the member lacks a four-letter word from ZooKeeper's whitelist, or only ZooKeeper's was set.
+    """Return whether the member lacks a four-letter word that ZooKeeper allows, or only ZooKeeper sets a whitelist.
 
-    A whitelist of `*` passes: it shows no reliance on any word, and the member's default covers monitoring tools.
+    Return False if ZooKeeper's whitelist is `*`. That does not show which words clients use, and the member's default
+    whitelist has those that monitoring tools need.
     """
     if pair.theirs is None or EVERY_WORD in pair.theirs:
         return False
@@ -106,9 +107,10 @@ def _if_a_word_is_missing(pair: Pair) -> bool:
 
 
 def _if_frames_are_smaller(pair: Pair) -> bool:
-    """Return whether the member's request size limit is lower than ZooKeeper's, or only ZooKeeper's was set.
+    """Return whether the member's request size limit is lower than ZooKeeper's, or only ZooKeeper sets a limit.
 
-    ZooKeeper's limit is capped at the size that a cluster can log. The rehearsal shows whether any client needs more.
+    The member's limit need not exceed the largest request that fits in a Raft entry. `rehearsal.py` reports whether
+    clients really send larger requests.
     """
     limit = MAX_CLUSTER_COMMAND_BYTES - pair.config.limits.identity_bytes_per_connection
     return pair.is_dropped or bool(pair.ours < min(pair.theirs, limit))

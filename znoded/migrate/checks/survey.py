@@ -37,7 +37,7 @@ _MAX_REQUESTS = 16
 
 @dataclass
 class Report(PortScan):
-    """One member's response to a survey. Older versions omit the newer fields."""
+    """One member's report on its sessions and on ZooKeeper's ports. Older znoded versions omit some of the fields."""
 
     member: int
     is_configured: bool
@@ -55,7 +55,7 @@ class Report(PortScan):
 
 @dataclass(frozen=True, slots=True)
 class SurveyResult:
-    """The result of a survey. `reports` is keyed by member number, and omits members that did not respond in time."""
+    """The migration reports of all members. `reports` is keyed by member number, and omits members that timed out."""
 
     reports: dict[int, Report]
     members: set[int]
@@ -110,7 +110,8 @@ class Survey:
     async def _run(self) -> SurveyResult:
         """Collect all members' reports, and find the sessions that may still be connected to ZooKeeper.
 
-        A session that opens at the cluster meanwhile may be in no report, but does not count as unconnected.
+        Only the sessions that existed before the reports were requested are looked for in them. A newer session could
+        be missing from every report although its client is connected to the cluster.
         """
         state, strays = self._state, Strays()
         sessions, reports = set(state.tree.sessions), await self._request_reports()

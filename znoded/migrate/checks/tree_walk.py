@@ -125,7 +125,7 @@ class TreeWalk:
             self.has_ended, self.problem = True, self.problem or problem
 
     def _plan(self) -> Iterator[tuple[Op, bytes]]:
-        """Yield the (op, path) requests. Parents, whose counters may differ, go first in case time runs out."""
+        """Yield the (op, path) reads. Parents go first in case time runs out, as their cversion or pzxid may differ."""
         yield Op.SYNC, b"/"
         parents = self._ours.created
         for path in chain(parents, filterfalse(parents.__contains__, self._ours.nodes)):

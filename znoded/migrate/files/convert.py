@@ -67,7 +67,8 @@ def to_tree(state: ZooKeeperState) -> Tree:
 def _import_node(tree: Tree, path: bytes, node: bytes) -> bytes:
     """Convert a znode from ZooKeeper's stored form to the tree's, and record its owner, kind and create count.
 
-    The owner is first looked up as a session, because a session id from server 255 can look like a TTL mark.
+    ZooKeeper's owner field holds a session id, or else flag bits for a container or TTL znode. A session id from server
+    255 can look like those bits, so the value is first looked up among the sessions.
     """
     czxid, mzxid, ctime, mtime, version, creates, aversion, owner, pzxid = STORED_STAT.unpack(node[STAT_AT:])
     if owner and owner in tree.sessions:

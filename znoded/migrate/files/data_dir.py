@@ -47,7 +47,11 @@ class File(NamedTuple):
 
 @dataclass
 class Loaded:
-    """A loaded ZooKeeper directory. In an ensemble, the server with the highest `rank` has all committed writes."""
+    """The state loaded from a ZooKeeper directory, with details of how it was loaded.
+
+    `rank` is the last zxid, or the start of the current epoch if that is higher. In an ensemble, the server with the
+    highest `rank` has all committed writes.
+    """
 
     state: ZooKeeperState
     snapshot: Path | None
@@ -168,8 +172,8 @@ class ZooKeeperDirectory:
     def _replay(self, loaded: Loaded, digest: int | None, check_versions: bool) -> tuple[int | None, int]:
         """Replay the logs onto `loaded.state`. Return the expected digest (None if unknown) and the last logged zxid.
 
-        Zxids cannot show that the last txns of an epoch are missing. So in logs without digests, `check_versions` looks
-        for skipped znode versions.
+        If the last txns of an epoch are missing, the zxids show no gap, because the next epoch restarts the counter.
+        For logs without digests, `check_versions` detects such a loss by znode versions that skip a number.
         """
         state, logged_zxid, start_epoch = loaded.state, 0, loaded.state.zxid >> EPOCH_SHIFT
         first = max((index for index, log in enumerate(self._logs) if log.zxid <= state.zxid + 1), default=0)

@@ -47,7 +47,8 @@ def check_writable(out_dir: str) -> None:
 def why_not_exportable(tree: Tree) -> str:
     """Return why the tree cannot be exported, or "" if it can.
 
-    During a tenant move, ZooKeeper would serve the tenant's frozen or partial data as a second writable copy.
+    An export is refused while a tenant's subtree is being moved between clusters. ZooKeeper would accept writes to this
+    cluster's copy of the subtree, and so would the other cluster to its own.
     """
     names = ", ".join(map(quote_path, tree.moves.unfinished()))
     return names and f"the move of tenant {names} is unfinished; finish or abort it with znoded tenant move"

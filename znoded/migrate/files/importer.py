@@ -67,7 +67,10 @@ class Import:
         yield "digest", "matches ZooKeeper's" if loaded.is_digest_verified else "not checked"
 
     def write(self, data_dir: str, member: int | None = None, beside: Collection[str] = ()) -> None:
-        """Atomically store the tree in `data_dir`, for a cluster to bootstrap from. Raises StorageError or OSError."""
+        """Atomically store the tree in `data_dir`, for a cluster to bootstrap from. Raises StorageError or OSError.
+
+        `data_dir` must be empty except for the names in `beside`. `member`, if set, is written to `myid`.
+        """
         seed_from_import(data_dir, self.tree, member=member, beside=beside)
 
 

@@ -64,7 +64,7 @@ class Commands:
         self._work_dir.record(Mark.AGREED, self._proof)
 
     def restart(self, is_edited: bool) -> None:
-        """Restart ZooKeeper and wait until it listens: on its private port if `is_edited`, else on its client port."""
+        """Restart ZooKeeper and wait for its client port: a loopback port if zoo.cfg `is_edited`, else the original."""
         wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
         output = self._run("--restart-command", self._options.restart_command)
         if not self._options.wait_until(lambda: self._listens() is wanted):
@@ -79,7 +79,7 @@ class Commands:
     def retire(self) -> None:
         """Stop ZooKeeper and keep it from starting again.
 
-        A ZooKeeper that does not listen may be starting, so the stop command still runs, but is allowed to fail.
+        The stop command runs even if ZooKeeper's port is closed, since it may be starting. The command may then fail.
         """
         self._files.fence()
         self._stop(may_fail=self._listens() is Listens.NOWHERE)

@@ -104,7 +104,7 @@ class Handover:
             await self._withhold()
 
     async def take_ports(self) -> None:
-        """Open the client ports and write the marker file. Raises StepRefused.
+        """Open ZooKeeper's client ports, and create the file that records this for a restart. Raises StepRefused.
 
         The file is written even if the ports are open: `znoded migrate run` may have removed it during startup.
         """
@@ -144,7 +144,8 @@ class Handover:
 class InPlace:
     """Handlers for the admin routes under /migration/in-place/. The board is sent in hexadecimal.
 
-    `handover` is None unless `migrate.in_place` is set. `stop` ends the process.
+    The board, the replicated record of every machine's progress, is sent in hexadecimal. `handover` is None unless
+    `migrate.in_place` is set. `stop` ends the process.
     """
 
     def __init__(self, boards: BoardAccess, handover: Handover | None, stop: Callable[[], object]) -> None:

@@ -83,9 +83,9 @@ class Member:
 
     @property
     def is_unsupervised(self) -> bool:
-        """Whether no supervisor would restart the member.
+        """Whether the member runs without a supervisor, such as systemd, that would restart it.
 
-        A member from --start-command counts as supervised even if it has a terminal, since a supervisor may have one.
+        A member that --start-command started always counts as supervised, even if it has a controlling terminal.
         """
         if self.is_detached:
             return True
@@ -206,7 +206,7 @@ class Member:
     def awaits_supervisor(self) -> bool:
         """Whether the running member must still be restarted through --start-command.
 
-        That includes a member of unknown origin, because only a restart proves that the supervisor runs it.
+        That is also true if it is unknown what started the member: only a restart proves that the supervisor runs it.
         """
         is_unproven = self.is_detached or (not self._started_by.exists() and self._pid is not None)
         return self._options.start_command is not None and is_unproven

@@ -156,7 +156,7 @@ class OldFiles:
                 Files().sync_directory(str(directory))
 
     def import_export(self, zxid: int, snapshot: Iterable[bytes]) -> None:
-        """Install the exported snapshot as ZooKeeper's only data, keeping its start blocked. Raises MigrationError."""
+        """Replace ZooKeeper's data with the cluster's `snapshot`, but keep it from starting. Raises MigrationError."""
         staging, folder = self._work_dir.path / "export", self._folders[0]
         shutil.rmtree(staging, ignore_errors=True)
         path = write_export(str(staging), zxid, snapshot)

@@ -36,8 +36,9 @@ class Peers:
     def claim_restart(self) -> list[int]:
         """Try to claim the exclusive right to restart a member. Return the competing servers; empty means success.
 
-        The right lasts until `claims_restart` is cleared. Each machine claims before it queries, so at least one of two
-        rivals sees the other. The higher id backs off. The replicated board cannot be used: `finish` deletes it.
+        The right lasts until `claims_restart` is cleared. Each machine claims before it queries the others, so of two
+        rivals at least one sees the other. The higher server id withdraws its claim. The claim cannot be stored in the
+        replicated migration state, because the `finish` step deletes that state.
         """
         self.claims_restart = True
         rivals = [server for server in self.others if (status := self.query(server)) and status.claims_restart]
@@ -61,7 +62,8 @@ def round_trips_s(plan: Plan) -> dict[int, float | None]:
 def _round_trip_s(plan: Plan, server: int) -> float | None:
     """Return the fastest of several TCP connect times to a server's machine, or None if it is unreachable.
 
-    The quorum port is tried only if a firewall blocks the rendezvous port, as ZooKeeper's leader logs the connection.
+    Connect to the port of `znoded migrate run`. Use ZooKeeper's quorum port only if a firewall blocks that one, because
+    ZooKeeper's leader logs each connection to its quorum port.
     """
     host = (plan.offer.host_of(server) or LOOPBACK).strip("[]")
     rendezvous_port = candidates(plan.first_port, plan.servers, server)[0].rendezvous

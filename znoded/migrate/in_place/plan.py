@@ -107,7 +107,7 @@ class Plan:
 
     @property
     def reads(self) -> str:
-        """The member's `client.reads`, from its configuration file, which the operator may have edited."""
+        """The member's read consistency setting, `client.reads`, from its file, which the operator may have edited."""
         table = self.table
         with suppress(OSError, ValueError):
             table = tomllib.loads(read_text(self.config_path))
@@ -356,7 +356,7 @@ def address_of(address: tuple[str, int], host: str) -> str:
 
 
 def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
-    """Render zoo.cfg and java.env, by file name: ZooKeeper's unedited settings, with every server's addresses."""
+    """Return file name -> text for a zoo.cfg and java.env with ZooKeeper's original settings and all its servers."""
     keys, flags = dict(plan.keys), []
     for flag in plan.flags:
         if re.search(r"\s", flag):  # java.env would split it
@@ -423,7 +423,7 @@ def without_client_ports(content: bytes, server: int, keys: Collection[str] = CL
 
 
 def with_private_port(content: bytes, port: int) -> bytes:
-    """Append a loopback client port to a zoo.cfg. ZooKeeper 3.4 requires a port, and we probe its state there."""
+    """Append a loopback client port to a zoo.cfg. ZooKeeper 3.4 needs some port, and `srvr` probes use this one."""
     text = content.decode("latin-1")
     newline = _newline(text)
     if text.rstrip("\r\n").endswith("\\"):  # a trailing backslash would join the next line

@@ -31,7 +31,7 @@ def port_count(server_count: int) -> int:
 
 
 def candidates(first_port: int, servers: Collection[int], server: int) -> list[Ports]:
-    """Return the port sets that `server` may use, best first. Servers never overlap, so they can share a machine."""
+    """Return the port sets that `server` may use, best first. No two servers share a port, even on one machine."""
     size = len(Ports._fields)
     starts = range(first_port, first_port + port_count(len(servers)), size)[
         sorted(servers).index(server) :: len(servers)

@@ -114,7 +114,10 @@ class Run:
 
     @property
     def is_needed_as_member(self) -> bool:
-        """Whether this process must stay alive: in a container, its exit would kill a member that clients need."""
+        """Whether this command must keep running because it hosts a member that clients need, with no supervisor.
+
+        In a container, the command's exit would kill the member.
+        """
         if self._options.start_command or not self.member.is_detached:
             return False
         # A step fails on one machine at a time, which three voters tolerate. Giving up happens on all machines at once.
@@ -207,7 +210,7 @@ class Run:
         return all(self._public_mode(server) in SERVING_MODES for server in self._peers.offers)
 
     def _public_mode(self, server: int) -> str:
-        """Return a ZooKeeper server's `srvr` mode at its original client address; "" if addresses are not unique."""
+        """Return a ZooKeeper server's `srvr` mode at its original client address; "" if servers share an address."""
         offers = self._peers.offers
         binds = {each: offer.plain or offer.secure for each, offer in offers.items()}
         addresses = {each: address_of(bind, host_of(each, offers)) for each, bind in binds.items() if bind}

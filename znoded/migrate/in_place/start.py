@@ -58,7 +58,7 @@ def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) 
 def carry_out(
     plan: Plan, work_dir: WorkDir, options: Options, console: Console, connect: Callable[[Plan], Admin]
 ) -> None:
-    """Migrate this machine, or undo that. Then stay in the foreground if clients need an unsupervised member."""
+    """Run this machine's migration or undo. Then keep running if clients need a member that has no supervisor."""
     if not work_dir.path.exists():
         work_dir.path.mkdir()
         work_dir.path.chmod(0o755)  # the member may run as another user
@@ -82,7 +82,11 @@ def carry_out(
 
 
 def _drive(run: Run, console: Console) -> bool:
-    """Run the migration and return True. If it fails while clients need our child member, warn and return False."""
+    """Run the migration or its undo, and return True once it is complete.
+
+    A failure is normally raised. But if this process started the member and clients depend on it, print the error and
+    return False, so that the caller keeps running: in a container, exiting would kill the member.
+    """
     try:
         run.drive()
     except KeyboardInterrupt:
@@ -102,7 +106,7 @@ def _drive(run: Run, console: Console) -> bool:
 
 
 def _lock(work_dir: WorkDir, options: Options, progress: Progress) -> BinaryIO:
-    """Acquire the lock that allows one run at a time. An undo waits for a forward run to see `Mark.UNDO` and exit."""
+    """Acquire the lock that allows one run at a time. An undo waits for a running migration to notice it and exit."""
     deadline_s = time.monotonic() + (options.timeout_s if options.is_undo else POLL_S * 8)
     while (lock := work_dir.lock("run")) is None:
         if time.monotonic() > deadline_s:

@@ -151,14 +151,18 @@ class Cluster:
     def is_undoing(self) -> bool:
         """Whether an undo of the migration has begun.
 
-        `board.is_undoing` is not enough: while the board has `Fence` entries, that flag only blocks the cutover.
+        `board.is_undoing` alone does not show that. While the board also records which ZooKeepers are blocked from
+        starting (`Fence` entries), the flag only postpones the cutover.
         """
         return self.board.is_undoing and all(key > FENCE_KEY for key in self.board.stages)
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """The observed state of the local machine. Only `is_confirmed` and the last three fields reset with a new run."""
+    """What `next_step` knows about the local machine: its ZooKeeper, its member, and the progress of this run.
+
+    Only `is_confirmed` and the last three fields are lost when the command is restarted.
+    """
 
     server: int
     #: The current `srvr` mode of every ZooKeeper server, by id; empty if unknown.
@@ -235,20 +239,20 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
 
 
 def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
-    """Return whether clients may be blocked until the next step is done: after a failure, or during a freeze."""
+    """Return whether clients may be waiting for the next step: after a failed step, or while writes are frozen."""
     return bool(machine.failures or (cluster and cluster.phase == "frozen"))
 
 
 def may_have_left(modes: Mapping[int, str], unattended: Iterable[int]) -> list[int]:
-    """Return the servers that may have completed their undo: the command is not running, and ZooKeeper serves clients.
+    """Return the servers that may have completed their undo while the cluster had no leader to record that.
 
-    A machine that finished while the cluster had no leader could not record that on the board.
+    These are the `unattended` servers (`znoded migrate run` is not running there) whose ZooKeeper serves clients.
     """
     return [server for server in unattended if modes[server] in SERVING_MODES]
 
 
 def is_freeze_active(cluster: Cluster | None) -> bool:
-    """Return whether writes are frozen for an undo that is not cancelled, with no write by ZooKeeper on record."""
+    """Return whether an undo has frozen writes, is not being cancelled, and has seen no write at ZooKeeper yet."""
     return cluster is not None and cluster.phase == "frozen" and freeze_of(cluster.board) <= Freeze.PLANNED
 
 
@@ -369,7 +373,10 @@ def _move(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _keep_moved(machine: Machine) -> Step | None:
-    """Return a repair step, or None if the member has the client ports and ZooKeeper runs, configured without them."""
+    """Return a step that restores the state after the port handover, or None if that state is intact.
+
+    In that state the member has the client ports, and ZooKeeper runs with a zoo.cfg that omits them.
+    """
     if not machine.has_ports:
         return _TAKE_PORTS
     if not machine.is_edited:
@@ -408,7 +415,7 @@ def _after_cutover(machine: Machine, board: Board) -> Step:
 
 
 def _retire(machine: Machine, keeps_data: bool = False) -> Step | None:
-    """Return the next step to shut ZooKeeper down for good. None once only the member can serve local clients."""
+    """Return the next step to stop ZooKeeper for good and give its client ports to the member, or None when done."""
     if machine.zookeeper is not Listens.NOWHERE or not machine.is_disabled:
         return _STOP
     if not machine.has_ports:
@@ -424,7 +431,7 @@ def _retire(machine: Machine, keeps_data: bool = False) -> Step | None:
 def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
     """Return one of the final steps of an undo, or None while another machine may still need this member.
 
-    No machine moves its ports before all have agreed, so a machine that has not agreed is not needed.
+    If this machine never agreed to migrate, no member has taken over client ports, so no client needs this one.
     """
     leave = Step(Action.LEAVE, "stopping the member")
     if cluster is None:
@@ -536,7 +543,7 @@ def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _return_ports(machine: Machine, board: Board, stage: Stage) -> Step:
-    """Return the next step to hand the client ports back to ZooKeeper, ending this machine's turn at `stage`."""
+    """Return the next step to hand the client ports back to ZooKeeper. Afterwards this machine is at `stage`."""
     if machine.zookeeper is Listens.PRIVATE and (waiting := _wait_to_stop(machine)):
         return waiting if machine.has_ports else _TAKE_PORTS
     if step := _enable(machine):
@@ -570,7 +577,8 @@ def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
 def _roll_back_turn(machine: Machine, board: Board, is_undo: bool) -> Step:
     """Return the next step to hand the client ports back to their previous owner after a failed restart.
 
-    If that owner is ZooKeeper and it fails again, the member serves the ports.
+    The previous owner is the member in an undo, and otherwise ZooKeeper. If ZooKeeper's restart fails again, the member
+    takes the ports instead.
     """
     if machine.zookeeper is Listens.PUBLIC or not (is_undo or machine.has_ports or machine.failures > 1):
         return _return_ports(machine, board, Stage.RETURNED if is_undo else Stage.AGREED)

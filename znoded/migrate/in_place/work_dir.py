@@ -108,7 +108,7 @@ class WorkDir:
             raise MigrationError(f"{path} is corrupt; remove it, and repeat the command on every machine") from error
 
     def write_member(self, plan: Plan, offers: Mapping[int, Offer]) -> None:
-        """Create the member's directories and configuration files, and store `offers`. Raises ConfigError."""
+        """Create the member's directories and configuration, and save all machines' addresses. Raises ConfigError."""
         for path in filter(None, (str(plan.ensemble_dir), plan.data_dir, plan.log_dir)):
             for parent in reversed(Path(path).parents):
                 if not parent.exists():

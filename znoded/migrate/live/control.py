@@ -66,10 +66,11 @@ class OutcomeUnknown(MigrationError):
 
 
 class Control:
-    """Runs migration steps (verify, cutover, finish ...) at any member. `follower` is None without `[migrate]`.
+    """Runs migration steps (verify, cutover, finish ...) at any member.
 
-    Without a `prober`, port probes neither resolve names nor recognize this cluster, and `verify` only reads the old
-    servers' trees.
+    `follower`, which connects to ZooKeeper's leader, is None if the member has no `[migrate]` table. If `prober` is
+    omitted, port probes neither resolve names nor recognize this cluster, and `verify` does not probe ZooKeeper's
+    limits.
     """
 
     def __init__(
@@ -144,7 +145,7 @@ class Control:
     # ---- status and verification
 
     async def status(self, viewer: Viewer | None = _OPERATOR, waive: Collection[Check] = ()) -> Status:
-        """Return the phase, the next step and its blockers. `viewer` is None for a caller without client access."""
+        """Return the phase, the next step and its blockers. `viewer` is the caller; None if it may read no znodes."""
         if not self._availability.serving:
             raise StepRefused("the member is starting or stopping, or waits for the other members of its cluster")
         surveyed = None if self._tree.migration is None else await self._survey.run()
@@ -183,7 +184,7 @@ class Control:
             self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, probes)), strict=True))
 
     def mask_paths(self, viewer: Viewer | None, response: dict[str, object]) -> dict[str, object]:
-        """Return a status or verify response, masking each znode path that `viewer` could not find by listing."""
+        """Return a status or verify response, masking each znode path with an ancestor that `viewer` may not read."""
         shown: dict[str, object] = without_hidden_paths(response, self._tree, viewer)
         return shown
 
@@ -209,7 +210,8 @@ class Control:
     async def _check_digest(self) -> None:
         """At the Raft leader, compare the tree with ZooKeeper's if a check is due. Propose DIVERGE for a lost write.
 
-        A new ZooKeeper leader may lack writes and still sync by DIFF. Only its snapshot proves the loss, not a digest.
+        A newly elected ZooKeeper leader may lack writes that the cluster has, and its DIFF sync does not reveal that.
+        Digests can differ for harmless reasons, so only a comparison with the leader's snapshot counts as proof.
         """
         migration, now_s = self._tree.migration, self._reactor.seconds()
         if migration is None or migration.phase is not Phase.FOLLOWING or not migration.is_up:
@@ -240,7 +242,8 @@ class Control:
     async def cutover(self, force: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
         """Make the cluster take over the ordering of writes from ZooKeeper.
 
-        `force` skips the checks. If the link is down, it also skips the marker txn that flushes ZooKeeper's writes.
+        `force` skips the checks. The cutover normally sends a marker txn through ZooKeeper, to receive all earlier
+        writes first. With `force` and no connection to ZooKeeper, that is skipped too.
         """
         migration = await self._require_phase(Phase.FOLLOWING, Phase.DIVERGED)
         generation = migration.generation
@@ -282,7 +285,10 @@ class Control:
         return {"addresses": [server.clients[0] for server in servers], "waived_checks": judgement.waived}
 
     async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Stop sending clients back to ZooKeeper or, with `discard`, replace the cluster's tree with ZooKeeper's."""
+        """Cancel `retreat`, the step that sends clients back to ZooKeeper.
+
+        With `discard`, instead drop the cluster's tree and load ZooKeeper's again.
+        """
         migration = await self._require_phase(Phase.FOLLOWING, Phase.DIVERGED)
         if discard:
             reloaded_at = migration.generation + 3  # at the earliest: after the discard, LINK and LINK_UP
@@ -301,7 +307,10 @@ class Control:
         return await self._run_step("finish", waive, Command.MIGRATION_FINISH, None)
 
     async def freeze(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Stop writes for an export to ZooKeeper, once all lock-delays have expired. May be repeated while frozen."""
+        """Stop writes for an export to ZooKeeper. May be repeated while writes are stopped.
+
+        First wait for all lock-delays, which keep a lock reserved for a while after its holder's session expires.
+        """
         await self._catch_up()
         tree = self._tree
         if self._phase not in (None, Phase.OWN, Phase.FROZEN):
@@ -402,7 +411,7 @@ class Control:
     async def _run_step(self, step: str, waive: Collection[Check], op: int, outcome: Phase | None) -> dict[str, object]:
         """Run the checks for `step`, propose `op`, and raise StepRefused unless the phase is then `outcome`.
 
-        The command has no effect if the phase or the link changes during the checks.
+        The command has no effect if the phase changes during the checks, or the connection to ZooKeeper does.
         """
         generation = self._generation
         _, judgement = await self._pass_checks(step, waive, f"the cluster cannot {step} yet")

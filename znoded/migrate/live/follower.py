@@ -123,14 +123,14 @@ class Follower:
         self._timer.start(TICK_MS / 1000)
 
     def stop(self) -> None:
-        """Close all connections to ZooKeeper. The next Raft leader's first command records that the link is down."""
+        """Close all connections to ZooKeeper. The next Raft leader records the disconnection in the Raft log."""
         self._listener.follower = None
         self._timer.stop()
         self._close_all("this member stops")
 
     @property
     def link(self) -> Link | None:
-        """The link that has reached ZooKeeper's leader, or None."""
+        """The observer protocol of the current connection to ZooKeeper's leader, or None if there is none."""
         return self._current.link if self._current else None
 
     @property
@@ -159,10 +159,10 @@ class Follower:
         return self._replica.propose(with_time(commands, wall_ms()))
 
     def take_active_sessions(self) -> Iterable[tuple[int, int]]:
-        """Return (id, timeout in ms) of the sessions active since the last call, and update the link's idle timeout.
+        """Return (id, timeout in ms) of the sessions active since the last call, for a PING to ZooKeeper's leader.
 
-        Sessions that may be connected to ZooKeeper are skipped. The cluster can reset their timeouts without any
-        contact from their clients, so they would only appear to be active.
+        Sessions last seen at a ZooKeeper server are skipped: the cluster may reset their timeouts without hearing from
+        their clients, so they would only appear active. Also recompute how long ZooKeeper's leader may stay silent.
         """
         state = self._state
         ensemble = self.ensemble
@@ -247,9 +247,10 @@ class Follower:
             log.info("migration: linked to ZooKeeper's leader {at}, epoch {epoch}", at=self.address, epoch=link.epoch)
 
     def lower_max_buffer(self, unanswered_bytes: int) -> None:
-        """Lower the assumed `jute.maxbuffer` if the link closed while a very large request was in flight.
+        """Lower the assumed `jute.maxbuffer` if ZooKeeper disconnected while a very large request was in flight.
 
-        ZooKeeper closes the link at twice its `jute.maxbuffer`, and the client would retry that request forever.
+        ZooKeeper's leader disconnects an observer that sends a request above twice that limit. With the lower value the
+        cluster refuses such a request itself. Otherwise the client would retry it forever.
         """
         known_bytes = max(MAX_BUFFER_BYTES, self.rehearsal.largest_request_bytes)
         if unanswered_bytes > 2 * known_bytes:

@@ -129,9 +129,9 @@ class Link:
         wants_snapshot: bool = False,
         take_dump: Callable[[Dump], None] | None = None,
     ) -> None:
-        """Create a link with the id `link` (see `Migration.link`). `nonce` is random bytes for SASL.
+        """Set up one connection's protocol. `link` is its id in the replicated state, `nonce` random bytes for SASL.
 
-        With `take_dump`, the link only fetches a snapshot, passes it to that callback, and ends.
+        With `take_dump`, the connection only fetches a snapshot, passes it to that callback, and ends.
         """
         migration = host.tree.migration
         assert migration is not None
@@ -166,7 +166,7 @@ class Link:
 
     @property
     def backlog(self) -> int:
-        """The number of received txns and snapshot pieces that have not been proposed to Raft yet."""
+        """The number of ZooKeeper txns and snapshot chunks that were received but not yet proposed to Raft."""
         return len(self._backlog) + len(self._staged)
 
     @property
@@ -229,7 +229,7 @@ class Link:
             self.end(f"ZooKeeper has not answered a write for {self._now_ms - oldest.since_ms} ms")
 
     def applied(self) -> None:
-        """Handle an applied Raft batch: end this link if it is now obsolete, and otherwise propose more txns."""
+        """Handle an applied Raft batch: propose more txns, or end this connection to ZooKeeper if it is obsolete."""
         migration = self._host.tree.migration
         if migration is None or (migration.link != self.id and migration.generation != self._generation):
             self.end("the cluster has changed its phase or link")
@@ -384,7 +384,8 @@ class Link:
     def _finish_sync(self, catching_up: list[bytes], result: Resync) -> None:
         """Finish the initial sync with ZooKeeper, and queue the resulting commands to be proposed to Raft.
 
-        Their order is LINK, `catching_up`, LINK_UP, and then the txns received meanwhile.
+        Their order is LINK (sync begins), `catching_up` (the changes that the cluster lacks), LINK_UP (sync complete),
+        and then the txns received meanwhile.
         """
         migration, staged, self._staged = self._migration, self._staged, []
         servers = encode_servers(merge_servers(self._ensemble.servers, self.servers, decode_servers(migration.servers)))

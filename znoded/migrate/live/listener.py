@@ -47,7 +47,7 @@ class LinkListener(Protocol):
 class MigrationListener(TreeObserver):
     """Passes the tree's migration events on to this server's clients and to its connection to ZooKeeper.
 
-    Implements the front end's `Migration` hook.
+    Implements `server.hooks.Migration`, through which the code that serves clients waits for ZooKeeper's commits.
     """
 
     def __init__(self, state: ServerState, availability: Availability, backend: Backend, reactor: IReactorTime) -> None:
@@ -66,7 +66,7 @@ class MigrationListener(TreeObserver):
         self._collecting: list[Callable[[bool], None]] = []
 
     def confirm(self, then: Callable[[bool], None]) -> None:
-        """Call `then(True)` once all of ZooKeeper's commits so far are applied, or `then(False)` if the link fails."""
+        """Call `then(True)` once all of ZooKeeper's commits so far are applied; `then(False)` if it disconnects."""
         self._collecting.append(then)
         self._send_barrier()
 
@@ -84,7 +84,7 @@ class MigrationListener(TreeObserver):
             then(False)
 
     def state_replaced(self) -> None:
-        """Fail the pending `confirm` calls after a snapshot was loaded, since it may have skipped their barrier."""
+        """Fail the pending `confirm` calls after a snapshot was loaded: it may skip the log entry that they await."""
         self._fail_barriers()
         self.before_replies()
 

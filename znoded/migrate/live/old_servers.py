@@ -53,8 +53,9 @@ def retreat_targets(
 ) -> list[OldServer]:
     """Return the ZooKeeper servers that clients can be sent back to, each with one distinct, working client address.
 
-    `serving` maps each working address to whether it uses TLS. Clients cannot switch between plain and TLS, so only a
-    server's first port is used. That address may be a wrong guess, so a plain address from `listed` can replace it.
+    `serving` maps each working address to whether it uses TLS. Only addresses with a server's first client port are
+    used, since clients cannot switch between plain and TLS. If none of those works, a non-TLS address from `listed`,
+    the operator's `migrate.client_addresses`, is used instead.
     """
     spares = [address for address in listed if serving.get(address) is False]
     found: dict[str, OldServer] = {}

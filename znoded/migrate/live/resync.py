@@ -34,8 +34,8 @@ class Dump(NamedTuple):
 class Resync(NamedTuple):
     """The result of comparing ZooKeeper's snapshot with the cluster's tree.
 
-    `zxid` is the snapshot's, after its txns. `pieces` are the encoded changes to apply. If `loss` describes a write
-    that ZooKeeper has lost, there are no pieces.
+    `zxid` is ZooKeeper's zxid after the snapshot and the txns sent with it. `pieces` are encoded batches of the changes
+    that the cluster must apply. They are empty if `loss` describes a write that ZooKeeper has lost.
     """
 
     zxid: int
@@ -47,7 +47,8 @@ class Resync(NamedTuple):
 def resync(dump: Dump, ours: Tree, our_zxid: int, is_mixed: bool) -> Resync:
     """Compute the changes that turn `ours` into the tree in `dump`. Raises MigrationError or JuteError.
 
-    An `our_zxid` of 0 skips the check for lost writes. `is_mixed` means that `ours` has parts of a later snapshot.
+    An `our_zxid` of 0 skips the check for lost writes. `is_mixed` means that loading an earlier dump was interrupted,
+    so some znodes of `ours` are ahead of `our_zxid`.
     """
     theirs = tree_of(dump, ours)
     found = list(differences(theirs, ours, our_zxid, is_mixed=is_mixed)) if our_zxid else []
@@ -86,9 +87,10 @@ def tree_of(dump: Dump, ours: Tree) -> Tree:
 
 
 def _keep_ours(theirs: Tree, ours: Tree, found: list[Difference]) -> None:
-    """Resolve the differences in `found`, which no write explains, so that clients see no value go backwards.
+    """Patch ZooKeeper's tree, `theirs`, so that clients see no value go backwards when the cluster adopts it.
 
-    This patches ZooKeeper's tree, `theirs`, with the cluster's ACLs, and with the higher counters and pzxids.
+    `found` has the differences that no write explains. For each, keep the cluster's ACL, or the higher child-create
+    count and pzxid.
     """
     for kind, path, _ in found:
         if kind is Kind.ACL and path in ours.acls:

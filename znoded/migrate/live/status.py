@@ -181,7 +181,7 @@ def _port_problems(surveyed: SurveyResult, has_cut_over: bool) -> Iterator[Probl
 def _retreat_problems(surveyed: SurveyResult) -> Iterator[Problem]:
     """Yield problems unless a majority of ZooKeeper's voters serves clients, so that clients can be sent back.
 
-    Curator keeps the addresses that it is given, so they must survive the failure of a server.
+    Curator clients replace their server list with these addresses, so the list must still work if one server fails.
     """
     candidates = [server for server in surveyed.servers if server.clients]
     wanted = [server for server in candidates if not server.is_observer] or candidates
@@ -218,10 +218,10 @@ _QUOTED_PATH = re.compile(r"""'/(?:[^'\\]|\\.)*'?|"/[^"']*'[^"]*"?""")
 
 
 def without_hidden_paths(response: Any, tree: Tree, viewer: Viewer | None) -> Any:
-    """Return JSON-like data in which each znode path that `viewer` could not find by listing is masked.
+    """Return JSON-like data in which each znode path with an ancestor that `viewer` may not read is masked.
 
-    `viewer` is None for a caller without client access. Callers share one verification, and some messages come from
-    other members or the log. So paths are matched in the finished messages, by the quotes that `quote_path` adds.
+    A `viewer` of None may read no znodes. Messages are built before the caller is known, some by other members. So
+    paths are found in the finished text, by the quotes that `quote_path` puts around them.
     """
     if viewer and SUPER in viewer.identities:
         return response
@@ -235,7 +235,7 @@ def without_hidden_paths(response: Any, tree: Tree, viewer: Viewer | None) -> An
 
 
 def _may_find(quoted: str, tree: Tree, viewer: Viewer | None) -> bool:
-    """Return whether `viewer` could find the quoted path by listing. False if no parent is left to check an ACL on."""
+    """Return whether `viewer` may read all ancestors of the quoted path. False if its parent has been deleted."""
     with suppress(SyntaxError, ValueError):  # the message was truncated
         path = ast.literal_eval(quoted).encode()
         return viewer is not None and parent_of(path) in tree.nodes and viewer.may_find(tree, path)
