@@ -47,7 +47,7 @@ class _Bash(BashComplete):
 
 
 class _Fish(FishComplete):
-    """Fish completion that allows commas. Click's script cuts a candidate at a comma, which names another znode."""
+    """Fish completion that allows commas. Click's own script cuts a path at a comma, and so offers the wrong znode."""
 
     source_template = FishComplete.source_template.replace('string split ","', 'string split --max 1 ","')
 

@@ -41,7 +41,8 @@ def backup(
     Needs the superuser (--auth) or the operator token (--data-dir). FILE is replaced only by a complete archive.
     If FILE is standard output, a pipe or a device, the report goes to standard error.
 
-    With --verify, FILE is anything that `znoded restore` reads an archive from, and no server is asked.
+    With --verify, it checks the existing backup FILE instead, and asks no server. FILE may then be any archive location
+    that `znoded restore` accepts.
     """
     if verify:
         require_posix("znoded backup --verify")

@@ -57,7 +57,7 @@ def file_sets(path: str, log_dir: str | None = None) -> list[FileSet]:
 
 
 def is_server_directory(path: str) -> bool:
-    """Return whether `path` has a server's files, even if `meta` is lost. An interrupted restore does not count."""
+    """Return whether `path` has a server's files, even without `meta`. False if a restore into it was interrupted."""
     if os.path.exists(os.path.join(path, "meta")):
         return True
     if not os.path.isdir(path) or os.path.exists(os.path.join(path, UNFINISHED_SEED)):
@@ -149,7 +149,10 @@ def _log_root(home: str, meta: Meta | None, roots: list[str]) -> tuple[str, str]
 
 
 def _part_path(home: str, part: str) -> str:
-    """Return the path of `home`'s `state` or `log` folder. On a separate volume, old sets are in a hidden folder."""
+    """Return the path of `home`'s `state` or `log` folder (`part`).
+
+    If that part is on a separate volume, its older versions are kept in a hidden folder on that volume.
+    """
     folder, name = os.path.split(home)
     hidden = os.path.join(os.path.dirname(folder), part, f".{os.path.basename(folder)}", name)
     return hidden if os.path.isdir(hidden) and not paths_in(home, [part]) else os.path.join(home, part)

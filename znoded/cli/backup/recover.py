@@ -1,7 +1,8 @@
 """`znoded recover`: reports on a stopped server's data and, on request, makes a new cluster from it.
 
 `QuorumLossRecovery` recovers a member's intact files in place. If files are damaged or were set aside, their usable
-part is copied, recovered and swapped in. Data that belongs to no cluster member becomes the seed of a new cluster.
+part is copied, recovered and swapped in. Data that belongs to no cluster member becomes a data directory from which a
+new cluster bootstraps.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ class Request(NamedTuple):
 @accept_loss_option
 @click.option("--log-dir", metavar="DIR", help="The server's log.dir. [default: the one that DATA_DIR records]")
 def recover(path: str, give_up: str | None, accept_loss: bool, log_dir: str | None) -> int:
-    """After a lost quorum or damage: show what a stopped server has, or go on with it alone."""
+    """After quorum loss or damage: report on a stopped server's data, or start a new cluster from that data alone."""
     request = Request(os.path.abspath(path), give_up, accept_loss, log_dir and os.path.abspath(log_dir))
     try:
         check_owner(path)
@@ -116,7 +117,7 @@ def _recover_copy(request: Request, cause: StorageError) -> None:
 
 
 def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
-    """Copy the usable data to `draft`, report on it, and recover it there if requested. Return the closing message."""
+    """Copy the usable data into the directory `draft`, report on it, and recover it if asked. Return lines to print."""
     data = copy_usable(request.path, file_sets(request.path, request.log_dir), draft, "recover")
     if not data.faults and not isinstance(cause, NoSurvivor):
         data.faults.append(str(cause))
@@ -146,7 +147,10 @@ def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
 
 
 def _rebuild_meta(home: str, membership: Membership) -> Meta | None:
-    """Rebuild a lost `meta`: this member is the one voter that its `standing` file omits. None if that is ambiguous."""
+    """Rebuild the lost `meta` file that identifies the member at `home`, or return None if its id is ambiguous.
+
+    The `standing` file lists the other voters, so this member must be the one voter that the file omits.
+    """
     standing = read_standing(home, None)
     if not standing or not standing.cell or len(own := membership.voters - set(standing.other_voters)) != 1:
         return None

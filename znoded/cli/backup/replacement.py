@@ -1,8 +1,8 @@
 """Replaces the content of a stopped server's data directory, and keeps the old files in `replaced/`.
 
-The new content, the *draft*, is built as a data directory of its own, on the checkpoint's volume. During the swap,
-`meta` holds text that every version rejects. Without a `meta`, a server would start with an empty tree or import
-ZooKeeper's files again.
+The new content, the *draft*, is built as a data directory of its own, on the checkpoint's volume. During the swap, the
+`meta` file holds invalid text, so that no release of the server can start. Deleting `meta` would not do: a server would
+start with an empty tree or import ZooKeeper's files again.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _EXCHANGING = b"`znoded recover` or `znoded restore` was interrupted here; run i
 
 
 class Replacement:
-    """Swaps new content into a data directory. Build it in `draft`, with all data in the checkpoint, then `install`."""
+    """Swaps new content into a data directory. Write a complete checkpoint into the `draft` folder, then `install`."""
 
     def __init__(self, path: str, log_dir: str | None, files: Files | None = None) -> None:
         """Lock the data directory until `close`. Raises DirectoryError or OSError."""
@@ -42,7 +42,7 @@ class Replacement:
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether an earlier `install` began and did not finish. Its draft is then complete."""
+        """Whether an earlier `install` stopped halfway. If so, the new content in `draft` is complete."""
         with suppress(FileNotFoundError), open(self._directory.meta_path, "rb") as file:
             return file.read(len(_EXCHANGING)) == _EXCHANGING and os.path.exists(os.path.join(self.draft, "meta"))
         return False
@@ -54,7 +54,10 @@ class Replacement:
             self._directory.files.make_directory(os.path.join(self.draft, part))
 
     def install(self) -> list[str]:
-        """Swap the draft in, or resume doing so. Return the old files' folders. Raises DirectoryError or OSError."""
+        """Replace the data with `draft`, or resume that. Return where the old data is kept.
+
+        Raises DirectoryError or OSError.
+        """
         directory, files, places = self._directory, self._directory.files, []
         if not self.is_interrupted:
             files.sync_directory(directory.state_path)
@@ -75,7 +78,7 @@ class Replacement:
         return places
 
     def close(self) -> None:
-        """Unlock the data directory, and delete the draft unless an interrupted `install` still needs it."""
+        """Unlock the data directory, and delete the `draft` folder unless an interrupted `install` still needs it."""
         try:
             if not self.is_interrupted:
                 shutil.rmtree(self.draft, ignore_errors=True)

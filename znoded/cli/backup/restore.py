@@ -35,7 +35,7 @@ from znoded.zab_raft.storage.seed import new_seed, write_myid
 
 
 class MayLackWrites(DirectoryError):
-    """Only a part of a data directory is usable, and the loss was not accepted."""
+    """Only a part of a data directory is usable, and the user did not give `--accept-loss`."""
 
     def __init__(self, path: str, faults: list[str], report: list[str]) -> None:
         command = shlex.join(["znoded", "restore", path, "--data-dir", "NEW", "--accept-loss"])
@@ -63,10 +63,10 @@ def restore(
     identity: str | None,
     s3_endpoint: str | None,
 ) -> None:
-    """Make a data directory from a backup. Start all members with it, or with it at one and empty ones at the others.
+    """Make a data directory from a backup. Give every member a copy, or restore one member and start the others empty.
 
     FILE is an archive of `znoded backup` (- for standard input), a directory that POST /backup made, or a copy of a
-    stopped member's data directory. A directory or s3://BUCKET/PREFIX of scheduled backups stands for the newest.
+    stopped member's data directory. For a directory or s3://BUCKET/PREFIX of scheduled backups, the newest one is used.
     """
     if os.path.realpath(file) == os.path.realpath(data_dir) and is_server_directory(file):
         raise click.ClickException(f"to go on with a directory's own data, run `znoded recover {shlex.quote(file)}`")
@@ -123,7 +123,7 @@ def _target(data_dir: str, member: int | None, replaces: bool) -> Iterator[str]:
 
 
 def warn_of_neighbours(data_dir: str) -> None:
-    """Warn if the parent or a child of `data_dir` is a data directory, which the server may be configured to use."""
+    """Warn if the parent or a child of `data_dir` is a data directory too: the server may use that one instead."""
     for path in neighbours(data_dir):
         warn(f"warning: {path} is a data directory too; a server whose data_dir is that will not use {data_dir}")
 

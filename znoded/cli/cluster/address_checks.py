@@ -1,8 +1,8 @@
 """Checks the client addresses published in /zookeeper/config, for `status` and before a membership change.
 
 If any server line has a client address, Curator replaces its host list with the published addresses, including the
-observers'. For a wildcard it uses the host of the peer address. It never switches between plain and TLS, and it keeps
-its last host list when no line has an address.
+observers'. For a wildcard address, Curator uses the host of the peer address. It never switches between plain and TLS,
+and it keeps its last host list when no line has an address.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Published(NamedTuple):
         return {number: dial_address(each.client, each.peer) for number, each in self.members.items() if each.client}
 
     def _kinds_in_use(self) -> set[str]:
-        """Return the client kinds (PLAIN, TLS) that have a dedicated listener somewhere, or that all members accept."""
+        """Guess the client kinds in use (PLAIN, TLS): those with their own listener, or that all members accept."""
         offers = [list(each.values()) for each in self.listeners.values() if each]
         everywhere = {PLAIN, TLS}.intersection(*(set().union(*each) for each in offers))
         return everywhere | {kind for kind in (PLAIN, TLS) if any({kind} in each for each in offers)}
@@ -171,7 +171,8 @@ def probe_addresses(published: Published) -> Published:
 def adjust_server_lines(before: Published, lines: Sequence[str], leaving: Collection[int]) -> list[str]:
     """Return the server lines of a membership change, adjusted so that all voters or none publish a client address.
 
-    Raises BadServers for an invalid line, and ClickException if the first published addresses suit no client.
+    Raises BadServers for an invalid line, and ClickException if the cluster would publish addresses for the first time
+    and neither plain nor TLS clients could use them all.
     """
     requested = list(map(parse_operator_line, lines))
     members = {number: each for number, each in before.members.items() if number not in leaving}

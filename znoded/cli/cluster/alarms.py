@@ -25,7 +25,7 @@ def alarms() -> None:
 @json_option
 @admin_options
 def list_(admin: AdminClient, as_json: bool) -> int:
-    """Show who was found with a different state. Exits with 1 if there is an alarm."""
+    """List the members and proxies whose state has diverged. Exits with 1 if there is an alarm."""
     response = admin.json("GET", "/alarms")
     if as_json:
         print_json(response)

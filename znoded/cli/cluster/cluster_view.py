@@ -99,7 +99,7 @@ class ProxyView:
 
 @dataclass(frozen=True, slots=True)
 class CellView:
-    """The state of one cell (cluster) behind a proxy. `problem` says why the proxy does not serve the cell."""
+    """The state of one of the clusters (cells) behind a proxy. `problem` says why the proxy does not serve it."""
 
     name: str
     upstream: str | None
@@ -253,7 +253,7 @@ def _add_reason(member: MemberView, reason: str) -> None:
 
 
 def add_hosts_reasons(view: ClusterView, hosts: Mapping[Address, Server]) -> None:
-    """Add the not-serving reasons that `hosts` reported directly, for members that the queried member cannot reach."""
+    """For each unhealthy member in `view`, add the reason for not serving that it gave on its own client port."""
     reasons = {each.member: each.not_serving for each in hosts.values() if not each.is_proxy}
     for member in view.members:
         if member.problem and not member.not_serving:
@@ -261,7 +261,7 @@ def add_hosts_reasons(view: ClusterView, hosts: Mapping[Address, Server]) -> Non
 
 
 def warn_not_serving(hosts: Mapping[Address, Server], shown: Container[int | None]) -> None:
-    """Warn about each member in `hosts` that is not serving. Skip the numbers in `shown`, whose reason is displayed."""
+    """Warn about each member in `hosts` that is not serving, except those whose numbers are in `shown`."""
     for address, each in hosts.items():
         if each.not_serving and not each.is_proxy and each.member not in shown:
             warn(f"member {each.member} at {address} is not serving: {each.not_serving}")
@@ -332,7 +332,10 @@ def proxies_of(admin: AdminClient) -> list[ProxyView]:
 
 
 def cells_of(admin: AdminClient) -> list[CellView]:
-    """Fetch the cells (clusters) of a multi-cell proxy; [] for other servers or a cell's URL. Raises ClickException."""
+    """Fetch the clusters (cells) behind a proxy that serves several. Raises ClickException.
+
+    The list is empty for any other server, and if the URL of `admin` selects just one of those clusters.
+    """
     response = admin.json_if_found("GET", "/cells")
     return [
         CellView(
@@ -437,7 +440,7 @@ def _query(connection: Connection, member: MemberView) -> None:
 
 
 def _is_proxy(connection: Connection, address: tuple[str, int], metrics: dict[str, str]) -> bool:
-    """Return whether the server is a proxy. `conf` shows that even while the proxy is cut off. Raises OSError."""
+    """Return whether the server is a proxy. If `metrics` do not say, send the `conf` command. Raises OSError."""
     if "proxy_name" in metrics or metrics.get("server_state") in ("leader", "follower", "standalone"):
         return "proxy_name" in metrics
     return "proxy=true" in connection.word(address, b"conf").splitlines()

@@ -100,7 +100,10 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
 
 
 def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: int, state_at: StateAt) -> Step | None:
-    """Return the membership change that `replicas` needs, if any. Pod N is member N + 1; outside members are kept."""
+    """Return the members to add or remove to match `replicas`, or None.
+
+    Pod N runs member N + 1. Members that run outside this StatefulSet are never removed.
+    """
     own_pod = re.compile(rf"^{re.escape(stateful_set)}-{own['number'] - 1}(?=\.)")
     if not own_pod.match(own["peer"]):
         return None
@@ -173,7 +176,8 @@ def wait_until_spare(
 def pre_stop(stateful_set: str, data_dir: str, account: str, admin_port: int, https: bool, timeout: int) -> None:
     """In a pod of a StatefulSet: wait until its member can stop without the loss of the quorum.
 
-    First it adds or removes members, to match the StatefulSet's replicas. The account reads its scale and namespace.
+    First it adds or removes members, to match the StatefulSet's replicas. The service account must be allowed to read
+    the StatefulSet's scale and its namespace.
     """
 
     def state_at(peer: str) -> State:

@@ -77,7 +77,7 @@ def rebalance(
 ) -> int:
     """Spread client connections gradually over the members. Needs the operator token or the superuser.
 
-    All members take part, or the given ones. Sessions are kept. The exit status is 1 unless they end up even.
+    All members take part, or the given ones. Sessions are kept. Exits with 1 unless the connections end up balanced.
     """
     plan = Plan(tolerance / 100, rate, spare_ephemerals)
     run = _Run(admin, members, plan, time_limit, min_timeout)
@@ -152,9 +152,10 @@ class _Run:
             raise _Stopped(self._why_uneven())
 
     def _refuse_silent_members(self) -> None:
-        """Raise _Stopped if the client port of a member with a problem hangs or is unknown.
+        """Raise _Stopped if an unhealthy member's client port hangs, or its address is unknown.
 
-        Kazoo would wait there for its whole session timeout. A port that refuses or closes connections is harmless.
+        A Kazoo client that reconnects there would wait for its whole session timeout. A port that refuses or closes
+        connections is harmless.
         """
         if left_out := {number for number, row in self.members.items() if row["problem"]}:
             for member in membership_of(self._admin).members:
@@ -182,7 +183,10 @@ class _Run:
         return response
 
     def _recount(self, included: list[int]) -> None:
-        """Refresh the counts. Raise _Stopped if a member failed: its clients move anyway, and the cluster is busy."""
+        """Fetch the connection counts again. Raise _Stopped if an `included` member has failed or was removed.
+
+        That member's clients are then reconnecting anyway, and the cluster is busy enough with them.
+        """
         self.members = self._count()
         for number in included:
             if problem := self.members.get(number, {"problem": f"member {number} was removed"})["problem"]:

@@ -22,7 +22,10 @@ STUCK_STEPS = 3
 
 
 class Load(NamedTuple):
-    """One member's load. `movable` maps some of its sessions, in random order, to their category in `HOLDS`."""
+    """A member's connection count, and some sessions that could be disconnected from it.
+
+    `movable` maps each session, in random order, to what it holds: "nothing", "ephemerals" or "locks".
+    """
 
     connections: int
     movable: Mapping[str, str]
@@ -46,7 +49,7 @@ def excess(counts: Mapping[int, int], tolerance: float) -> dict[int, int]:
 
 
 def shares(wanted: Mapping[int, int], limit: int) -> dict[int, int]:
-    """Cut the per-member counts in `wanted` to a total of `limit`. Each unit goes to the largest remaining count."""
+    """Share out at most `limit` disconnects, one by one, each to the member with the most left of its `wanted`."""
     left, taken = Counter(wanted), Counter[int]()
     for _ in range(min(limit, left.total())):
         ((number, _count),) = left.most_common(1)

@@ -53,7 +53,7 @@ class UpgradeState(NamedTuple):
 
 
 def upgrade_state(view: ClusterView) -> UpgradeState:
-    """Derive the upgrade state from the members' metrics. The highest feature level counts, since a member may lag."""
+    """Derive the upgrade state from the members' metrics. Uses the highest feature level reported, as some may lag."""
     level = max(member.count("feature_level") or 0 for member in view.members)
     supported = max(member.count("feature_level_supported") or 0 for member in view.members)
     if not level or not supported:
@@ -97,11 +97,12 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 def status(connection: Connection, strict: bool, as_json: bool) -> int:
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
-    So it does while there is an alarm (see znoded alarms). Warnings about backups, certificates, disks, memory and
-    client addresses do not change the exit status.
+    It also exits with 1 while there is an alarm (see znoded alarms). Warnings about backups, certificates, disks,
+    memory and client addresses do not change the exit status.
 
     Without an admin listener it asks only the servers at --hosts, which may be ZooKeeper. If those are proxies, it
-    exits with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
+    exits with 1 unless all of them serve. If --admin is a proxy, it exits with 1 unless that proxy serves every cluster
+    behind it.
     """
     view, admin = _fetch_status(connection)
     warnings = health_warnings(view.servers, time.time())
@@ -209,7 +210,8 @@ def _fetch_status(connection: Connection) -> tuple[ClusterView, AdminClient | No
 def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
     """Warn about the profile's hosts that have left the cluster, and return their addresses.
 
-    An unresponsive host counts only if `znoded init` wrote the profile. In other profiles it may be a proxy.
+    A host that does not answer counts as having left only if `znoded init` wrote the profile. In a hand-written
+    profile, such a host may be a proxy.
     """
     path, servers = profile_path(connection.profile or ""), connection.cluster.servers
     former = [address for address, each in servers.items() if "was removed from the cluster" in each.not_serving]
@@ -344,7 +346,8 @@ def _headline(view: ClusterView, is_healthy: bool) -> str:
 def why_unavailable(view: ClusterView) -> str:
     """Return a message that explains why the cluster is unavailable.
 
-    It says "no quorum" only on a member's own evidence, because that phrase leads operators to `znoded recover`.
+    It says "no quorum" only if a member itself reports too few voters, because that phrase leads operators to run
+    `znoded recover`.
     """
     if (own := view.own) is None:
         return _why_no_host_leads(view.members)
@@ -377,7 +380,7 @@ def _why_no_host_leads(hosts: list[MemberView]) -> str:
 
 
 def _reaches_quorum(view: ClusterView) -> bool:
-    """Return whether the leader reaches a quorum. Assume so in a follower's view, which may lack the leader's links."""
+    """Return whether the leader reaches a quorum. True if another member was queried, since that one cannot tell."""
     voters = [member for member in view.members if member.is_voter]
     is_own_view = view.leader is not None and view.leader.number == view.queried
     return not is_own_view or sum(bool(member.mode) for member in voters) > len(voters) // 2

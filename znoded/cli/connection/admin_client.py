@@ -120,7 +120,7 @@ class AdminClient:
         raise _summary(failures)
 
     def _choices(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[tuple[Listener, str], float]]:
-        """Yield (listener, timeout) pairs to try. The current listener gets a short try first, and may come again."""
+        """Yield (listener, timeout) pairs to try: the current listener with a short timeout, then all usable ones."""
         if self._current:
             yield self._current, min(timeout_s, DIAGNOSIS_TIMEOUT_S)
         yield from ((each, timeout_s) for each in self._listeners(timeout_s, failures))
@@ -133,6 +133,6 @@ def _summary(failures: list[AdminError]) -> AdminError:
 
 
 def admin_client(url: str, auth: str | None, data_dir: str | None) -> AdminClient:
-    """Return a client for exactly one listener, without TLS or failover, for routes that concern that process."""
+    """Return a client for one admin listener, without TLS or failover, for requests about that one server."""
     listener = Listener(url, authorization_of(auth, data_dir), (), "--admin")
     return AdminClient(lambda *_: [(listener, "")])

@@ -107,7 +107,7 @@ class AdminDiscovery:
                 yield self._listener_at(url)
 
     def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
-        """Check a listener, and return its drawbacks as a sort key, worst first. Raise AdminError if it is unusable."""
+        """Return a sort key that ranks a listener; lower is better. Raise AdminError if the listener is unusable."""
         cluster = self._cluster
         names_cluster = listener.is_explicit and self._named_by is not NamedBy.HOSTS
         try:

@@ -124,7 +124,10 @@ class Discovery:
             raise ConnectionRefusedError(0, "refused: it shows no cluster id")
 
     def on_connected(self) -> None:
-        """Switch to the replacement cluster, if any, once it accepts the session. Until then the old one may return."""
+        """Once a session is connected, switch to the cluster that `verify` found in place of the old one, if any.
+
+        Switching any earlier would be wrong, because the old cluster may still come back.
+        """
         if found := self._successor:
             old_id = self.cluster_id
             self.pinned_id, self.sources, self._queries = found.pinned_id, found.sources, found._queries
@@ -132,7 +135,10 @@ class Discovery:
 
 
 def without_remnants(answers: dict[Address, Server], host_count: int) -> dict[Address, Server]:
-    """Filter out a leaderless minority of hosts whose cluster differs from a serving host's, as after a recovery."""
+    """Drop the hosts left over from an old cluster, as after a recovery, provided that they are a minority.
+
+    Such a host has no leader, and is in a different cluster than a host that has one.
+    """
     serving = [each for each in answers.values() if each.has_leader]
     kept = {at: each for at, each in answers.items() if each.has_leader or not any(map(each.differs_from, serving))}
     return kept if 2 * (len(answers) - len(kept)) < host_count else answers

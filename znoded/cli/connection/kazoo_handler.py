@@ -77,7 +77,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         return context.wrap_socket(stream, server_hostname=hostname) if (context := self._context()) else stream
 
     def select(self, readers: list[Any], writers: list[Any], others: list[Any], timeout: float) -> Any:
-        """Wait for sockets, with a short timeout in a handshake: the kernel accepts connections for a frozen server."""
+        """Wait for sockets. Use a short timeout in a handshake, since a frozen server still accepts connections."""
         if len(readers) != 1 or readers[0] not in self._in_handshake:
             return super().select(readers, writers, others, timeout)
         self._in_handshake.discard(readers[0])
@@ -86,7 +86,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         return ready
 
     def _handshake_s(self, max_s: float) -> float:
-        """Return the handshake timeout. It doubles with a timeout at any host, since a slow leader delays all hosts."""
+        """Return the handshake timeout, doubled for each timeout in a row at any host: a slow leader delays all."""
         return doubled(FIRST_CONNECT_TIMEOUT_S, self._silent_handshakes, max_s) if self._host_count > 1 else max_s
 
     def spawn(self, function: Callable[..., object], *arguments: object, **options: object) -> Any:

@@ -33,7 +33,7 @@ def session_route(client: KazooLike) -> str:
 
 
 def knows_session(listener: Listener, host: Address, open_session: OpenSession) -> bool:
-    """Open a session at the hosts, and return whether the listener finds it. Raise OtherCluster on "no_session"."""
+    """Open a session, and return whether the listener knows it. Raise OtherCluster if it reports no such session."""
     try:
         with open_session() as client:
             route = session_route(client)
@@ -47,7 +47,7 @@ def knows_session(listener: Listener, host: Address, open_session: OpenSession) 
 def is_vouched_for(listener: Listener, hosts: Mapping[Address, Server], has_data_dir: bool) -> bool:
     """Return whether a host without a cluster id advertises this listener's port, and both are on the same machine.
 
-    With a data directory, a loopback listener counts as being on the host's machine.
+    If the user gave `--data-dir`, a loopback listener counts as being on the host's machine.
     """
     port = urlsplit(listener.url).port
     for address, each in hosts.items():

@@ -158,7 +158,7 @@ def _named_by(*sources: Mapping[str, Any]) -> NamedBy:
 
 
 def prefer_hosts(connection: Connection) -> Connection:
-    """Return the connection for a session-only command, preferring the hosts, even the default, to ZNODED_ADMIN."""
+    """Return the connection for a command that needs only a session. Hosts, even the default, win over ZNODED_ADMIN."""
     if not (connection.is_admin_variable and connection.admin_urls):
         return connection
     hosts, is_found = connection.fresh_copy(named_by=NamedBy.HOSTS), False
@@ -179,7 +179,7 @@ def prefer_hosts(connection: Connection) -> Connection:
 
 
 def prefer_admin(connection: Connection) -> Connection:
-    """Return the connection for an admin-only command, preferring ZNODED_ADMIN or `--data-dir` to ZNODED_HOSTS."""
+    """Return the connection for an admin command. ZNODED_ADMIN or `--data-dir` wins if ZNODED_HOSTS conflicts."""
     is_hosts_variable = connection.hosts and connection.is_admin_variable and "hosts" not in given_flags()
     if is_hosts_variable and (connection.admin_urls or connection.token_dir):
         try:

@@ -90,7 +90,8 @@ def _server_profile(config: Any, directory: Path) -> dict[str, object]:
 def is_installed_default(default: Address) -> bool:
     """Return whether to use the locally installed server's configuration in place of the default addresses.
 
-    True if that server lacks the default client port, and no server, even a hung one, is at a default address.
+    True if that server uses another client port than the default, and nothing listens at the default client or admin
+    address. A hung server counts as listening.
     """
     with suppress(ValueError, LookupError, TypeError, OSError):
         config: Any = read_tables(INSTALLED)

@@ -56,7 +56,10 @@ class Server:
     not_serving: str = ""
 
     def differs_from(self, other: Server) -> bool:
-        """Return whether two servers are known to be in different clusters. A migrating cluster matches ZooKeeper."""
+        """Return whether two servers are known to be in different clusters.
+
+        A znoded cluster in a live migration counts as the same cluster as any ZooKeeper server.
+        """
         if self.is_zookeeper or other.is_zookeeper:
             return any(each.cluster_id and not each.is_migrating for each in (self, other))
         return bool(self.cluster_id and other.cluster_id) and self.cluster_id != other.cluster_id
@@ -102,7 +105,7 @@ def _from_entry(entry: Any, host: str) -> Server:
 
 
 def query_server(dial: Dial, host: str, request: bytes) -> Server:
-    """Query a client port for the server's identity. ZooKeeper and znoded 0.5 answer as to `srvr`. Raises OSError."""
+    """Query a client port for the server's identity. ZooKeeper and znoded 0.5 send `srvr` output. Raises OSError."""
     # Retry once: a member that loses its leader closes all connections, even while it gathers this response.
     response = query_port(dial, request) or query_port(dial, request)
     if server := parse_server(response, host):

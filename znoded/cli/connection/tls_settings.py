@@ -73,7 +73,7 @@ def _password(store: Store) -> str:
 
 @contextmanager
 def _loading(store: Store) -> Iterator[None]:
-    """Add the store's option to a ValueError of the block, and the password's variable if that may help."""
+    """Make a ValueError in the block name the file's option and, after a password error, the password's variable."""
     from znoded.net.tls.key_stores import PasswordError
 
     try:

@@ -29,7 +29,7 @@ class Proof(Enum):
 
 
 class PlainHttp(NamedTuple):
-    """The facts that decide whether credentials may be sent to an admin listener without TLS."""
+    """The conditions that decide whether credentials may be sent to an admin listener without TLS."""
 
     #: True for a digest password or a token, which are also sent verbatim to client ports, unlike SASL or Kerberos.
     is_plain_secret: bool

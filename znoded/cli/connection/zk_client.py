@@ -221,7 +221,7 @@ class Connection:
         return copy
 
     def _rediscover(self, everywhere: list[Address], dialled: Address) -> Discovery | None:
-        """Rediscover the cluster, whose id a recovery, restore or growth changes. None if the hosts disagree."""
+        """Query the servers anew, since a recovery, restore or growth changes the cluster id. None if they disagree."""
         with suppress(click.ClickException):
             fresh = self.fresh_copy()
             if not fresh.query_cluster_id() and dialled in self.cluster.recognized:  # the configured hosts are gone
@@ -247,9 +247,10 @@ class Connection:
         return cache(announce)
 
     def before_write(self) -> None:
-        """Guard against writing to the wrong cluster: warn if only ZNODED_ADMIN selects it.
+        """Guard against writing to the wrong cluster: warn if only ZNODED_ADMIN selects the cluster.
 
-        Raises ClickException after a fallback to the installed server: the user may mean a default server that is down.
+        Raises ClickException if the command fell back to the locally installed server because nothing answered at the
+        default address. The user may have meant a server at that address that is down.
         """
         if self.is_implied:
             raise click.ClickException(f"to change znodes of this machine's cluster, give --profile {self.profile}")
@@ -309,7 +310,7 @@ class Connection:
 
     @cached_property
     def _admin_tls(self) -> list[TlsSettings]:
-        """The TLS settings to try at admin listeners. Each `--tls-*` file is tried where no `--admin-*` file is set."""
+        """The TLS settings to try at admin listeners. A `--tls-*` file is tried if its `--admin-*` option is unset."""
         ca_option, option = (
             self.admin_option if each in self.prefixed else "--admin" for each in ("admin_ca", "admin_cert")
         )
@@ -324,7 +325,10 @@ class Connection:
         return [client if each == client else each for each in choices]
 
     def require_same_cluster(self, client: KazooLike) -> None:
-        """Raise OtherCluster unless `admin` is in the client's cluster. Without ids (0.5), look up the session."""
+        """Raise OtherCluster unless `admin` is in the client's cluster.
+
+        znoded 0.5 reports no cluster id, so the check there is whether `admin` knows the client's session.
+        """
         servers = self.cluster.servers.values()
         if self.admin.cluster_id and servers and all(each.cluster_id for each in servers):
             return
@@ -603,7 +607,10 @@ _PHASES = {
 
 
 def is_notice(value: Any) -> bool:
-    """Return whether a JSON value is a valid tenant move notice. Before the first move, any client can write one."""
+    """Return whether a JSON value is a valid record of a tenant's move.
+
+    Until a cluster's first move, any client can write to the znodes that hold these records.
+    """
     return isinstance(value, dict) and str(value.get("phase")) in _PHASES and isinstance(value.get("peer"), str)
 
 

@@ -57,7 +57,7 @@ class Deletions:
         return found
 
     def of_ancestors(self, paths: set[str]) -> Iterator[Znode]:
-        """Yield the most recently deleted znode, if readable, for each of `paths`: a chain of ancestors."""
+        """Yield the last deleted version of each of `paths`, if readable. The paths must be ancestors of one znode."""
         left = set(paths)
         for path, change in self._newest_first(min(paths)) if paths else ():
             if path in left:
@@ -67,7 +67,7 @@ class Deletions:
                 return
 
     def _newest_first(self, root: str) -> Iterator[tuple[str, Any]]:
-        """Yield (path, change) per deletion, newest first. Filters here too, as znoded 0.5 ignores `deleted_after`."""
+        """Yield (path, change) for each deletion within `root` in the revision range, newest first."""
         connection, cursor = self._connection, ""
         while cursor is not None:
             route = _route(connection, root, deleted_after=self._after, cursor=cursor)

@@ -197,7 +197,7 @@ def revert(
 
 @contextmanager
 def _explain_failure(connection: Connection, has_begun: Callable[[], bool]) -> Iterator[None]:
-    """Add to a failed request's message that nothing was changed, if so, and advice for a member that is down."""
+    """Extend a RequestFailed message: say if nothing was changed yet, and what to do if the member is down."""
     try:
         yield
     except RequestFailed as failed:
@@ -243,7 +243,10 @@ def _readable(tree: TreeReader, path: str) -> Iterator[Znode]:
 def _states(
     target: TreeReader, deletions: Deletions | None, present: PastTree, path: str, skip_denied: bool
 ) -> tuple[State, State]:
-    """Return a subtree's (old, current) states. The old includes missing parents, and uses `deletions` if given."""
+    """Return a subtree's (old, current) states. The old state includes any ancestors that are missing now.
+
+    The old state is read from `deletions` if given, or else from `target`.
+    """
     if deletions is None:
         then = read_subtree(target, path)
     else:
@@ -291,7 +294,7 @@ def _difference(
 
 
 class _Counters:
-    """Decides how far the sequence counters are advanced."""
+    """Decides how far a revert advances the counters of sequential znodes, so that no number is used twice."""
 
     def __init__(self, history: AdminClient, connection: Connection, max_steps: int, may_reuse: bool) -> None:
         self._history = history
@@ -454,7 +457,7 @@ def _write(
 
 
 def _save(difference: Difference) -> str | None:
-    """Dump the state to restore, since the revert may push it out of the history. Return the file's name, or None."""
+    """Save the old state to a file and return its name, or None. The revert may push that state out of the history."""
     with_acl = {*difference.created, *difference.acls}
     paths = with_acl.union(difference.values)
     if not paths:

@@ -42,7 +42,7 @@ class Outcome(NamedTuple):
 
 
 class Caller:
-    """The lock holder's link to its parent, the `znoded lock` process that the calling shell waits for."""
+    """The lock holder's connection to its parent, the `znoded lock` process that the calling shell waits for."""
 
     def __init__(self, channel: socket.socket, blocked: Collection[int]) -> None:
         #: The signals that the caller has blocked, and the descriptors that it passed on.
@@ -98,7 +98,10 @@ class Caller:
 
 
 def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
-    """Run `hold` in a child process and return its status. Re-raise a forwarded signal that ended the command."""
+    """Run `hold` in a child process and return its exit status, or that of `if_killed` if the child is killed.
+
+    If a forwarded signal ended the user's command, raise the same signal in this process.
+    """
     watchdog.reserve_standard_descriptors()
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())
     passed_on = {*watchdog.GROUP_SIGNALS, *watchdog.COMMAND_SIGNALS} - blocked

@@ -86,7 +86,7 @@ def restore_locale() -> None:
 
 
 def reserve_standard_descriptors() -> None:
-    """Open /dev/null on any closed descriptor from 0 to 2, so that no new file lands there. `exec` closes it again."""
+    """Open /dev/null on each closed descriptor from 0 to 2, so that no other file gets that number before `exec`."""
     while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
         pass
     os.close(descriptor)
@@ -158,7 +158,7 @@ def kill_descendants(spared: Collection[int] = ()) -> None:
 
 
 def is_command_paused(watchdog_pid: int) -> bool:
-    """Return whether all descendants but the watchdog are stopped. Disk sleep counts, since the stop follows it."""
+    """Return whether all descendants but the watchdog are stopped, or in a disk wait after which they will stop."""
     return all(process.state in b"TtDZX" for pid, process in descendants().items() if pid != watchdog_pid)
 
 

@@ -102,7 +102,7 @@ def report(response: dict[str, Any], as_json: bool, *lines: str) -> None:
 
 
 def failed_lines(response: dict[str, Any], fallback_key: str) -> list[str]:
-    """Format a response's failed checks. Fall back to the list at `fallback_key`, which is all that 0.3 sends."""
+    """Format a response's failed checks. znoded 0.3 sends only ready-made lines, in the field `fallback_key`."""
     return lines_of(response.get("failed_checks", {})) or response[fallback_key]
 
 
@@ -120,7 +120,7 @@ def verdict_lines(response: dict[str, Any]) -> list[str]:
 
 
 def rehearsal_lines(stats: dict[str, Any]) -> list[str]:
-    """Format a verification's statistics on the ZooKeeper writes and clients that the cluster has observed."""
+    """Format the statistics of `migrate verify`: the ZooKeeper writes and clients that the cluster has observed."""
     rows = [("writes rehearsed", "none yet")]
     if stats["writes"]:
         since = datetime.fromtimestamp(stats["since_ms"] / 1000, UTC)

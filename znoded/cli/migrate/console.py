@@ -188,7 +188,7 @@ class Terminal:
             self.echo(f"You can go back with --undo until you run: znoded migrate finish {plan.admin_options}")
 
     def show_undone(self, plan: Plan, work_dir: Path, renamed: Path) -> None:
-        """Print the follow-up instructions after an undo. The log directory got the same suffix as `renamed`."""
+        """Print what the operator must do after an undo. `renamed` is the new name of `work_dir`."""
         left = [str(renamed), *([] if Path(plan.data_dir).is_relative_to(work_dir) else [plan.data_dir])]
         left += [plan.log_dir + renamed.name.removeprefix(work_dir.name)] if plan.log_dir else []
         self.echo("For a reboot, enable ZooKeeper's unit again (systemctl enable zookeeper).")

@@ -43,8 +43,8 @@ def export(
 ) -> None:
     """Write OUT_DIR, a dataDir that ZooKeeper 3.8 and 3.9 start from.
 
-    Without --live, --data-dir is the directory of a stopped member. Of a cluster, stop the followers first and the
-    leader last, and export the leader's directory.
+    Without --live, --data-dir is the directory of a stopped member. To export a cluster, stop the followers first and
+    the leader last, and export the leader's directory.
     """
     if abort and not live:
         raise click.UsageError("--abort needs --live")

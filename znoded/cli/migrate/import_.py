@@ -1,4 +1,4 @@
-"""`znoded import`: converts ZooKeeper's data into a seed: a data directory that bootstraps a cluster of any size."""
+"""`znoded import`: converts ZooKeeper's data into a data directory from which a cluster of any size can bootstrap."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def import_(
 ) -> None:
     """Import the data of a stopped ZooKeeper 3.4 to 3.9: znodes, ACLs, quotas and sessions.
 
-    ZK_DATA_DIR is its dataDir, which is only read. Of an ensemble, import every server's directory for its member, or
-    that of the last leader for one member and leave the others empty.
+    ZK_DATA_DIR is its dataDir, which is only read. For an ensemble, either import each server's directory into the
+    matching member, or import the last leader's directory into one member and leave the others empty.
     """
     if data_dir is None and not dry_run:
         raise click.UsageError("name the data directory to make with --data-dir, or use --dry-run")

@@ -27,8 +27,8 @@ SESSIONS_SHOWN = 10
 def migrate() -> None:
     """Take over from a running ZooKeeper ensemble, keeping its sessions and locks.
 
-    `run` does it all, on ZooKeeper's own machines. The other commands are single steps, for a cluster that was founded
-    with [migrate] zoo_cfg; `status` names the next one.
+    `run` does it all, on ZooKeeper's own machines. The other commands are single steps, for a cluster that was
+    bootstrapped with [migrate] zoo_cfg; `status` names the next one.
     """
 
 
@@ -87,7 +87,7 @@ def _straggler_text(straggler: dict[str, Any]) -> str:
 @waive_option
 @migration_options
 def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int:
-    """Compare the tree with ZooKeeper's digest, and every member's settings with ZooKeeper's and its writes."""
+    """Check the tree against ZooKeeper's digest, and each member's settings against ZooKeeper's settings and writes."""
     response = admin.request("GET", "verify", waive=waive)
     report(response, as_json, *verdict_lines(response))
     return 1 if response["problems"] else 0
@@ -99,7 +99,7 @@ def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int
 @waive_option
 @migration_options
 def cutover(admin: MigrationClient, force: bool, as_json: bool, waive: tuple[str, ...]) -> None:
-    """Let the cluster order the writes from now on."""
+    """Make the znoded cluster commit writes itself from now on, instead of following ZooKeeper."""
     response = admin.take_step("cutover", waive, as_json, force=force)
     done = f"the cluster orders the writes now, at zxid {response['zxid']:#x}; the switch took {response['took_ms']} ms"
     report(response, as_json, done, f"ZooKeeper would still take writes: {RETIRE_OLD_SERVERS}.")
@@ -110,7 +110,7 @@ def cutover(admin: MigrationClient, force: bool, as_json: bool, waive: tuple[str
 @waive_option
 @migration_options
 def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
-    """Before the cutover: send Curator clients back to ZooKeeper. Open its client ports first."""
+    """Before the cutover: send Curator clients back to ZooKeeper. Open ZooKeeper's client ports first."""
     response = admin.take_step("retreat", waive, as_json)
     report(
         response,
@@ -126,7 +126,7 @@ def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> No
 @waive_option
 @migration_options
 def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[str, ...]) -> None:
-    """End a retreat, or with --discard follow ZooKeeper again after a divergence."""
+    """Undo `migrate retreat`, or with --discard reload ZooKeeper's tree after the two trees have diverged."""
     response = admin.take_step("follow", waive, as_json, discard=discard)
     if discard:
         report(response, as_json, "the cluster loads ZooKeeper's tree and follows it")

@@ -1,4 +1,4 @@
-"""Passes the facts that the playbook collected to the planner, and converts the plan to steps for the playbook."""
+"""Passes the machines' state, as Ansible collected it, to the planner, and converts the plan to playbook steps."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _BOOKKEEPING = (Action.CLAIM, Action.RECORD, Action.REPLAN)
 
 @dataclass(frozen=True)
 class Request:
-    """The playbook's input for planning. `reports` has each `selected` machine's facts as JSON; "" if unreachable."""
+    """The playbook's input for planning. `reports` has each `selected` machine's state as JSON; "" if unreachable."""
 
     run: str
     round: int
@@ -88,7 +88,7 @@ def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
 
 
 def _with_installed(target: Target, machine: Machine | None) -> Target:
-    """Return `target` plus the client addresses of its installed configuration, which apply until it is updated."""
+    """Return `target` with the client addresses of its installed configuration added: it uses those until updated."""
     if machine is None or machine.installed is None:
         return target
     old = machine.installed.configuration
@@ -130,7 +130,7 @@ def _query_servers(
 ) -> tuple[dict[str, str], dict[str, Membership]]:
     """Query the running servers. Return (server name -> cluster id, cluster id -> membership).
 
-    Uses the first connection profile that exists, because a new operator has none yet.
+    Connects with the first operator's profile that exists, because a newly added operator has no profile yet.
     """
     names = [request.profile, *(f"{name}.toml" for name in (*request.targets.operators, *Pki(directory).holders()))]
     if (profile := next(filter(Path.is_file, map(directory.joinpath, names)), None)) is None:

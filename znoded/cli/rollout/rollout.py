@@ -40,7 +40,11 @@ def rollout() -> None:
 @click.argument("inventory_directory", type=Path)
 @click.argument("profile")
 def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
-    """Print the id of a new run and its servers. Hosts and a profile are left out if inventory.yml has them."""
+    """Start a roll-out: print a new run id and the servers to deploy or remove, as JSON.
+
+    A server's host and PROFILE are left out if inventory.yml already has them, so that another inventory can override
+    them.
+    """
     if (inventory_directory / CLUSTER_FILE).exists() and not inventory_directory.samefile(directory):
         raise click.ClickException(f"the inventory is that of {inventory_directory}; run the playbook in {directory}")
     version, cluster = _version(directory), read_cluster(directory)
@@ -65,7 +69,10 @@ def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
 @_directory
 @click.argument("version")
 def pack(directory: Path, version: str) -> None:
-    """Print the bundles for the present cluster.toml, with their keys. The directory stays as it is."""
+    """Print each server's files, including its keys, as generated from the current cluster.toml.
+
+    DIRECTORY is not changed. Fails if cluster.toml or the program has changed since `begin` printed VERSION.
+    """
     with preview(directory) as copy:
         targets = read_targets(copy or directory, is_preview=copy is not None)
         bundles = {each.name: packed_bundle(copy or directory, each) for each in targets.servers}
@@ -77,19 +84,22 @@ def pack(directory: Path, version: str) -> None:
 @rollout.command()
 @_directory
 def plan(directory: Path) -> None:
-    """Print the steps for the facts on standard input, or refuse."""
+    """Read each machine's state as JSON from standard input, and print the next steps of the roll-out.
+
+    Exits with an error if the roll-out cannot proceed safely.
+    """
     print_json(playbook_plan(directory, _read_input(Request)))
 
 
 @rollout.command()
 @_directory
 def step(directory: Path) -> None:
-    """Take the step on standard input."""
+    """Run one roll-out step on this machine. It is read from standard input, as JSON that `plan` printed."""
     run_step(directory, _read_input(LocalStep))
 
 
 def _version(directory: Path) -> str:
-    """Return a checksum of cluster.toml and the program, to detect edits during a roll-out."""
+    """Return a checksum of cluster.toml and the znoded archive to install, to detect edits during a roll-out."""
     return checksum(read(directory / CLUSTER_FILE) + read(directory / PROGRAM))
 
 

@@ -1,4 +1,4 @@
-"""Reads the servers and bundles of a roll-out from the cluster's directory, so that later edits cannot affect it."""
+"""Reads a roll-out's servers and their files from the cluster's directory, so that later edits do not affect it."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Targets:
-    """The servers and operators of a roll-out. With `is_preview`, they are from a trial copy of the directory."""
+    """The servers and operators of a roll-out. `is_preview`: read from a temporary, updated copy of the directory."""
 
     servers: tuple[Target, ...]
     operators: tuple[str, ...]
@@ -60,7 +60,7 @@ def read_targets(directory: Path, is_preview: bool) -> Targets:
 
 
 def packed_bundle(directory: Path, server: Target) -> str:
-    """Return a server's bundle as a base64 tar archive. A deleted server's bundle gets the current installer."""
+    """Return a server's folder as a base64 tar archive. A deleted server gets this release's install.sh."""
     files = {each.name: each.read_bytes() for each in (directory / server.name).iterdir() if each.is_file()}
     if server.is_deleted:
         files[INSTALLER] = bundles.installer(server.name, bundles.read_template).encode()

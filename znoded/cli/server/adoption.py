@@ -1,4 +1,4 @@
-"""Reconstructs a missing `cluster.toml` from the servers' bundles, such as those of 0.6, keeping hand edits."""
+"""Reconstructs a missing `cluster.toml`, as in a 0.6 directory, from each server's files. Hand edits are kept."""
 
 from __future__ import annotations
 
@@ -41,9 +41,10 @@ def read_configs(folders: list[Path]) -> dict[str, Table]:
 
 
 def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
-    """Return the members and proxies that the bundles' configurations describe.
+    """Return the members and proxies that the servers' znoded.toml files (`configs`) describe.
 
-    If bundles disagree about a member, its own bundle wins. A member whose number any list skips has left the cluster.
+    If the files disagree about a member, its own file wins. A member has left the cluster if any file lists a higher
+    member number but not its number.
     """
     lines: dict[int, Table] = {}
     servers, left = [], set[int]()

@@ -225,7 +225,7 @@ client_ca = "{METRICS_TRUST_FILE}"
 
 
 def installer(name: str, template: Callable[[str], str]) -> str:
-    """Return the install.sh of a bundle."""
+    """Return the text of install.sh for the server `name`, such as "member-1"."""
     return template("install-bundle.sh").replace("@NAME@", name).replace("@MODULES@", _installer_modules())
 
 

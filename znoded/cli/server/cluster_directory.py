@@ -1,4 +1,4 @@
-"""Updates the keys, bundles and program archive in a `znoded init` directory to match its `cluster.toml`."""
+"""Updates a `znoded init` directory (keys, each machine's files, the znoded archive) to match its `cluster.toml`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _HISTORY_LINE = re.compile(r"[0-9]+ [0-9a-f]{16} .+")
 
 
 class Update(NamedTuple):
-    """The changes that `--update` plans. `wanted` maps each listed certificate to its hosts; `new` those to issue."""
+    """The planned changes of `init --update`. `wanted` and `new` map all certificates, and those to issue, to hosts."""
 
     cluster: Cluster
     files: GeneratedFiles
@@ -111,7 +111,10 @@ def plan_update(directory: Path) -> Update:
 
 
 def _restore_history(directory: Path, name: str, files: GeneratedFiles) -> None:
-    """Restore the lines that `git revert` removed from a bundle's history, or the installer would consider it stale."""
+    """Put back the lines that `git revert` removed from a server's history file, which lists its configurations.
+
+    Without those lines, the installer would reject the server's files as out of date.
+    """
     lines = files.text(name).splitlines()
     if lost := [each for each in committed_lines(directory, name) if _HISTORY_LINE.match(each) and each not in lines]:
         files.changes[name] = "".join(f"{each}\n" for each in lines + lost)
@@ -168,7 +171,7 @@ def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
 
 
 def deleted_servers(directory: Path, cluster: Cluster) -> dict[str, str]:
-    """Return {bundle: host} for servers deleted from `cluster.toml` whose installer no roll-out has removed yet."""
+    """Return {name: host} for servers that are deleted from `cluster.toml` but not yet uninstalled by a roll-out."""
     pki = Pki(directory)
     installable = [each.name for each in pki.bundles if (each / HISTORY).exists() and (each / INSTALLER).exists()]
     return {name: pki.hosts_of(name)[0] for name in installable if name not in cluster.servers and pki.has(name)}

@@ -43,7 +43,7 @@ def _is_from_0_6(path: Path) -> bool:
 
 
 def update_installer(bundle: Path) -> None:
-    """Replace an unedited 0.6.0 installer, which would overwrite a newer revocation list with an older one."""
+    """Replace an unedited install.sh of 0.6.0, since it would overwrite a newer revocation list with an older one."""
     if _is_from_0_6(bundle / INSTALLER):
         write_file(bundle / INSTALLER, installer(bundle.name, read_template).encode(), 0o755)
 
@@ -140,7 +140,10 @@ def _is_same_toml(old: str, new: str) -> bool:
 
 
 def _with_servers(old: str, new: str, hosts: Collection[str]) -> str:
-    """Copy the server lists of `new` into `old`, an edited profile or Prometheus job; "" if its lists are custom."""
+    """Return `old`, a hand-edited profile or Prometheus job, with the server address lists of `new`.
+
+    Return "" if the lists themselves were edited.
+    """
     old_lists, new_lists = _SERVER_LIST.findall(old), _SERVER_LIST.findall(new)
     addresses, new_addresses = (
         re.findall(r"[^\"', ]{2,}", " ".join(each[1:-1] for each in lists)) for lists in (old_lists, new_lists)

@@ -80,7 +80,7 @@ def _add(
     days: int,
     source: bytes | None,
 ) -> None:
-    """Create the missing bundles and certificates for these servers and clients.
+    """Create the missing per-machine folders (bundles) and certificates for these servers and clients.
 
     Existing bundles are not changed, but hand edits of their member lists are taken into account.
     """

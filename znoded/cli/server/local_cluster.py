@@ -177,7 +177,7 @@ def _describe(cluster: LocalCluster[Process], apis: Sequence[int], directory: Pa
 
 
 def _watch(cluster: LocalCluster[Process]) -> None:
-    """Report each member that exits until none is left. None is restarted, so users can try failover or quorum loss."""
+    """Report each member that exits, until all have. Members are not restarted, so that users can try a failover."""
     running = dict(enumerate(cluster, 1))
     while running:
         time.sleep(SIGNAL_CHECK_S)

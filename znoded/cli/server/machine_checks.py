@@ -64,7 +64,7 @@ def _storage(config: Config) -> Iterator[Finding]:
 
 
 def _check_directory(key: str, path: str, *, is_needed: bool, is_new: bool) -> Finding:
-    """Check access to a data or log directory. After a restore run as root, root often owns its files."""
+    """Check that this user can read and write a data or log directory, whose files a restore may have left to root."""
     if why := _why_unwritable(path):
         return Finding(key, why, is_needed and (is_new or not os.access(Path(path, "lock"), os.W_OK)))
     if os.path.exists(meta := Path(path, "meta")) and not os.access(meta, os.R_OK):

@@ -104,7 +104,7 @@ class Pki:
         self._directory = directory
 
     def path(self, name: str, suffix: str = "crt") -> Path:
-        """Return the path of NAME.SUFFIX: in the bundle folder of that name if there is one, or else at the top."""
+        """Return the path of NAME.SUFFIX: in the machine's folder NAME if there is one, or else at the top level."""
         has_bundle = self.has_bundles and (self._directory / name).is_dir()
         return self._directory / (name if has_bundle else "") / f"{name}.{suffix}"
 
@@ -215,7 +215,7 @@ class Pki:
                 raise click.ClickException(f"{path} has expired; renew it with `znoded certs --renew`")
 
     def check_client_names(self, wanted: Mapping[str, Sequence[str]]) -> None:
-        """Raise ClickException if `wanted` would let a client impersonate a server, by having its host as a name."""
+        """Raise ClickException if `wanted` would name a client like a server's host, letting it pose as that server."""
         everyone = {**{name: self.hosts_of(name) for name in self.holders()}, **wanted}
         servers = {host: name for name, hosts in everyone.items() for host in hosts} | {ANY_PROXY: "a proxy"}
         for name, hosts in everyone.items():

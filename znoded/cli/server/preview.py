@@ -50,7 +50,7 @@ def preview(directory: Path) -> Iterator[Path | None]:
 
 
 def _needed_files(directory: Path, planned: Update) -> set[Path]:
-    """Return the bundles' files and those that an update reads. The CAs' keys are needed only for new certificates."""
+    """Return the files to copy for a trial update. The CAs' keys are included only if a certificate must be issued."""
     pki = Pki(directory)
     holders = [*planned.wanted, *((CA, METRICS_CA) if planned.new else ())]
     return {

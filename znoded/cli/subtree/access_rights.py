@@ -61,7 +61,8 @@ class Rights:
     def own_entries(self) -> list[Any]:
         """Return ACL entries that let this client write to a znode, now and in a later run of the command.
 
-        Without a login they name its IP address and omit READ, since other clients may share the address.
+        If the client has no login, the entries name its IP address and omit READ, since other clients may share the
+        address.
         """
         if SUPER in self._identities:
             return [ACL(0, _ANYONE)]  # an ACL cannot be empty

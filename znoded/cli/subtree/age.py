@@ -17,7 +17,7 @@ from znoded.jute.stat import Stat
 
 
 class Age(Enum):
-    """A znode's age relative to the cutoff. UNPROVED means no evidence, or conflicting evidence (clock step)."""
+    """A znode's age relative to the cutoff. UNPROVED if evidence is missing, or conflicts because a clock was reset."""
 
     OLD = auto()
     RECENT = auto()
@@ -41,8 +41,8 @@ class Bounds:
 class Witnesses:
     """Collects zxids with known times, and uses them to classify znodes as older or newer than `limit_ms`.
 
-    Paths include the chroot. A moved tenant keeps its former cluster's zxids, which compare only with each other.
-    `moved_at` maps a tenant's top-level name to the zxid of its last move, or 0.
+    Paths include the chroot. A tenant that moved here keeps the zxids of its former cluster, so those are compared only
+    with each other. `moved_at` maps a tenant's top-level name to the zxid of its last move, or 0.
     """
 
     def __init__(self, limit_ms: float, history: Bounds, moved_at: Callable[[str], float]) -> None:

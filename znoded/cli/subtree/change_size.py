@@ -27,9 +27,10 @@ RECORD_BYTES = 140
 
 
 def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limit_bytes: int) -> int:
-    """Estimate the history bytes that deleting a subtree's readable znodes adds. May stop once over `limit_bytes`.
+    """Estimate how many bytes deleting a subtree's readable znodes adds to the history. May stop past `limit_bytes`.
 
-    The admin listener is far faster than a walk, but counts only values; paths and ACLs are then extrapolated.
+    Asking `listener` is far faster than walking the tree. It reports only the size of values, so the size of paths and
+    ACLs is then extrapolated from a sample.
     """
     walk = ((znode.path, znode.stat.data_length) for znode, _ in Walk(tree, root, system=False) if znode.stat)
     sample = dict(islice(walk, BLOCK_CHANGES))
@@ -54,7 +55,7 @@ def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limi
 
 
 def revert_bytes(tree: LiveTree, writes: Iterable[Write], then: State, now: State) -> int:
-    """Estimate the history bytes that these writes add. Each records its znode before (`now`) and after (`then`)."""
+    """Estimate how many bytes `writes` add to the history. `now` is the state before them, `then` the state after."""
     total_bytes, acls = 0, []
     for action, znode, _ in writes:
         ends = [state[znode.path] for state in (now, then) if znode.path in state]

@@ -25,7 +25,7 @@ from znoded.cli.subtree.undo_command import command_line, narrow_footprint, prin
 
 
 class ChangeUndo:
-    """Builds a change's undo command: a `revert` if the history allows it, else an `apply` of a dump saved first."""
+    """Builds the command that undoes a change: `revert` if the history can hold it, else `apply` of a saved dump."""
 
     def __init__(self, present: Present, difference: Difference, plan: Plan) -> None:
         self._present, self._connection = present, present.live.connection
@@ -38,8 +38,8 @@ class ChangeUndo:
     def announce(self, *, shows_values: bool = False, moved: Sequence[str] = ()) -> str | None:
         """Print and return the undo command, before the first write. Raises OSError if saving the old znodes fails.
 
-        A password could be guessed from its checksum, so protected values' checksums go to a file unless
-        `shows_values`.
+        The command contains checksums of the new values, from which a password could be guessed. So if an ACL protects
+        any value, the checksums go into a private file instead, unless `shows_values` is set.
         """
         connection, history, difference = self._connection, self._present.history, self._difference
         if not (paths := self._footprint.paths):
@@ -91,7 +91,7 @@ class ChangeUndo:
         self._admin_url = connection.admin.url if connection.named_by is NamedBy.ADMIN else ""
 
     def _restorable(self, znodes: Sequence[Znode], needing_acl: set[str]) -> Iterator[tuple[Znode, bool]]:
-        """Yield (znode, whether to save its ACL). Entries with masked hashes are replaced by this client's identity."""
+        """Yield (znode, whether to save its ACL). ACL entries with hidden password hashes become this client's."""
         for znode in znodes:
             is_hidden = any(map(lacks_hash, znode.acl))
             acl = [*filterfalse(lacks_hash, znode.acl), *(self._present.rights.own_entries() if is_hidden else ())]

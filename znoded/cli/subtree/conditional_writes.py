@@ -74,7 +74,7 @@ class Write(NamedTuple):
 
     @property
     def may_be_swept(self) -> bool:
-        """Whether this write counts as done if the server has already removed its container or TTL znode."""
+        """Whether this write to a container or TTL znode counts as done if the server has auto-deleted the znode."""
         return self.znode.kind is not None and self.action in (Action.DELETE, Action.STEP, Action.SET_ACL)
 
 

@@ -13,7 +13,7 @@ from znoded.cli.subtree.undo_command import UndoNotice, present_revision
 
 
 class Deletion:
-    """Tracks a running deletion for its undo command. Empty `paths` means the whole subtree at `root`."""
+    """Prints the undo command of a running deletion, and tracks what was deleted. Empty `paths` means all of `root`."""
 
     def __init__(self, tree: LiveTree, notice: UndoNotice | None, root: str, paths: Sequence[str]) -> None:
         self._tree = tree

@@ -56,7 +56,7 @@ class Footprint:
 
     @classmethod
     def of(cls, difference: Difference, rights: Rights, connection: Connection, revision: int) -> Footprint:
-        """Return the footprint of a command that applies `difference`."""
+        """Record the paths and checksums that applying `difference` changes. `revision` is the last one before that."""
         then, now, own = difference.then, difference.now, rights.own_entries()
         acls = {path: [then[path].acl] for path in (*difference.created, *difference.values, *difference.acls)}
         for path in difference.created:
@@ -76,7 +76,7 @@ class Footprint:
 
     @property
     def paths(self) -> set[str]:
-        """All paths that the footprint lists."""
+        """All paths that the command is recorded to create, change or delete."""
         return {*self.deleted, *self.values}
 
     @property
@@ -99,7 +99,7 @@ class Footprint:
             raise Refusal(f"that command ran in the chroot {self.chroot or '/'}", "give --hosts as it had them")
 
     def limited_to(self, paths: Collection[str]) -> Footprint:
-        """Return a copy of this footprint that lists only the changes at `paths`."""
+        """Return a copy of this record that lists only the changes at `paths`."""
         return replace(
             self,
             created=[path for path in self.created if path in paths],
@@ -122,7 +122,7 @@ def acl_checksum(acl: Sequence[Any]) -> str:
 
 
 def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str]:
-    """Encode a footprint as `["--only", VALUE]`. A long or secret value goes into a private file, if possible."""
+    """Encode a record of changes as `["--only", VALUE]`. A long or secret one goes into a private file, if possible."""
     fields = {name: value for name, value in vars(footprint).items() if value}
     text = PREFIX + base64.urlsafe_b64encode(zlib.compress(json.dumps(fields, separators=(",", ":")).encode())).decode()
     if is_secret or len(text) > MAX_INLINE_CHARACTERS:
@@ -133,7 +133,7 @@ def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str
 
 
 def parse_footprint(text: str) -> Footprint:
-    """Read a footprint from the value of `--only`, or from the file that it names. Raises BadParameter."""
+    """Decode a record of changed znodes from the value of `--only`, or from the file it names. Raises BadParameter."""
     advice = "without --only, the command also takes back what others have written"
     try:
         if not text.startswith(PREFIX):

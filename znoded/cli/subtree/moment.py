@@ -129,7 +129,7 @@ def _parse_dated(text: str) -> datetime:
 
 
 def _latest(candidates: list[datetime], now: datetime) -> datetime:
-    """Return the latest past candidate, or else the earliest. A time repeated at the end of DST counts twice."""
+    """Return the latest candidate up to `now`, or else the earliest. Tries both readings of a time that DST repeats."""
     times = sorted((each.replace(fold=fold) for each in candidates for fold in (0, 1)), key=datetime.timestamp)
     passed = [each for each in times if each.timestamp() <= now.timestamp() + 60]
     return passed[-1] if passed else times[0]

@@ -22,7 +22,8 @@ from znoded.tree.acl import CREATE, DELETE, READ
 def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
     """Return an empty znode to create as a missing parent, with the readable ACL entries of the ancestor `above`.
 
-    If those would lock this client out, its logins or else its IP address are added. Raises Refusal.
+    If those entries would lock this client out, entries for its logins, or else for its IP address, are added. Raises
+    Refusal.
     """
     acl = list(filterfalse(lacks_hash, above.acl if above else ()))
     if not acl or rights.missing(acl, CREATE | DELETE | READ):

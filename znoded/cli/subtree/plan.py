@@ -246,8 +246,8 @@ class Plan:
     def __iter__(self) -> Iterator[Write]:
         """Yield the writes in execution order, with those that free quota ahead of those that use it.
 
-        Advancing a sequence counter needs quota, so it precedes creating the children. For a container or TTL znode it
-        follows them, or the server could remove the empty znode meanwhile.
+        A sequence counter is advanced by creating temporary children, which needs quota, so that comes before the real
+        children. For a container or TTL znode it comes after them, or the server could remove the empty znode.
         """
         difference = self._difference
         then, now = difference.then, difference.now

@@ -56,7 +56,8 @@ def command_line(connection: Connection, arguments: Sequence[str], admin_url: st
 def _pinned_id(connection: Connection) -> str:
     """Return the `--cluster-id` for a printed command: normally the id of the connected cluster.
 
-    Keep the current pin if pinning that id would reject a host, or enable a profile's login that was withheld.
+    Keep the current `--cluster-id`, if any, when giving that id would change what the printed command does: it would
+    reject a host that reports no id, or send a profile's login that this command withheld.
     """
     cluster = connection.cluster
     is_held_back = any(
@@ -88,7 +89,7 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
 
 
 def narrow_footprint(footprint: Footprint, written: set[str]) -> Footprint | None:
-    """Warn if a command stopped early, and return its footprint limited to `written`.
+    """Warn if a command stopped early, and return the record of its changes, limited to the `written` paths.
 
     Return None if no new undo command is needed, because everything or nothing was written.
     """
@@ -136,7 +137,7 @@ class UndoNotice:
 
     @contextmanager
     def checked_afterwards(self) -> Iterator[None]:
-        """On exit, check that the history still allows the undo. Warn if not; else print any withheld undo command."""
+        """After the block, warn if the history no longer allows the undo, or else print the command if not yet done."""
         try:
             yield
             if self._limit.is_exceeded(self._change_bytes):  # skipped on an error: a partial change may fit
@@ -161,7 +162,7 @@ class UndoNotice:
             self._print(self.command, is_certain=bool(is_kept))
 
     def _use_member(self) -> None:
-        """Point the undo command at a member instead of this proxy. The member's URL and history limit are unknown."""
+        """Make the undo command read a member's history instead of this proxy's. The user must supply the URL."""
         self._admin_url, self._limit = "", HistoryLimit(None, self._connection.timeout_s)
 
     def _make_command(self) -> str:

@@ -20,7 +20,8 @@ def undo_difference(
 ) -> Difference:
     """Return the difference that undoes a command's changes within `root`. Raises Refusal.
 
-    `old` is the state before the command. `old` and `now` need only the footprint's paths and their ancestors.
+    `old` is the state before the command. `old` and `now` need only the paths that it changed (`footprint`) and their
+    ancestors.
     """
     for path, ctime in footprint.landmarks.items():
         if path not in now or ((stat := now[path].stat) and stat.ctime != ctime):
@@ -112,7 +113,7 @@ class _Undo:
                 deleted_children[parent_path(path)] += 1
 
     def _forbids_deletion(self, path: str) -> bool:
-        """Return whether the ACL at `path` is unreadable or denies DELETE. False if the undone command set it."""
+        """Return whether the ACL at `path` is unreadable or denies DELETE. False if the command being undone set it."""
         parent = self._now.get(path)
         return bool(parent and path not in self._footprint.acls and self._rights.missing(parent.acl, DELETE))
 
@@ -148,7 +149,7 @@ class _Undo:
 
 
 def _moved_back(old: Znode, copy: Znode) -> Znode:
-    """Return the znode to restore when undoing a move, keeping any stricter ACL or higher counter of its `copy`."""
+    """Return the znode to restore when undoing a move. A stricter ACL or higher sequence counter of `copy` is kept."""
     if not (old.stat and copy.stat):
         return Znode(old.path, None)
     if acl_checksum(old.acl) != acl_checksum(copy.acl) and grants_more(old.acl, copy.acl):

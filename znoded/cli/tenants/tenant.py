@@ -131,7 +131,7 @@ def list_(connection: Connection, as_json: bool) -> None:
 @_cluster_options
 @json_option
 def show(connection: Connection, name: str, as_json: bool) -> None:
-    """Print a tenant's policy. It is JSON with or without --json, and `set --file` takes it back."""
+    """Print a tenant's policy. It is JSON with or without --json, in the format that `set --file` reads."""
     with connection.open() as client, typo_hints(LiveTree(connection, client), f"{ROOT}/{name}"):
         notice = _moves(connection, client, name).get(name)
         _require_here(name, notice)

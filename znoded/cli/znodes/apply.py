@@ -195,7 +195,7 @@ def _warn_of_exposure(content: Source, before: State, wanted: State, extra: Sequ
 
 
 def _warn_of(text: str, names: Sequence[str]) -> None:
-    """Print a warning that lists `names`, if any. Shallow paths go first, so a large directory cannot hide them."""
+    """Print a warning that lists the first few of `names`, if any, starting with the shallowest paths."""
     if shown := sorted(names, key=lambda name: (name.count("/"), name))[:SHOWN_NAMES]:
         more = f" and {len(names) - len(shown)} more" if len(shown) < len(names) else ""
         warn(f"warning: {text}: {', '.join(shown)}{more}")

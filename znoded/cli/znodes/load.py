@@ -187,7 +187,7 @@ class _Loader:
                 repeated_result(connection, client, send)
 
     def _lacks_extra_entry(self, path: str) -> bool:
-        """Return whether the temporary ACL entry is gone. If so, a denied setACL retry had already succeeded."""
+        """Return whether the loader's temporary ACL entry is gone from `path`, meaning that the final ACL is set."""
         connection, client = self._tree.connection, self._tree.client
         try:
             acl, _ = repeated_result(connection, client, lambda: client.get_acls_async(path))

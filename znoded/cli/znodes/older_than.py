@@ -40,7 +40,7 @@ class OlderThan:
         self._witnesses.add(server_path(self._tree.connection, path), stat)
 
     def ages(self, root: str, stats: Mapping[str, Stat]) -> dict[str, Age]:
-        """Return each znode's `Age`. While any is unproved, read more Stats outside `root`, until the timeout."""
+        """Return each znode's `Age`. While some are unknown, look for evidence outside `root`, until the timeout."""
         connection = self._tree.connection
 
         def age(path: str) -> Age:
@@ -59,7 +59,7 @@ class OlderThan:
 
 
 def _fetch_cutoff(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
-    """Return the cutoff time, by the server's clock if available, and the history's zxid bounds for that time."""
+    """Return the time `age_ms` ago, by the server's clock if possible, and the zxids known to lie on either side."""
     if connection.is_znoded and (admin := connection.admin_if_found()):
         with suppress(AdminError):
             then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")

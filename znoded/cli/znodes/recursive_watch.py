@@ -81,7 +81,7 @@ class RecursiveWatch:
             return list(self._pending)
 
     def is_pending(self, path: str) -> bool:
-        """Return whether a notification for `path` is queued. It arrives before any reply that shows its change."""
+        """Return whether a notification for `path` is queued. One always arrives before a read shows the change."""
         return path in self._latest
 
     def remove_oldest(self) -> None:
@@ -91,7 +91,7 @@ class RecursiveWatch:
                 del self._latest[oldest.path]
 
     def _can_replay(self) -> bool:
-        """Return whether the server is a znoded that has reached our last zxid. ZooKeeper silently replays nothing."""
+        """Return whether the server can resend missed events: it must be znoded, and have reached our last zxid."""
         self._connection.result(self._client.sync_async("/"))
         with suppress(OSError):
             address, connection = dialled_by(self._client), self._connection
@@ -151,9 +151,10 @@ class RecursiveWatch:
 
 
 def _without_child_watches(early: list[Notification]) -> list[Notification]:
-    """Drop duplicate deletions: child watches report them before the replay, which also contains them.
+    """Drop the deletions that are reported twice after a reconnect: by a child watch, then by the server's replay.
 
-    In the replay itself, a path's deletion is followed only by its creation or by a later zxid.
+    Within the replay, a deletion is followed only by a creation of that path or by a later zxid. So a deletion that is
+    followed by any other event for its path came from a child watch.
     """
     following: dict[str, Notification] = {}
     replay: list[Notification] = []

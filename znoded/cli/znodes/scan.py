@@ -29,7 +29,7 @@ _read_replies = reader_of_items(_REPLIES)
 
 
 class Scan:
-    """Iterates over a subtree's readable paths, with value and Stat if `needs_data(path)`. `denied` lists the rest."""
+    """Iterates over a subtree's paths, with value and Stat if `needs_data(path)`. `denied` lists unreadable paths."""
 
     def __init__(self, tree: LiveTree, root: str, needs_data: Callable[[str], bool], left_out: str = "") -> None:
         self._tree = tree

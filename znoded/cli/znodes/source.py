@@ -66,7 +66,7 @@ def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Col
 
 
 def exposing_links(source: Source, before: State, wanted: State) -> Iterator[tuple[str, str]]:
-    """Yield (exposed, protected) paths that come from the same linked file, where the first has additional readers."""
+    """Yield (exposed, protected) znode paths whose values come from one linked file; `exposed` has more readers."""
     for names in source.aliases:
         znodes = [znode for path in sorted(names) if (znode := wanted.get(path) or before.get(path))]
         by_acl = {tuple(znode.acl): znode.path for znode in znodes}

@@ -51,7 +51,7 @@ class Checkout:
             raise Refusal(f"{top} is not in a git repository", "leave out --tracked")
 
     def visit(self, directory: str) -> None:
-        """Load the git status of the work tree rooted at `directory`. For an export, read only .gitmodules."""
+        """Load the git status of the work tree at `directory`. If it is not a work tree, read only its .gitmodules."""
         if directory in self._visited:
             return
         self._visited.add(directory)

@@ -99,7 +99,7 @@ class _Reader:
         return Source(entries, dict(sorted(self._gaps.items())), self._ignored, aliases, self._checkout.warnings)
 
     def is_current(self) -> bool:
-        """Return whether no mounted volume was updated during the read."""
+        """Return whether every Kubernetes volume that was read is still at the same version."""
         return all(os.path.realpath(link) == target for link, target in self._versions.items())
 
     def _add(self, visit: _Visit, path: str, shown: str) -> None:
@@ -174,7 +174,7 @@ class _Reader:
         return self._volume_files(directory, files) if MOUNT_LINK in files else files
 
     def _volume_files(self, directory: str, files: dict[str, str]) -> dict[str, str]:
-        """If `directory` is a Kubernetes volume or a copy of one, return only its keys' files; else return `files`."""
+        """Return `files` without Kubernetes' internal entries, if `directory` is a mounted volume or a copy of one."""
         link = files[MOUNT_LINK]
         version = self._versions[link] = os.path.realpath(link)
         parent, current = os.path.split(version)

@@ -233,7 +233,7 @@ class Watcher:
                 total += 1
 
     def _read_root(self, last: Event | None) -> Event | None:
-        """Read the root as an event whose kind is relative to `last`. Return None if the connection is down."""
+        """Read the watched znode, and describe it as an event that follows `last`. None if the connection is down."""
         existed = last and last.revision is not None
         try:
             self._connection.result(self._client.sync_async("/"))  # a new session may be at a server that lags
@@ -307,7 +307,7 @@ class Watcher:
         return Event(kind, path, stat.mzxid, value)
 
     def _superseded_event(self, notification: Notification, revision: int | None, value: bytes | None) -> Event:
-        """Build the event for a change whose value is gone. Use the history's value, or else the current `value`."""
+        """Build the event for a change overwritten before we could read it. Use the history's value, else `value`."""
         kind, path, zxid = notification.kind, notification.path, notification.zxid
         past = self._past.read(path, zxid) if zxid >= self._ahead.get(path, 0) else None
         if past and past.stat and past.stat.mzxid == zxid:
