@@ -54,7 +54,7 @@ def test_who_never_asks_for_a_session_overstays() -> None:
     silent, spoke, late = connection(accepted_ms=0), connection(accepted_ms=0), connection(accepted_ms=5_000)
     for each in (silent, spoke, late):
         admission.enter(each)
-    admission.leave_lobby(spoke)
+    admission.stop_handshake_timeout(spoke)
     assert admission.overstayed(9_999) == []
     assert admission.overstayed(10_000) == [silent]
 

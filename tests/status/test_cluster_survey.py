@@ -10,7 +10,15 @@ from twisted.logger import capturedLogs
 
 from znoded.status import cluster_survey
 from znoded.status.cluster_survey import BUSY, TOO_OLD, ClusterSurvey, Neighbour, Place, Reply
-from znoded.status.survey_messages import ANSWER_BYTES, MESSAGE_BYTES, Ask, Row, decode, encode_ask, encode_rows
+from znoded.status.survey_messages import (
+    ANSWER_BYTES,
+    MESSAGE_BYTES,
+    Row,
+    SurveyRequest,
+    decode,
+    encode_request,
+    encode_rows,
+)
 
 HOP_S = 1 / 128
 
@@ -165,7 +173,7 @@ def test_a_flood_of_different_questions_is_refused_and_spares_other_topics(world
 def test_a_member_limits_the_questions_of_its_proxies(world):
     member = world.members[1]
     for number in range(500):
-        member.survey.received(member.neighbour(world.a), encode_ask(Ask(number, "echo", "1", 10**9)))
+        member.survey.received(member.neighbour(world.a), encode_request(SurveyRequest(number, "echo", "1", 10**9)))
     world.run()
     assert len(world.members[0].asked) == cluster_survey.FROM_BELOW_PER_SECOND
     world.clock.advance(1)
@@ -220,7 +228,7 @@ def test_an_invalid_message_is_dropped(world, message):
 
 
 def test_fields_of_later_versions_are_ignored():
-    assert decode(json.dumps(["ask", 1, "echo", "1", 9, "later"]).encode()) == Ask(1, "echo", "1", 9)
+    assert decode(json.dumps(["ask", 1, "echo", "1", 9, "later"]).encode()) == SurveyRequest(1, "echo", "1", 9)
 
 
 def test_a_row_on_the_wire_has_only_the_released_fields():

@@ -60,7 +60,7 @@ from znoded.server.listeners import Listeners
 from znoded.status.four_letter_words import MAX_ARGUMENT_BYTES, Words
 from znoded.status.server_status import ServerStatus
 from znoded.status.slow_log import SlowLog, measured_requests
-from znoded.status.survey_messages import Ask, decode
+from znoded.status.survey_messages import SurveyRequest, decode
 
 #: The prctl(2) option that signals a process when its parent dies.
 PR_SET_PDEATHSIG = 1
@@ -128,7 +128,7 @@ class _Process:
                     proxy.settings.inherit(json.loads(json.dumps(settings)))
             case Stop(with_drain):
                 self.stop(with_drain=with_drain)
-            case Survey(cell, encoded) if isinstance(request := decode(encoded), Ask):
+            case Survey(cell, encoded) if isinstance(request := decode(encoded), SurveyRequest):
                 worker, word = self._front_ends[cell], json.loads(request.query)
                 if word in ("srst", "crst"):
                     worker.words.render(word.encode())

@@ -26,8 +26,8 @@ class Occupancy:
 class Admission:
     """The set of a front end's open connections, which rejects new ones over the connection limits.
 
-    The "lobby" holds the connections that the handshake timeout applies to: those that have not requested a session
-    yet, and closing ones whose client has not read its last output.
+    The handshake timeout applies to the pending connections: those that have not requested a session yet, and closing
+    ones whose client has not read its last output.
     """
 
     def __init__(self, limits: Limits, occupancy: Occupancy | None = None) -> None:
@@ -37,7 +37,7 @@ class Admission:
         self._connections: dict[ClientConnection, None] = {}
         #: A live view of all connections. It avoids the copy that `__iter__` makes, so a loop over it must close none.
         self.connections = self._connections.keys()
-        self._lobby: dict[ClientConnection, None] = {}  # oldest first
+        self._pending: dict[ClientConnection, None] = {}  # oldest first
         #: By connection and login name: a function that returns whether that revocable login is still valid.
         self._logins: dict[ClientConnection, dict[str, Callable[[], bool]]] = {}
         #: Refused connections, by the key of the limit.
@@ -84,7 +84,7 @@ class Admission:
         occupancy.count += 1
         occupancy.by_host[connection.host] = occupancy.by_host.get(connection.host, 0) + 1
         self._connections[connection] = None
-        self._lobby[connection] = None
+        self._pending[connection] = None
         return None
 
     def _refusal(self, connection: ClientConnection, displace: Callable[[], ClientConnection | None]) -> str | None:
@@ -100,16 +100,16 @@ class Admission:
             self.leave(displaced)
         return None
 
-    def leave_lobby(self, connection: ClientConnection) -> None:
+    def stop_handshake_timeout(self, connection: ClientConnection) -> None:
         """Stop the handshake timeout of a connection that has requested a session."""
-        self._lobby.pop(connection, None)
+        self._pending.pop(connection, None)
 
     def linger(self, connection: ClientConnection, now_ms: int) -> None:
         """Give a closing connection one handshake timeout for its client to read the remaining output."""
         if connection in self._connections:
-            self._lobby.pop(connection, None)
+            self._pending.pop(connection, None)
             connection.accepted_ms = now_ms
-            self._lobby[connection] = None
+            self._pending[connection] = None
 
     def leave(self, connection: ClientConnection) -> None:
         """Unregister a closed connection. Does nothing if the connection was never admitted."""
@@ -119,7 +119,7 @@ class Admission:
         self._logins.pop(connection, None)
         if connection.is_own:
             return
-        self._lobby.pop(connection, None)
+        self._pending.pop(connection, None)
         self._occupancy.count -= 1
         count = self._occupancy.by_host.pop(connection.host) - 1
         if count:
@@ -148,7 +148,7 @@ class Admission:
     def overstayed(self, now_ms: int) -> list[ClientConnection]:
         """Return and count the connections that have taken longer than the handshake timeout to start or to close."""
         waiting: list[ClientConnection] = []
-        for connection in self._lobby:
+        for connection in self._pending:
             if now_ms - connection.accepted_ms < self._limits.handshake_timeout_ms:
                 break
             waiting.append(connection)

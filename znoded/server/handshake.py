@@ -222,7 +222,7 @@ class Handshake:
                 connection, f"has seen zxid {seen:#x}, which is ahead of this member's {state.zxid:#x}"
             )
             return
-        state.admission.leave_lobby(connection)
+        state.admission.stop_handshake_timeout(connection)
         if is_read_only:
             self._open_read_only(connection, request, timeout_ms)
         elif live is not None:

@@ -35,7 +35,16 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.net.reactor.interface import Reactor
-from znoded.status.survey_messages import ANSWER_BYTES, MAX_QUERY_BYTES, Ask, Row, Rows, decode, encode_ask, encode_rows
+from znoded.status.survey_messages import (
+    ANSWER_BYTES,
+    MAX_QUERY_BYTES,
+    Row,
+    Rows,
+    SurveyRequest,
+    decode,
+    encode_request,
+    encode_rows,
+)
 
 TIMEOUT_MS = 3_000
 #: Each hop waits this fraction of its sender's timeout, so that it can answer in time even if a neighbour hangs.
@@ -167,7 +176,7 @@ class ClusterSurvey:
         """Handle a query or an answer from a neighbour. An invalid message is dropped."""
         self._silent.discard(source.key)
         match decode(message):
-            case Ask() as request:
+            case SurveyRequest() as request:
                 self._handle_query(source, request)
             case Rows(number, rows):
                 self.add_rows(source.key, number, rows)
@@ -215,7 +224,7 @@ class ClusterSurvey:
 
     # ---- queries from other processes
 
-    def _handle_query(self, source: Neighbour, request: Ask) -> None:
+    def _handle_query(self, source: Neighbour, request: SurveyRequest) -> None:
         def reply(rows: list[Row]) -> None:
             source.send(encode_rows(request.number, rows))
 
@@ -264,7 +273,7 @@ class ClusterSurvey:
         timer = self._reactor.callLater(timeout_ms / 1000, self._end, number)
         self._rounds[number] = _Round(rows, missing, timer, then)
         self._shorten_timeout(self._rounds[number])
-        message = encode_ask(Ask(number, name, query, timeout_ms))
+        message = encode_request(SurveyRequest(number, name, query, timeout_ms))
         for each in list(missing.values()):
             each.send(message)
 

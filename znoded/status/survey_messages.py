@@ -16,7 +16,7 @@ TEXT_CHARACTERS = 250
 _ANSWERS_BYTES = MESSAGE_BYTES - (256 << 10)
 
 
-class Ask(NamedTuple):
+class SurveyRequest(NamedTuple):
     """A cluster-wide query, with `query` as JSON text. The sender waits `timeout_ms` for `Rows` with this `number`."""
 
     number: int
@@ -43,7 +43,7 @@ class Rows(NamedTuple):
     rows: list[Row]
 
 
-def encode_ask(request: Ask) -> bytes:
+def encode_request(request: SurveyRequest) -> bytes:
     return json.dumps(["ask", *request]).encode()
 
 
@@ -62,7 +62,7 @@ def encode_rows(number: int, rows: Iterable[Row]) -> bytes:
     return f'["rows",{number},[{",".join(parts)}]]'.encode()
 
 
-def decode(message: bytes) -> Ask | Rows | None:
+def decode(message: bytes) -> SurveyRequest | Rows | None:
     """Parse a survey message, or return None if it is invalid. Extra fields from later releases are ignored."""
     try:
         fields = json.loads(message) if len(message) <= MESSAGE_BYTES else None
@@ -70,7 +70,7 @@ def decode(message: bytes) -> Ask | Rows | None:
         return None
     match fields:
         case ["ask", int(number), str(topic), str(query), int(timeout_ms), *_] if len(query) <= MAX_QUERY_BYTES:
-            return Ask(number, topic, query, timeout_ms) if 0 <= number < 1 << 63 else None
+            return SurveyRequest(number, topic, query, timeout_ms) if 0 <= number < 1 << 63 else None
         case ["rows", int(number), list(rows), *_]:
             return Rows(number, list(filter(None, map(_row, rows))))
     return None

@@ -34,7 +34,7 @@ from znoded.tree.moves.state import TenantState, is_above_tenants, roots_of, ten
 #: The response header that names the cell that answered. Revisions of different cells cannot be compared.
 CELL_HEADER = b"znoded-cell"
 
-Found = TypeVar("Found")
+Result = TypeVar("Result")
 
 log = Logger()
 
@@ -211,7 +211,7 @@ class _CellChooser:
         """Map each cell that holds some of `keys` to the first key that it holds."""
         return await self._with_catch_up(lambda: {self._cell_of_key(key): key for key in reversed(keys)})
 
-    async def _with_catch_up(self, look_up: Callable[[], Found]) -> Found:
+    async def _with_catch_up(self, look_up: Callable[[], Result]) -> Result:
         """Return `look_up()`. If it raises RoutingError, wait for the local copies to catch up and retry once."""
         if self._unconfirmed is None:
             with suppress(RoutingError):

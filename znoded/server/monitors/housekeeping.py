@@ -25,7 +25,7 @@ SWEEPS_PER_ROUND = 10_000
 #: A round checks this many container and TTL znodes at a time, and then briefly yields to the reactor.
 SWEEP_STEP_NODES = 1_000
 SWEEP_PAUSE_S = 0.002
-LOBBY_CHECK_S = 1.0
+CHECK_INTERVAL_S = 1.0
 #: The interval between checks for ended lock-delays. It is short, because clients are waiting for those locks.
 DELAYS_CHECK_S = 0.2
 #: The interval between samples of the applied zxid. A TTL znode may outlive its TTL by this much.
@@ -60,7 +60,7 @@ class Housekeeping:
             (Periodic(reactor, self._end_delays), DELAYS_CHECK_S),
             (Periodic(reactor, self._sample_ages), AGES_SAMPLE_S),
             (Periodic(reactor, self._sweep), tree.sweep_interval_ms / 1000),
-            (Periodic(reactor, self._run_checks), LOBBY_CHECK_S),
+            (Periodic(reactor, self._run_checks), CHECK_INTERVAL_S),
         )
 
     def start(self) -> None:
