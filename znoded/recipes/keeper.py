@@ -53,7 +53,7 @@ class Keeper:
         self._timeout_s = 0.0
         self._rounds = 0
         #: The pending timeout query or confirmation, with the handler for its reply.
-        self._pending: tuple[Reply, Callable[[Reply], None]] | None = None
+        self._in_flight: tuple[Reply, Callable[[Reply], None]] | None = None
         client.add_listener(self._wake_up)
 
     def add(self, holding: Holding, report: Callable[[Standing], object], confirm_in_s: float) -> None:
@@ -100,7 +100,7 @@ class Keeper:
             while self._has_work():
                 self._step()
                 now_s = self._clock.now_s()
-                is_waiting = self._pending is not None or not self._client.connected
+                is_waiting = self._in_flight is not None or not self._client.connected
                 due_s = self._failover.check(now_s, self._timeout_s, is_waiting)
                 due_s = min(due_s, self._review_s, math.inf if is_waiting else self._confirm_s)
                 self._clock.wait(self._wake, None if due_s == math.inf else max(0.0, due_s - now_s))
@@ -122,13 +122,13 @@ class Keeper:
         if epoch != self._epoch:
             self._epoch = epoch
             self._review_s = self._confirm_s = -math.inf
-        if self._pending and self._pending[0].is_done:
-            (reply, handle), self._pending = self._pending, None
+        if self._in_flight and self._in_flight[0].is_done:
+            (reply, handle), self._in_flight = self._in_flight, None
             handle(reply)
         if self._clock.now_s() >= self._review_s:
             self._review_all()
-        if self._pending is None and self._client.connected and self._clock.now_s() >= self._confirm_s:
-            self._set_pending(self._granted_timeout.fetch(), self._confirm)
+        if self._in_flight is None and self._client.connected and self._clock.now_s() >= self._confirm_s:
+            self._set_in_flight(self._granted_timeout.fetch(), self._confirm)
 
     def _all(self) -> list[Holding]:
         with self._guard:
@@ -142,8 +142,8 @@ class Keeper:
         with self._guard:
             self._review_s = max(self._review_s, self._clock.now_s() + REVIEW_PAUSE_S * (len(holdings) - 1))
 
-    def _set_pending(self, reply: Reply, handle: Callable[[Reply], None]) -> None:
-        self._pending = reply, handle
+    def _set_in_flight(self, reply: Reply, handle: Callable[[Reply], None]) -> None:
+        self._in_flight = reply, handle
         reply.then(self._wake_up)
 
     def _confirm(self, granted: Reply) -> None:
@@ -182,4 +182,4 @@ class Keeper:
             for holding in self._all():
                 holding.confirm(confirmation)
 
-        self._set_pending(self._dispatcher.submit(send, Priority.CONFIRMATION), on_reply)
+        self._set_in_flight(self._dispatcher.submit(send, Priority.CONFIRMATION), on_reply)
