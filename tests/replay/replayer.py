@@ -80,6 +80,7 @@ class Listener:
         self._output = output
 
     def __getattr__(self, name):
+        name = "note_received" if name == "noted" else name  # its name up to release 0.7
         return lambda *arguments: self._output.append((name, arguments))
 
 
@@ -102,17 +103,17 @@ def trace(log, way, store):
 
 
 def _apply(tree, index, commands):
-    asked = []
-    for run, results in runs(tree, index, commands, Listener(asked)):
+    observed = []
+    for run, results in runs(tree, index, commands, Listener(observed)):
         migration = tree.migration
         for command in run:
             *head, error, body = next(results)
             events = [(int(kind), path, _plain(acl)) for kind, path, acl in tree.events]
-            asked.append((*head, int(error), body, tree.zxid, events, command))
+            observed.append((*head, int(error), body, tree.zxid, events, command))
             tree.events.clear()
             if tree.migration is not migration:
                 break
-    return asked
+    return observed
 
 
 def _plain(acl):
