@@ -27,7 +27,7 @@ from typing import Any
 from bench.cell import znoded_cell, zookeeper_cell
 from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, build, build_preload, load
 from bench.fetch_zookeeper import find_jars
-from bench.run import VALUE_BYTES, give_tls, machine, say
+from bench.run import VALUE_BYTES, configure_tls, machine, say
 from bench.server import ServerError
 from bench.table import table
 from bench.tier import Proxy
@@ -59,7 +59,7 @@ class Deployment:
             servers = list(cluster)
         self._cluster = cluster
         *self._voters, self._proxy = servers
-        give_tls(servers, directory, ports)
+        configure_tls(servers, directory, ports)
         self._driver_options = {"certificate": str(self._proxy.tls.key_store), "size": VALUE_BYTES}
         library = build_preload("fsync_floor", directory)
         running.callback(cluster.stop)

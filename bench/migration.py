@@ -61,10 +61,10 @@ def zxid_at(port: int) -> int:
 
 def follow(old: Cluster, new: Cluster, seconds: float) -> tuple[float, str]:
     """Txns a second that the slowest member applied, counted until it had them all, and a line about the run."""
-    first_zxid, began_s, most_behind = zxid_at(old.ports[0]), time.monotonic(), 0
+    first_zxid, began_s, peak_lag = zxid_at(old.ports[0]), time.monotonic(), 0
     writing = BackgroundLoad(old.ports, "set", connections=CONNECTIONS, depth=DEPTH, seconds=seconds, warm_up=0)
     while writing.running:
-        most_behind = max(most_behind, zxid_at(old.ports[0]) - min(map(zxid_at, new.ports)))
+        peak_lag = max(peak_lag, zxid_at(old.ports[0]) - min(map(zxid_at, new.ports)))
         time.sleep(SAMPLE_S)
     result, ended_s, last_zxid = writing.finish(), time.monotonic(), max(map(zxid_at, old.ports))
     while min(map(zxid_at, new.ports)) < last_zxid:
@@ -75,7 +75,7 @@ def follow(old: Cluster, new: Cluster, seconds: float) -> tuple[float, str]:
     rate = (last_zxid - first_zxid) / (caught_up_s - began_s)
     return rate, (
         f"ZooKeeper took {result['requests_per_s']:,} writes/s, the cell followed {rate:,.0f}/s; it was at most "
-        f"{most_behind:,} txns behind, and had all {(caught_up_s - ended_s) * 1000:.0f} ms after the last"
+        f"{peak_lag:,} txns behind, and had all {(caught_up_s - ended_s) * 1000:.0f} ms after the last"
     )
 
 

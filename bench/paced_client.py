@@ -41,8 +41,8 @@ class Operation:
 
 def p99_ms(operations: Iterable[Operation], from_s: float, until_s: float) -> float:
     """The p99 of all that were under way in this time. Each counts from its beginning, at most until `until_s`."""
-    under_way = (each for each in operations if each.began_s < until_s and each.ended_s > from_s)
-    waits_s = sorted(min(each.ended_s, until_s) - each.began_s for each in under_way)
+    in_flight = (each for each in operations if each.began_s < until_s and each.ended_s > from_s)
+    waits_s = sorted(min(each.ended_s, until_s) - each.began_s for each in in_flight)
     return 1000 * waits_s[math.ceil(0.99 * len(waits_s)) - 1] if waits_s else math.nan
 
 

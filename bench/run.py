@@ -156,7 +156,7 @@ def members_of(server: Measured) -> Sequence[Server]:
     return server.members if isinstance(server, Cluster) else [server]
 
 
-def give_tls(servers: Sequence[Measured], directory: Path, ports: Iterator[int]) -> None:
+def configure_tls(servers: Sequence[Measured], directory: Path, ports: Iterator[int]) -> None:
     made, key_store = make_certificates(directory), directory / "server.pem"
     key_store.write_bytes(made.server_key.read_bytes() + made.server_certificate.read_bytes())
     for server in servers:
@@ -177,7 +177,7 @@ def scratch_servers(
         ports = count(options.port)
         servers = make(Path(scratch), ports, jars, heap_mb)
         if tls:
-            give_tls(servers, Path(scratch).resolve(), ports)
+            configure_tls(servers, Path(scratch).resolve(), ports)
         try:
             yield servers, next(ports)
         finally:

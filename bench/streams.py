@@ -53,7 +53,7 @@ class Streams:
         self._rest: dict[int, bytes] = {}
         self.marked = 0
         #: For each stream, the revisions that it was told, with the time of each.
-        self.told: dict[int, list[tuple[int, float]]] = {}
+        self.received: dict[int, list[tuple[int, float]]] = {}
 
     def open(self, count: int) -> None:
         """Open so many streams, and return when each has its first mark."""
@@ -63,7 +63,7 @@ class Streams:
             stream.setblocking(False)
             self._sockets[stream.fileno()] = stream
             self._rest[stream.fileno()] = b""
-            self.told[stream.fileno()] = []
+            self.received[stream.fileno()] = []
             self._poll.register(stream, select.EPOLLIN)
             if number % 100 == 0:
                 self.read(0)
@@ -82,8 +82,8 @@ class Streams:
             for match in REVISION.finditer(data):
                 end = match.end()
                 if match[1] == b"events":
-                    self.told[descriptor].append((int(match[2]), now_s))
-                elif not self.told[descriptor]:
+                    self.received[descriptor].append((int(match[2]), now_s))
+                elif not self.received[descriptor]:
                     self.marked += 1
             self._rest[descriptor] = data[max(end, len(data) - 64) :]
 
@@ -120,8 +120,8 @@ def main() -> None:
     parser.add_argument("--interval", type=float, default=0.5, help="seconds between two events")
     parser.add_argument("--port", type=int, default=23_300, help="the first of three ports")
     arguments = parser.parse_args()
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     ports = (arguments.port, arguments.port + 1, arguments.port + 2)
     with tempfile.TemporaryDirectory() as directory:
         server = StreamServer(Path(directory), ports)
@@ -149,13 +149,13 @@ def measure(count: int, events: int, interval_s: float, port: int) -> bool:
             streams.read(0.01)
     deadline_s = time.monotonic() + WAIT_S
     wanted = sorted(sent)
-    while time.monotonic() < deadline_s and any(len(told) < len(wanted) for told in streams.told.values()):
+    while time.monotonic() < deadline_s and any(len(received) < len(wanted) for received in streams.received.values()):
         streams.read(0.1)
-    wrong = sum([revision for revision, _ in told] != wanted for told in streams.told.values())
-    times_s = sorted(got_s - sent[revision] for told in streams.told.values() for revision, got_s in told)
-    p50_ms, p99_ms, most_ms = (1000 * times_s[int(part * (len(times_s) - 1))] for part in (0.5, 0.99, 1.0))
+    wrong = sum([revision for revision, _ in received] != wanted for received in streams.received.values())
+    times_s = sorted(got_s - sent[revision] for received in streams.received.values() for revision, got_s in received)
+    p50_ms, p99_ms, max_ms = (1000 * times_s[int(part * (len(times_s) - 1))] for part in (0.5, 0.99, 1.0))
     print(f"{count} streams on one prefix, opened in {opened_s:.1f} s; {events} events, one each {interval_s} s")
-    print(f"from put to told: p50 {p50_ms:.0f} ms, p99 {p99_ms:.0f} ms, most {most_ms:.0f} ms")
+    print(f"from put to told: p50 {p50_ms:.0f} ms, p99 {p99_ms:.0f} ms, most {max_ms:.0f} ms")
     print(f"streams that did not get every event once and in order: {wrong}")
     return wrong == 0
 

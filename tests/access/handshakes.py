@@ -20,10 +20,10 @@ def server(pki: Pki, clock=time.monotonic, **keys: object) -> ReloadingContext:
     return ReloadingContext(settings_of(parse({"admin": {"tls": table}}).admin.tls), clock)
 
 
-def handshake(context: ReloadingContext, client: Issued | None = None, most=ssl.TLSVersion.TLSv1_3) -> str:
+def handshake(context: ReloadingContext, client: Issued | None = None, newest=ssl.TLSVersion.TLSv1_3) -> str:
     """The version and suite agreed on, or why the server refused."""
     theirs = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    theirs.check_hostname, theirs.verify_mode, theirs.maximum_version = False, ssl.CERT_NONE, most
+    theirs.check_hostname, theirs.verify_mode, theirs.maximum_version = False, ssl.CERT_NONE, newest
     if client:
         theirs.load_cert_chain(client.pem)
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()

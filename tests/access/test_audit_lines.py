@@ -51,9 +51,9 @@ def test_a_line_names_each_identity_without_its_secret():
 
 
 def test_a_reconfig_is_logged_for_the_client_that_asked_for_it():
-    asked, start = command(Op.RECONFIG, None, [ADDRESS]), "user=192.0.2.7 ip=192.0.2.7 operation=reconfig"
-    assert lines(accepted_reconfig(asked, b"members", b"text")) == [f"{start} znode=/zookeeper/config result=success"]
-    assert lines(refused_reconfig(asked, DENIED), DENIED) == [f"{start} znode=/zookeeper/config result=failure"]
+    request, start = command(Op.RECONFIG, None, [ADDRESS]), "user=192.0.2.7 ip=192.0.2.7 operation=reconfig"
+    assert lines(accepted_reconfig(request, b"members", b"text")) == [f"{start} znode=/zookeeper/config result=success"]
+    assert lines(refused_reconfig(request, DENIED), DENIED) == [f"{start} znode=/zookeeper/config result=failure"]
 
 
 def test_each_kind_of_create_has_its_type_and_the_path_that_it_got():

@@ -43,10 +43,10 @@ def test_a_protected_key_opens_with_its_password_only(pki: Pki, tmp_path: Path, 
 
 def test_protocols_and_suites_narrow_what_is_agreed(pki: Pki) -> None:
     old = ssl.TLSVersion.TLSv1_2
-    assert handshake(server(pki, protocols=["TLSv1.3"]), most=old) == "refused"
+    assert handshake(server(pki, protocols=["TLSv1.3"]), newest=old) == "refused"
     assert "TLSv1.2" in handshake(server(pki, protocols=["TLSv1.2"]))
     only_new = server(pki, cipher_suites=["TLS_CHACHA20_POLY1305_SHA256"])
-    assert (handshake(only_new), handshake(only_new, most=old)) == ("TLSv1.3 TLS_CHACHA20_POLY1305_SHA256", "refused")
+    assert (handshake(only_new), handshake(only_new, newest=old)) == ("TLSv1.3 TLS_CHACHA20_POLY1305_SHA256", "refused")
     only_old = server(pki, cipher_suites=["TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256"])
     assert handshake(only_old) == "TLSv1.2 ECDHE-ECDSA-AES128-SHA256"
 
@@ -85,11 +85,11 @@ def test_a_list_that_is_overdue_or_forged_lets_nobody_in(pki: Pki, tmp_path_fact
 
 
 def test_a_list_is_downloaded_for_trusted_certificates_only(pki: Pki, tmp_path: Path) -> None:
-    asked = []
+    requested_paths = []
 
     class Files(http.server.SimpleHTTPRequestHandler):
         def log_message(self, *_: object) -> None:
-            asked.append(self.path)
+            requested_paths.append(self.path)
 
     with http.server.HTTPServer(("127.0.0.1", 0), partial(Files, directory=tmp_path)) as web:
         threading.Thread(target=web.serve_forever, args=(0.01,), daemon=True).start()
@@ -102,7 +102,7 @@ def test_a_list_is_downloaded_for_trusted_certificates_only(pki: Pki, tmp_path: 
         wait_until(lambda: "TLSv" in handshake(context, ann))
         assert "is revoked" in handshake(context, bob)
         web.shutdown()
-    assert set(asked) == {"/ca.crl"}
+    assert set(requested_paths) == {"/ca.crl"}
 
 
 @pytest.mark.parametrize(

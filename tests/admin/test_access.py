@@ -16,8 +16,8 @@ def test_without_a_role_no_route_tells_whether_a_znode_exists_or_existed():
     server.policy(roles={"reader": [identity("ann")]})
     routes = [f"{route}?{query}" for route in ("", "/children", "/subtree") for query in ("", f"revision={past}&")]
     for route in *routes, "/history?", "/changes?", "/sizes?":
-        asked = ("ann", "n"), ("bob", "n"), ("bob", "absent")
-        statuses = [admin.ask(f"/znode{route}path=/t/{name}", user=f"{user}:pw").status for user, name in asked]
+        requests = ("ann", "n"), ("bob", "n"), ("bob", "absent")
+        statuses = [admin.ask(f"/znode{route}path=/t/{name}", user=f"{user}:pw").status for user, name in requests]
         assert statuses == [200, 403, 403], route
     for user, counters in ("ann:pw", {"/t/q": 1}), ("bob:pw", {}):
         fields = {"paths": ["/t/q", "/other"], "after": past}

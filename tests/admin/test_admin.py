@@ -60,10 +60,10 @@ def post_backup(back_up) -> tuple[int, dict[str, Any]]:
 
 
 def test_members_are_told_as_the_member_knows_them() -> None:
-    told = {"member": 1, "leader": 2, "term": 7, "members": [{"number": 1}]}
-    site = make_site(members=(lambda: told))
+    report = {"member": 1, "leader": 2, "term": 7, "members": [{"number": 1}]}
+    site = make_site(members=(lambda: report))
     status, body = get(site, "members")
-    assert (status, json.loads(body)) == (200, told)
+    assert (status, json.loads(body)) == (200, report)
 
 
 def test_a_member_that_has_nothing_to_tell_of_its_cell_is_not_available() -> None:

@@ -13,13 +13,13 @@ from znoded.member.routes import Members
 
 class Changes:
     def __init__(self):
-        self.asked = []
+        self.requests = []
         self.failure = None
 
     async def by_token(self, add, remove, replace):
         if self.failure:
             raise self.failure
-        self.asked.append((add, remove, replace))
+        self.requests.append((add, remove, replace))
         return add
 
 
@@ -43,9 +43,9 @@ def post(tmp_path, changes):
 def test_a_change_needs_the_token(post, changes):
     body = b'{"add": ["server.4=d:1:2"], "replace": [0]}'
     assert post(body, token=b"x" * 64)[0] == 403
-    assert changes.asked == []
+    assert changes.requests == []
     assert post(body) == (200, {"servers": ["server.4=d:1:2"]})
-    assert changes.asked == [(["server.4=d:1:2"], [], [0])]
+    assert changes.requests == [(["server.4=d:1:2"], [], [0])]
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def test_a_change_needs_the_token(post, changes):
 )
 def test_a_malformed_request_changes_nothing(post, changes, body):
     status, answer = post(body)
-    assert (status, changes.asked) == (400, [])
+    assert (status, changes.requests) == (400, [])
     assert answer["error"].startswith("expected a JSON object")
 
 

@@ -18,11 +18,11 @@ class SlowReplica(FollowingReplica):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.asked: list[Callable[[bool], None]] = []
+        self.read_requests: list[Callable[[bool], None]] = []
 
     def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         if self.answers is None:
-            self.asked.append(then)
+            self.read_requests.append(then)
         else:
             then(self.answers)
 

@@ -122,12 +122,12 @@ class HttpClient:
         if fields is not None:
             body = json.dumps(fields).encode()
         method = method or ("GET" if body is None else "POST")
-        told = {"Host": "x", **({"Content-Type": "application/json"} if body is not None else {}), **(headers or {})}
+        sent = {"Host": "x", **({"Content-Type": "application/json"} if body is not None else {}), **(headers or {})}
         if user:
-            told["Authorization"] = "Basic " + b64(user.encode())
+            sent["Authorization"] = "Basic " + b64(user.encode())
         if body is not None:
-            told["Content-Length"] = str(len(body))
-        head = "".join(f"{name}: {value}\r\n" for name, value in told.items())
+            sent["Content-Length"] = str(len(body))
+        head = "".join(f"{name}: {value}\r\n" for name, value in sent.items())
         whole = path if path.startswith("/") else f"/v1/{path}"
         self.channel.dataReceived(f"{method} {whole} HTTP/1.1\r\n{head}\r\n".encode() + (body or b""))
 

@@ -122,9 +122,9 @@ def test_a_range_takes_a_turn_for_each_slice_and_reads_no_further_than_its_page(
         assert (len(page["items"]), page["more"]) == (count, count < 11)
 
 
-@pytest.mark.parametrize(("room", "of_one", "of_all"), [(1000, 750, 1000), (4096 * MIB, 128 * MIB, 512 * MIB)])
-def test_open_calls_have_a_limit_for_each_address_and_for_all(room, of_one, of_all):
-    reservations, ends = Reservations(room), []
+@pytest.mark.parametrize(("capacity", "of_one", "of_all"), [(1000, 750, 1000), (4096 * MIB, 128 * MIB, 512 * MIB)])
+def test_open_calls_have_a_limit_for_each_address_and_for_all(capacity, of_one, of_all):
+    reservations, ends = Reservations(capacity), []
 
     def takes(host, size_bytes):
         try:

@@ -20,7 +20,7 @@ def barriers(follower, client):
     """Confirm reads until the client is answered. Returns how often."""
     count = 0
     while not client.is_answered:
-        follower.replica.asked.pop(0)(True)
+        follower.replica.read_requests.pop(0)(True)
         follower.pass_time(0.01, 0.01)
         count += 1
     return count

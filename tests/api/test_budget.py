@@ -75,8 +75,8 @@ def test_reads_that_one_barrier_confirms(monkeypatch):
     calls = slow_down(monkeypatch, api, Api, "_count")
 
     def confirm():
-        while api.replica.asked:
-            api.replica.asked.pop(0)(True)
+        while api.replica.read_requests:
+            api.replica.read_requests.pop(0)(True)
 
     assert longest_turn_s(api, confirm, lambda: len(calls) == COUNT) <= MAX_TURN_S
     assert {client.answer()[0] for client in clients} == {200}

@@ -212,7 +212,7 @@ def test_a_stream_whose_past_is_dropped_while_it_stalls_skips_nothing(api):
 def test_streams_are_written_in_turns_when_time_is_short(api, monkeypatch):
     clients = [watch(api, "key=/a") for _ in range(3)]
     delays = api.member.state.stats.watch_delays
-    for turn_s, most in ((1e9, 3), (-1, 1)):
+    for turn_s, max_per_turn in ((1e9, 3), (-1, 1)):
         monkeypatch.setattr(feed, "TIME_SLICE_S", turn_s)
         write_together(api, [put("/a")])
         served, timed = [], sum(delays.counts)
@@ -220,7 +220,7 @@ def test_streams_are_written_in_turns_when_time_is_short(api, monkeypatch):
             api.turn()
             served.append(sum(len(events(client)) for client in clients))
             assert sum(delays.counts) - timed == 3 * (sum(served) == 3), "the delay lasts until the last is served"
-        assert (sum(served), max(served)) == (3, most)
+        assert (sum(served), max(served)) == (3, max_per_turn)
 
 
 def test_queued_and_past_lines_are_sent_in_bounded_pieces_that_streams_share(api, monkeypatch):

@@ -31,7 +31,7 @@ def test_a_read_that_nobody_confirms_ends_with_a_name(api: FollowersApi) -> None
         client.send("get", {"key": "/"})
         api.pass_time(WAIT_TIMEOUT_S + 1)
         assert client.answer()[1]["error"]["code"] == "not_leader"
-    for then in api.replica.asked:
+    for then in api.replica.read_requests:
         then(True)  # too late, and no harm
 
 
@@ -68,27 +68,27 @@ def test_a_lock_is_refused_at_once_by_a_member_that_is_cut_off(api: FollowersApi
 def test_the_leader_hears_of_a_session_before_it_is_asked_to_confirm(api: FollowersApi) -> None:
     answer = api.done("session/create", {})
     number = int(answer["id"], 16).to_bytes(8)
-    api.replica.told.clear()
+    api.replica.sent_to_leader.clear()
     api.replica.answers = None
     client = api.dial()
     client.send("session/keepalive", {"session": answer["session"]})
-    assert any(number in told for told in api.replica.told)
+    assert any(number in report for report in api.replica.sent_to_leader)
     api.settle()
     assert not client.is_answered
-    api.replica.asked.pop()(True)
+    api.replica.read_requests.pop()(True)
     assert client.answer()[0] == 200
 
 
 def test_what_was_heard_without_a_leader_is_told_to_the_next(api: FollowersApi) -> None:
     answer = api.done("session/create", {})
     number = int(answer["id"], 16).to_bytes(8)
-    api.replica.told.clear()
+    api.replica.sent_to_leader.clear()
     api.replica.reaches_leader = False
     api.done("session/keepalive", {"session": answer["session"]})
-    api.replica.told.clear()
+    api.replica.sent_to_leader.clear()
     api.replica.reaches_leader = True
     api.member.leader_reached()
-    assert any(number in told for told in api.replica.told)
+    assert any(number in report for report in api.replica.sent_to_leader)
 
 
 def test_another_state_ends_the_own_session_and_another_follows(api: FollowersApi) -> None:

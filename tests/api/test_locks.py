@@ -66,8 +66,8 @@ def test_waiters_get_the_lock_in_order(api: ApiHarness, session: str, other: str
     first, second, third = acquire(api, session), acquire(api, other), acquire(api, session)
     tokens = [token(first)]
     assert not second.is_answered
-    told = info(api)
-    assert (told["holder"]["token"], told["waiting"], len(told["waiters"])) == (tokens[0], 2, 2)
+    lock = info(api)
+    assert (lock["holder"]["token"], lock["waiting"], len(lock["waiters"])) == (tokens[0], 2, 2)
     assert release(api, session, tokens[0])
     tokens.append(token(second))
     assert not third.is_answered
@@ -312,8 +312,8 @@ def test_what_a_lock_delay_keeps_is_no_holder(api: ApiHarness, other: str) -> No
     for _ in range(8):
         api.pass_time(1)
         api.done("session/keepalive", {"session": other})
-    told = info(api)
-    assert (told["holder"], told["waiting"]) == (None, 1)
+    lock = info(api)
+    assert (lock["holder"], lock["waiting"]) == (None, 1)
     checked = api.done("fence/check", {"lock": LOCK, "token": held})
     assert (checked["valid"], checked["holder"]) == (False, None)
     assert [line["leader"] and line["leader"]["token"] for line in observer.lines()] == [held, None]
@@ -369,8 +369,8 @@ def test_one_that_waited_holds_since_the_last_one_before_it_went(api: ApiHarness
     release(api, first, token(held))
     wall.step()
     api.done("session/close", {"session": fourth})
-    told = info(api)
-    assert (told["holder"]["since_ms"], told["held_since_ms"]) == (came_ms, went_ms)
+    lock = info(api)
+    assert (lock["holder"]["since_ms"], lock["held_since_ms"]) == (came_ms, went_ms)
     api.done("session/close", {"session": third})
     assert info(api)["held_since_ms"] is None
 
@@ -527,8 +527,8 @@ def pair_in_line(api: ApiHarness) -> tuple[list[str], int]:
 
 def test_a_contender_with_two_znodes_is_reported_once(api: ApiHarness) -> None:
     pair, held = pair_in_line(api)
-    told = info(api)
-    assert (told["holder"]["key"], told["holder"]["token"], told["waiting"]) == (pair[0], held, 0)
+    lock = info(api)
+    assert (lock["holder"]["key"], lock["holder"]["token"], lock["waiting"]) == (pair[0], held, 0)
 
 
 def test_half_a_contender_holds_nothing_and_is_waited_for(api: ApiHarness, other: str) -> None:
@@ -536,8 +536,8 @@ def test_half_a_contender_holds_nothing_and_is_waited_for(api: ApiHarness, other
     waiting = acquire(api, other)
     api.done("txn", {"then": [{"op": "delete", "key": pair[0]}]})
     assert not waiting.is_answered, "the second one is in line all the same"
-    told = info(api)
-    assert (told["holder"], told["held_since_ms"], len(told["waiters"]), told["waiting"]) == (None, None, 1, 1)
+    lock = info(api)
+    assert (lock["holder"], lock["held_since_ms"], len(lock["waiters"]), lock["waiting"]) == (None, None, 1, 1)
     checked = api.done("fence/check", {"lock": LOCK, "token": held})
     assert (checked["valid"], checked["holder"]) == (False, None)
     observer = api.dial()

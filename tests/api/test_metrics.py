@@ -24,11 +24,11 @@ def metrics(api: ApiSite) -> dict[tuple[str, ...], float]:
     registry.register(MetricCollector(api.metrics))
     families = text_string_to_metric_families(generate_latest(registry).decode())
     samples = [sample for family in families for sample in family.samples if not sample.name.endswith("_created")]
-    told: dict[tuple[str, ...], float] = {}
+    values: dict[tuple[str, ...], float] = {}
     for sample in samples:
         labels = [sample.labels[name] for name in sorted(sample.labels)]
-        told[sample.name.removeprefix("znoded_api_"), *labels] = sample.value
-    return told
+        values[sample.name.removeprefix("znoded_api_"), *labels] = sample.value
+    return values
 
 
 def test_requests_are_counted_by_operation_and_result(api: ApiHarness) -> None:
@@ -39,8 +39,8 @@ def test_requests_are_counted_by_operation_and_result(api: ApiHarness) -> None:
     assert api.refused("nothing") == "no_such_page"
     api.done("openapi.json")
     watch(api, "prefix=/a")
-    told = {key[1:]: value for key, value in metrics(api.site).items() if key[0] == "requests_total"}
-    assert told == {
+    values = {key[1:]: value for key, value in metrics(api.site).items() if key[0] == "requests_total"}
+    assert values == {
         ("txn", "ok"): 1,
         ("get", "ok"): 1,
         ("get", "no_such_key"): 1,
@@ -66,20 +66,20 @@ def test_a_client_that_goes_away_and_one_that_waits_are_told_apart(api: ApiHarne
     assert metrics(api.site)["waiting_acquires",] == 1
     waiting.drop()
     api.settle()
-    told = metrics(api.site)
-    assert told["waiting_acquires",] == 0
-    assert told["requests_total", "lock_acquire", "ok"] == 1
-    assert told["requests_total", "lock_acquire", "client_gone"] == 1
+    values = metrics(api.site)
+    assert values["waiting_acquires",] == 0
+    assert values["requests_total", "lock_acquire", "ok"] == 1
+    assert values["requests_total", "lock_acquire", "client_gone"] == 1
 
 
 def test_streams_and_connections_are_counted_while_they_are_open(api: ApiHarness) -> None:
     clients = [watch(api, "prefix=/a") for _ in range(3)]
-    told = metrics(api.site)
-    assert (told["streams",], told["connections",]) == (3, 3)
+    values = metrics(api.site)
+    assert (values["streams",], values["connections",]) == (3, 3)
     clients[0].drop()
     api.settle()
-    told = metrics(api.site)
-    assert (told["streams",], told["connections",]) == (2, 2)
+    values = metrics(api.site)
+    assert (values["streams",], values["connections",]) == (2, 2)
 
 
 def test_the_lag_is_that_of_the_stream_furthest_behind(api: ApiHarness) -> None:
@@ -127,12 +127,12 @@ def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
     client = watch(api, "prefix=/a")
     block_after_each_write(client)
     api.put("/a", bytes(500_000))
-    told = metrics(api.site)
-    assert MIB > told["unread_bytes",] > 500_000
-    assert told["slow_readers_cut_total",] == 0
+    values = metrics(api.site)
+    assert MIB > values["unread_bytes",] > 500_000
+    assert values["slow_readers_cut_total",] == 0
     api.put("/a", bytes(500_000))
-    told = metrics(api.site)
-    assert (told["unread_bytes",], told["slow_readers_cut_total",]) == (0, 1)
+    values = metrics(api.site)
+    assert (values["unread_bytes",], values["slow_readers_cut_total",]) == (0, 1)
 
 
 def test_an_api_that_is_not_served_has_no_metrics() -> None:

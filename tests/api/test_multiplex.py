@@ -89,8 +89,8 @@ def test_a_burst_is_started_in_portions_and_a_pending_call_can_be_cancelled(
 
 def queue_up(connection: Connection, count: int) -> list[int]:
     """The calls that wait behind the holder."""
-    asked = {"session": connection.api.session(40_000), "lock": "/lock", "timeout_ms": 600_000}
-    calls = [connection.send("lock/acquire", asked) for _ in range(count)]
+    fields = {"session": connection.api.session(40_000), "lock": "/lock", "timeout_ms": 600_000}
+    calls = [connection.send("lock/acquire", fields) for _ in range(count)]
     answered = connection.results()
     return [call for call in calls if call not in answered]
 

@@ -122,8 +122,8 @@ def test_a_browser_that_began_in_the_past_does_not_go_back_there(api: ApiHarness
     missed = api.put("/a")
     headers = {"Accept": "text/event-stream", "Last-Event-ID": str(seen)}
     client = watch(api, f"key=/a&after={begin}", headers=headers)
-    told = [line for line in client.text().splitlines() if line.startswith("id: ")]
-    assert told == [f"id: {missed}", f"id: {missed}"]  # the event, and the progress up to it
+    id_lines = [line for line in client.text().splitlines() if line.startswith("id: ")]
+    assert id_lines == [f"id: {missed}", f"id: {missed}"]  # the event, and the progress up to it
 
 
 def test_many_groups_are_served_in_turns(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -138,14 +138,14 @@ def test_many_groups_are_served_in_turns(api: ApiHarness, monkeypatch: pytest.Mo
     feed = api.site.feed
     wake = api.site.backend.waiting.on_applied
     monkeypatch.setattr(api.site.backend.waiting, "on_applied", [])
-    told = [(api.put("/a"), kind, "/a") for kind in ("created", "changed", "changed")]
+    expected = [(api.put("/a"), kind, "/a") for kind in ("created", "changed", "changed")]
     monkeypatch.setattr(api.site.backend.waiting, "on_applied", wake)
     monkeypatch.setattr("znoded.api.watches.feed.TIME_SLICE_S", -1.0)
-    for revision, _, _ in told:
+    for revision, _, _ in expected:
         feed.advance()
         assert feed.position == revision
     api.settle()
-    assert [events(client) for client in clients] == [told] * 3
+    assert [events(client) for client in clients] == [expected] * 3
 
 
 def test_what_one_address_may_read_is_told_to_it_and_nobody_else_in_order(api: ApiHarness) -> None:
@@ -160,24 +160,24 @@ def test_what_one_address_may_read_is_told_to_it_and_nobody_else_in_order(api: A
     last = api.put("/a")
     assert len(api.site.feed._groups) == 1
     assert events(clients["10.0.0.1"]) == [(first, "created", "/a"), (last, "changed", "/a")]
-    told = [(first, "created", "/a"), (only, "created", "/a/b"), (last, "changed", "/a")]
-    assert events(clients["10.0.0.2"]) == told
+    expected = [(first, "created", "/a"), (only, "created", "/a/b"), (last, "changed", "/a")]
+    assert events(clients["10.0.0.2"]) == expected
 
 
 def test_what_nobody_follows_live_is_not_queued(api: ApiHarness) -> None:
     after = api.put("/a")
-    told = [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
+    expected = [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
     client = api.dial()
     client.send(f"watch?prefix=/a&after={after}")
     api.site.feed._run()
     client.transport.block()
-    told += [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
+    expected += [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
     (group,) = api.site.feed._groups.values()
     assert group.lines_from(group.end) == (b"", group.end, 0)
     assert not group._lines
     client.transport.unblock()
     api.settle()
-    assert events(client) == told
+    assert events(client) == expected
 
 
 def test_a_group_of_streams_shares_the_bytes(api: ApiHarness) -> None:
@@ -229,9 +229,9 @@ def test_a_reader_that_is_cut_hears_how_far_it_was_told() -> None:
     api.pass_time(3)
     client.transport.write = write  # type: ignore[method-assign]
     client.transport.unblock()
-    *told, last = client.lines()
-    assert len(told) == 1
-    assert last["error"]["revision"] == told[-1]["revision"]
+    *received, last = client.lines()
+    assert len(received) == 1
+    assert last["error"]["revision"] == received[-1]["revision"]
 
 
 def test_a_reader_that_stops_while_it_catches_up_is_cut_after_a_while(api: ApiHarness) -> None:
@@ -259,25 +259,25 @@ def test_one_that_catches_up_is_not_cut_for_what_its_group_has_passed() -> None:
     behind = api.dial()
     behind.send(f"watch?prefix=/a&after={seen}")
     behind.transport.block()
-    told = []
+    expected = []
     for _ in range(10):
-        told.append((api.put("/a", bytes(10_000)), "changed", "/a"))
+        expected.append((api.put("/a", bytes(10_000)), "changed", "/a"))
         quick.lines()
     api.pass_time(3)
     behind.transport.unblock()
     api.settle()
-    assert events(behind) == told
+    assert events(behind) == expected
 
 
 def test_a_reader_that_pauses_and_goes_on_gets_everything_once(api: ApiHarness) -> None:
     client = watch(api, "prefix=/a")
-    told = [(api.put("/a"), "created", "/a")]
+    expected = [(api.put("/a"), "created", "/a")]
     client.transport.block()
-    told += [(api.put("/a"), "changed", "/a") for _ in range(5)]
+    expected += [(api.put("/a"), "changed", "/a") for _ in range(5)]
     client.transport.unblock()
     api.settle()
-    told.append((api.put("/a"), "changed", "/a"))
-    assert events(client) == told
+    expected.append((api.put("/a"), "changed", "/a"))
+    assert events(client) == expected
 
 
 def test_streams_that_end_are_forgotten(api: ApiHarness) -> None:

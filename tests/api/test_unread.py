@@ -71,12 +71,12 @@ def test_the_past_is_encoded_once_for_all_who_go_on_from_the_same_revision(
     api: ApiHarness, encoded: list[bytes]
 ) -> None:
     after = api.put("/a")
-    told = [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(4)]
+    expected = [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(4)]
     clients = [api.dial(f"10.0.0.{number}") for number in range(20)]
     for client in clients:
         client.send(f"watch?prefix=/a&after={after}")
     api.settle()
-    assert [events(client) for client in clients] == [told] * 20
+    assert [events(client) for client in clients] == [expected] * 20
     assert len(encoded) == 4
     api.pass_time(2)
     assert unread(api).total_bytes == 0
@@ -97,8 +97,8 @@ def test_the_past_is_encoded_anew_for_who_may_read_other_things(api: ApiHarness)
 def test_only_some_portions_of_the_past_are_kept(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(past, "CHUNK_BYTES", 1)
     after = api.put("/a")
-    told = [(api.put("/a", bytes(1_000)), "changed", "/a") for _ in range(20)]
-    assert events(watch(api, f"prefix=/a&after={after}")) == told
+    expected = [(api.put("/a", bytes(1_000)), "changed", "/a") for _ in range(20)]
+    assert events(watch(api, f"prefix=/a&after={after}")) == expected
     assert len(api.site.feed.replay._chunks) == past.MAX_CACHED_CHUNKS
 
 
@@ -109,11 +109,11 @@ def test_however_much_is_applied_at_a_time_who_reads_is_not_cut(
     wake = api.site.backend.waiting.on_applied
     monkeypatch.setattr(api.site.backend.waiting, "on_applied", [])
     kinds = ["created"] + ["changed"] * 11
-    told = [(api.put("/a", bytes(700_000)), kind, "/a") for kind in kinds]
+    expected = [(api.put("/a", bytes(700_000)), kind, "/a") for kind in kinds]
     monkeypatch.setattr(api.site.backend.waiting, "on_applied", wake)
     api.site.feed.advance()
     api.settle()
-    assert [events(client) for client in clients] == [told] * 3
+    assert [events(client) for client in clients] == [expected] * 3
 
 
 # ---- bounded for all together

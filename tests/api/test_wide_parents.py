@@ -46,7 +46,7 @@ def delete(api: ApiHarness, key: str) -> None:
     api.done("txn", {"then": [{"op": "delete", "key": key}]})
 
 
-def told(answer: Fields) -> list[str]:
+def listed_keys(answer: Fields) -> list[str]:
     first = [] if answer["holder"] is None else [answer["holder"]]
     return [contender["key"] for contender in (*first, *answer["waiters"])]
 
@@ -77,23 +77,23 @@ def test_the_line_is_told_as_of_the_revision_of_the_answer(wide: ApiHarness) -> 
     wide.commit()
     wide.settle()
     _, answer = asking.answer()
-    assert told(answer) == [*keys[1:8], f"{LOCK}/x-lock-0000000009"]
+    assert listed_keys(answer) == [*keys[1:8], f"{LOCK}/x-lock-0000000009"]
     assert answer["revision"] == wide.member.state.zxid
 
 
 def test_a_look_at_what_did_not_change_needs_no_slices(wide: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     keys = [contend(wide) for _ in range(9)]
-    assert told(wide.done("lock/info", {"lock": LOCK})) == keys
+    assert listed_keys(wide.done("lock/info", {"lock": LOCK})) == keys
 
     def fail(*_: object) -> None:
         raise AssertionError("it is looked through again")
 
     monkeypatch.setattr(slices.Reads, "sorted_in_slices", fail)
     wide.put("/other")
-    assert told(wide.done("lock/info", {"lock": LOCK})) == keys
+    assert listed_keys(wide.done("lock/info", {"lock": LOCK})) == keys
     delete(wide, keys[3])
     new = contend(wide)
-    assert told(wide.done("lock/info", {"lock": LOCK})) == [*keys[:3], *keys[4:], new]
+    assert listed_keys(wide.done("lock/info", {"lock": LOCK})) == [*keys[:3], *keys[4:], new]
 
 
 def test_a_fence_is_checked_with_one_look_while_the_holder_stays(
@@ -154,19 +154,19 @@ def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_loo
 
 def test_a_line_is_looked_through_again_when_that_is_less_to_do(wide: ApiHarness) -> None:
     keys = [contend(wide) for _ in range(3)]
-    assert told(wide.done("lock/info", {"lock": LOCK})) == keys
+    assert listed_keys(wide.done("lock/info", {"lock": LOCK})) == keys
     for _ in range(9):
         wide.put("/other")
     keys.append(contend(wide))
-    assert told(wide.done("lock/info", {"lock": LOCK})) == keys
+    assert listed_keys(wide.done("lock/info", {"lock": LOCK})) == keys
 
 
 def test_a_line_is_looked_through_again_after_another_members_state_came(wide: ApiHarness) -> None:
     keys = [contend(wide) for _ in range(9)]
-    assert told(wide.done("lock/info", {"lock": LOCK})) == keys
+    assert listed_keys(wide.done("lock/info", {"lock": LOCK})) == keys
     keys.append(contend(wide))
     wide.member.tree.history.log.oldest = wide.member.state.zxid
-    assert told(wide.done("lock/info", {"lock": LOCK})) == keys
+    assert listed_keys(wide.done("lock/info", {"lock": LOCK})) == keys
 
 
 def test_a_history_that_cannot_be_read_for_now_is_busy(wide: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -197,7 +197,7 @@ def test_of_waiters_with_large_values_fewer_are_told(api: ApiHarness, monkeypatc
     for number in range(5):
         api.put(f"{LOCK}/x-000000000{number}", bytes(400))
     answer = api.done("lock/info", {"lock": LOCK})
-    assert (len(told(answer)), answer["waiting"]) == (2, 4)
+    assert (len(listed_keys(answer)), answer["waiting"]) == (2, 4)
 
 
 def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -259,15 +259,15 @@ def test_whatever_happens_in_between_the_line_is_right(steps: list[str], choose:
                 holder = fence(api)["holder"]
                 nodes = api.member.tree.nodes
                 assert holder == next((czxid_of(nodes[key.encode()]) for key in line(api)), None)
-        assert told(api.done("lock/info", {"lock": LOCK})) == line(api)
+        assert listed_keys(api.done("lock/info", {"lock": LOCK})) == line(api)
 
 
 # ---- ranges
 
 
 def page(api: ApiHarness, revision: int, after: str = "", **fields: Any) -> HttpClient:
-    asked = {"prefix": "/r", "limit": 5, "revision": revision, **fields}
-    return ask(api, "range", {**asked, "after": after} if after else asked)
+    request = {"prefix": "/r", "limit": 5, "revision": revision, **fields}
+    return ask(api, "range", {**request, "after": after} if after else request)
 
 
 def test_a_range_is_of_one_revision_whatever_happens_between_its_slices(wide: ApiHarness) -> None:

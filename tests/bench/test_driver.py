@@ -96,8 +96,8 @@ def test_a_server_without_serializable_reads_fails_the_run(filled: FakeServer) -
 @pytest.mark.parametrize(("mode", "op"), [("get", GET_DATA), ("set", SET_DATA)])
 def test_without_a_warm_up_the_count_is_the_servers(filled: FakeServer, mode: str, op: int) -> None:
     result = measured(filled, mode, keys=5, connections=3, depth=4, seconds=0.2, warm_up=0)
-    asked = filled.requests[op]
-    assert asked - 3 * 4 <= result["requests"] <= asked  # those on their way at the end do not count
+    received = filled.requests[op]
+    assert received - 3 * 4 <= result["requests"] <= received  # those on their way at the end do not count
     assert result["requests"] > 0
     assert result["requests_per_s"] == pytest.approx(result["requests"] / 0.2, rel=0.01)
 
@@ -203,10 +203,10 @@ def test_the_histogram_is_right_within_one_percent(tmp_path: Path) -> None:
     )
     subprocess.run(["cc", "-I", driver.SOURCES, "-o", program, source], check=True)
     values = [str(number**3) for number in range(1000)]
-    median, p99, most = json.loads(subprocess.run([program, *values], capture_output=True, check=True).stdout)
+    median, p99, maximum = json.loads(subprocess.run([program, *values], capture_output=True, check=True).stdout)
     assert median == pytest.approx(500**3, rel=0.01)
     assert p99 == pytest.approx(990**3, rel=0.01)
-    assert most == 999**3
+    assert maximum == 999**3
 
 
 def test_the_relay_forwards_every_byte_and_adds_its_round_trip(server: FakeServer) -> None:

@@ -30,10 +30,10 @@ def violations(mode: str, workload: str, counts: Counts) -> dict[str, str]:
     for kind in budgets:
         total, budget = counts[kind].total(), budgets[kind]
         if abs(total - budget) > MARGINS.get(kind, QUIET_MARGIN) * budget:
-            most_called = "".join(f"{number:7} {name}\n" for name, number in counts[kind].most_common(NAMES_SHOWN))
+            top_calls = "".join(f"{number:7} {name}\n" for name, number in counts[kind].most_common(NAMES_SHOWN))
             reports[kind] = (
                 f"{mode}, {workload}: {total} {kind}, but the budget is {budget} ({total / budget - 1:+.1%}). "
-                f"If that is intended, run `{COMMAND}`.\n{most_called}"
+                f"If that is intended, run `{COMMAND}`.\n{top_calls}"
             )
     return reports
 

@@ -18,7 +18,7 @@ class Scripted:
     def __init__(self, network, monkeypatch):
         self.server, self.clock, self.routes, self.words = network.start(), network.clock, {}, {}
         #: The method, the route, the query and the body of each request to one of `routes`.
-        self.asked = []
+        self.requests = []
         self.znoded = Znoded(admin_port=self.server.admin_port)
         self.real_answer, self.server.answer = self.server.answer, self.answer
         monkeypatch.setattr(socket, "create_connection", self.dial)
@@ -29,7 +29,7 @@ class Scripted:
         if url.path not in self.routes:
             return self.real_answer(request)
         body = json.loads(request.partition(b"\r\n\r\n")[2] or "null")
-        self.asked.append((method, url.path, dict(parse_qsl(url.query)), body))
+        self.requests.append((method, url.path, dict(parse_qsl(url.query)), body))
         answer = next_of(self.routes[url.path])
         status, content = answer if isinstance(answer, tuple) else (200, answer)
         text = content if isinstance(content, bytes) else json.dumps(content).encode()

@@ -20,7 +20,7 @@ STEP_S = 0.01
 PORT = 2380
 
 
-class Asked(NamedTuple):
+class RecordedRequest(NamedTuple):
     """A request as a member got it."""
 
     at_s: float
@@ -71,7 +71,7 @@ class FakeMember:
 
     def __init__(self, clock: Clock) -> None:
         self.answers: dict[str, tuple[int, Mapping[str, Any]] | bytes] = {}
-        self.asked: list[Asked] = []
+        self.requests: list[RecordedRequest] = []
         self.streams: set[FakeStream] = set()
         self.is_reachable = True
         self._clock = clock
@@ -82,7 +82,7 @@ class FakeMember:
         if path == "multiplex":
             stream.deliver(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
             return
-        self.asked.append(Asked(self._clock.seconds(), path, json.loads(body or b"{}")))
+        self.requests.append(RecordedRequest(self._clock.seconds(), path, json.loads(body or b"{}")))
         answer = self.answers.get(path)
         if isinstance(answer, tuple):
             status, fields = answer
@@ -91,8 +91,8 @@ class FakeMember:
         if answer is not None:
             stream.deliver(answer)
 
-    def asked_for(self, path: str) -> list[Asked]:
-        return [asked for asked in self.asked if asked.path == path]
+    def requests_to(self, path: str) -> list[RecordedRequest]:
+        return [request for request in self.requests if request.path == path]
 
     def close_connections(self) -> None:
         """As it does when it stops."""

@@ -97,12 +97,12 @@ def test_a_transaction_is_put_together(run: Run, root: str) -> None:
 def test_a_watch_tells_everything_once_whatever_breaks(run: Run, root: str) -> None:
     async def work(client: Client) -> None:
         start = await client.put(root, b"")
-        told: list[bytes | None] = []
+        received: list[bytes | None] = []
 
         async def follow() -> None:
             async for line in client.watch(key=root, after=start):
                 if isinstance(line, Events):
-                    told.extend(event.value for event in line.events)
+                    received.extend(event.value for event in line.events)
 
         following = asyncio.create_task(follow())
         wanted = [b"%d" % number for number in range(30)]
@@ -111,10 +111,10 @@ def test_a_watch_tells_everything_once_whatever_breaks(run: Run, root: str) -> N
             if number % 10 == 5:
                 client.close()  # which has no request under way
                 break_streams()
-        while len(told) < len(wanted):
+        while len(received) < len(wanted):
             await asyncio.sleep(0.01)
         following.cancel()
-        assert told == wanted
+        assert received == wanted
 
     run(work)
 
@@ -194,8 +194,8 @@ def test_an_election_is_observed(run: Run, root: str) -> None:
         assert (await anext(leaders)).epoch is None
         async with await client.session() as session:
             held = await client.campaign(session, root, value=b"me")
-            told = await anext(leaders)
-            assert (told.epoch, told.value) == (held.token, b"me")
+            leader = await anext(leaders)
+            assert (leader.epoch, leader.value) == (held.token, b"me")
         assert (await anext(leaders)).epoch is None
         await leaders.aclose()
 

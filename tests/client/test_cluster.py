@@ -55,12 +55,12 @@ def test_a_watch_and_a_session_outlive_the_leader(api_cell: ApiCell) -> None:
     async def main() -> None:
         client, watcher = asyncio_client(api_cell.addresses), asyncio_client(api_cell.addresses)
         start = await client.put("/a", b"")
-        told: list[tuple[int, bytes | None]] = []
+        seen: list[tuple[int, bytes | None]] = []
 
         async def follow() -> None:
             async for line in watcher.watch(key="/a", after=start):
                 if isinstance(line, Events):
-                    told.extend((line.revision, event.value) for event in line.events)
+                    seen.extend((line.revision, event.value) for event in line.events)
 
         following = asyncio.create_task(follow())
         session = await client.session(timeout_ms=5_000)
@@ -71,12 +71,12 @@ def test_a_watch_and_a_session_outlive_the_leader(api_cell: ApiCell) -> None:
             if number == 5:
                 await asyncio.to_thread(leader.kill)
         await put_until_done(client, "/a", b"last")
-        while not told or told[-1][1] != b"last":
+        while not seen or seen[-1][1] != b"last":
             await asyncio.sleep(0.05)
         following.cancel()
-        revisions = [revision for revision, _ in told]
+        revisions = [revision for revision, _ in seen]
         assert revisions == sorted(set(revisions)), "a change was told twice or out of order"
-        assert list(dict.fromkeys(value for _, value in told)) == [*(b"%d" % number for number in range(20)), b"last"]
+        assert list(dict.fromkeys(value for _, value in seen)) == [*(b"%d" % number for number in range(20)), b"last"]
         assert await client.check_fence("/lock", held.token)
         held.check()
         await session.close()

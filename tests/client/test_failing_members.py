@@ -45,12 +45,12 @@ def test_two_calls_that_fail_at_one_member_turn_to_the_other(has_idle_connection
         dead.answers["get"] = DONE
         cell.result(client.call("get", {}))
         del dead.answers["get"]
-        dead.asked.clear()
+        dead.requests.clear()
     well.answers["get"] = DONE
     calls = [cell.start(client.call("get", {})) for _ in range(2)]
     for call in calls:
         cell.result(call, RESPONSE_TIMEOUT_S + MAX_PAUSE_S)
-    assert (len(dead.asked), len(well.asked)) == (2, 2)
+    assert (len(dead.requests), len(well.requests)) == (2, 2)
 
 
 def test_a_call_that_fails_late_leaves_the_others_where_they_are() -> None:
@@ -64,7 +64,7 @@ def test_a_call_that_fails_late_leaves_the_others_where_they_are() -> None:
     cell.result(first)
     cell.result(late)
     cell.result(client.call("get", {}))
-    assert (len(dead.asked), len(well.asked)) == (2, 3)
+    assert (len(dead.requests), len(well.requests)) == (2, 3)
 
 
 def test_the_connection_of_a_late_answer_does_not_lead_back_to_a_member_that_failed() -> None:
@@ -80,7 +80,7 @@ def test_the_connection_of_a_late_answer_does_not_lead_back_to_a_member_that_fai
     stream.deliver(b"HTTP/1.1 200 A\r\nContent-Length: 2\r\n\r\n{}")
     cell.result(slow)
     cell.result(call)
-    assert [asked.path for asked in failing.asked] == ["get", "slow"]
+    assert [request.path for request in failing.requests] == ["get", "slow"]
 
 
 @pytest.mark.parametrize("timeout_ms", [600, 10_000])
@@ -95,7 +95,7 @@ def test_a_session_is_kept_alive_by_the_last_member_that_can(timeout_ms: int, pa
         unreachable.is_reachable = False
     cell.let_pass(2 * timeout_ms / 1000)
     assert not session.is_lost
-    assert len(cell.members[-1].asked_for("session/keepalive")) > 1
+    assert len(cell.members[-1].requests_to("session/keepalive")) > 1
 
 
 def test_a_slow_keep_alive_does_not_delay_the_next() -> None:
@@ -104,7 +104,7 @@ def test_a_slow_keep_alive_does_not_delay_the_next() -> None:
     for silent in cell.members[:2]:
         del silent.answers["session/keepalive"]
     cell.let_pass(8)
-    slow, following = cell.members[2].asked_for("session/keepalive")
+    slow, following = cell.members[2].requests_to("session/keepalive")
     assert following.at_s == pytest.approx(slow.at_s, abs=0.1)
 
 
@@ -114,7 +114,7 @@ def test_the_session_timeout_counts_from_the_request_of_a_slow_keep_alive() -> N
     session = session_of(cell, cell.client())
     del member.answers["session/keepalive"]
     cell.let_pass(4)
-    (request,), (stream,) = member.asked_for("session/keepalive"), member.streams
+    (request,), (stream,) = member.requests_to("session/keepalive"), member.streams
     stream.deliver(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
     cell.let_pass(0.1)
     assert session.lost_at_s == pytest.approx(request.at_s + 10, abs=0.1)
@@ -135,16 +135,16 @@ def test_a_keep_alive_tries_each_member_while_other_tasks_turn_back_to_a_silent_
 def test_a_session_that_no_member_keeps_alive_is_lost_in_time(caplog: pytest.LogCaptureFixture) -> None:
     cell = FakeCell(2)
     session = session_of(cell, cell.client())
-    told: list[float] = []
+    lost_times_s: list[float] = []
 
     def fail() -> None:
         raise ValueError("a fault of the program")
 
-    session.on_lost += [fail, lambda: told.append(cell.clock.seconds())]
+    session.on_lost += [fail, lambda: lost_times_s.append(cell.clock.seconds())]
     for member in cell.members:
         member.answers.clear()
     cell.let_pass(11)
-    assert told == [pytest.approx(session.lost_at_s, abs=0.1)]
+    assert lost_times_s == [pytest.approx(session.lost_at_s, abs=0.1)]
     (record,) = caplog.records
     assert "0x1" in record.message
     assert record.exc_info is not None
@@ -156,7 +156,7 @@ def test_patience_begins_with_the_first_failure() -> None:
     client = cell.client(patience_s=20)
     with pytest.raises(Unavailable):
         cell.result(client.call("get", {}))
-    assert [len(member.asked) for member in cell.members] == [2, 1]
+    assert [len(member.requests) for member in cell.members] == [2, 1]
     assert cell.clock.seconds() == pytest.approx(3 * RESPONSE_TIMEOUT_S, abs=1)
 
 
@@ -170,7 +170,7 @@ def test_a_long_wait_for_a_lock_goes_on_at_another_member_for_what_is_left_of_it
     cell.let_pass(31)
     dying.close_connections()
     assert cell.result(waiting, MAX_PAUSE_S).token == 5
-    (first,), (second,) = dying.asked_for("lock/acquire"), well.asked_for("lock/acquire")
+    (first,), (second,) = dying.requests_to("lock/acquire"), well.requests_to("lock/acquire")
     assert first.fields["timeout_ms"] == 40_000
     assert second.fields["timeout_ms"] == pytest.approx(1000 * (40 - second.at_s), abs=1)
     assert first.fields["contender"] == second.fields["contender"]
@@ -196,8 +196,8 @@ def test_a_wait_for_a_lock_that_is_over_is_repeated_without_a_wait() -> None:
     with pytest.raises(ApiError) as caught:
         cell.result(client.lock(session, "/lock", timeout_s=1), 1 + RESPONSE_TIMEOUT_S + MAX_PAUSE_S)
     assert caught.value.code == "lock_timeout"
-    assert [asked.fields["timeout_ms"] for asked in silent.asked_for("lock/acquire")] == [1000]
-    assert [asked.fields["timeout_ms"] for asked in well.asked_for("lock/acquire")] == [0]
+    assert [request.fields["timeout_ms"] for request in silent.requests_to("lock/acquire")] == [1000]
+    assert [request.fields["timeout_ms"] for request in well.requests_to("lock/acquire")] == [0]
 
 
 @pytest.mark.parametrize("is_old", [False, True])
@@ -215,8 +215,8 @@ def test_a_lock_that_fails_is_withdrawn_if_its_member_broke_off_before(is_old) -
     with pytest.raises(ApiError):
         cell.result(locking)
     cell.let_pass(1)
-    assert second.asked_for("lock/release")[0].fields["contender"] == first.asked[-1].fields["contender"]
-    waits = [asked.fields["timeout_ms"] > 0 for asked in second.asked_for("lock/acquire")]
+    assert second.requests_to("lock/release")[0].fields["contender"] == first.requests[-1].fields["contender"]
+    waits = [request.fields["timeout_ms"] > 0 for request in second.requests_to("lock/acquire")]
     assert waits[:2] == ([True, False] if is_old else [True])
 
 
@@ -231,7 +231,7 @@ def test_a_lock_is_asked_for_again_when_an_earlier_request_took_its_place() -> N
     (waiting,) = member.streams
     waiting.deliver(b"HTTP/1.1 409 A\r\nContent-Length: %d\r\n\r\n%s" % (len(content), content))
     assert cell.result(locking).token == 5
-    first, second = member.asked_for("lock/acquire")
+    first, second = member.requests_to("lock/acquire")
     assert first.fields["contender"] == second.fields["contender"]
 
 
@@ -244,7 +244,7 @@ def test_only_what_may_be_repeated_goes_to_another_member_when_its_outcome_is_un
     well.answers["lock/release"] = 200, {"released": True}
     with pytest.raises(ApiError, match="outcome_unknown"):
         cell.result(client.put("/a", b""))
-    assert not well.asked_for("txn")
+    assert not well.requests_to("txn")
     assert cell.result(held.release())
 
 
@@ -291,7 +291,7 @@ def test_a_transaction_on_a_connection_that_was_closed_meanwhile_is_carried_out_
     client = cell.client()
     for count in range(1, 4):
         assert cell.result(client.put("/a", b"")) == 7
-        assert len(member.asked) == count
+        assert len(member.requests) == count
         assert len(member.streams) == 1
         member.close_connections()
 
@@ -318,9 +318,9 @@ def test_a_transaction_that_broke_off_is_not_sent_again_and_the_next_one_goes_el
     client = cell.client()
     with pytest.raises(Unavailable):
         cell.result(client.put("/a", b"1"))
-    assert (len(silent.asked), well.asked) == (1, [])
+    assert (len(silent.requests), well.requests) == (1, [])
     cell.result(client.put("/a", b"2"))
-    assert (len(silent.asked), len(well.asked)) == (1, 1)
+    assert (len(silent.requests), len(well.requests)) == (1, 1)
 
 
 @pytest.mark.parametrize("answer", [None, refused("disk_full")])

@@ -26,8 +26,8 @@ def fork(world):
 
 
 def test_a_child_neither_uses_nor_ends_the_parents_session(world, fork):
-    client, session, told = world.client, world.session(), []
-    held = world.hold(session, on_standing=lambda *report: told.append(report))
+    client, session, reports = world.client, world.session(), []
+    held = world.hold(session, on_standing=lambda *report: reports.append(report))
     other = world.hold(session, "/other")
     fork()
     assert (session.standing, held.standing) == (Standing.LOST, Standing.LOST)
@@ -39,7 +39,7 @@ def test_a_child_neither_uses_nor_ends_the_parents_session(world, fork):
     assert world.result(other.release()) is False
     world.result(client.__aexit__())
     world.run(6)
-    assert (world.log, told, len(world.wires)) == ([], [], 1)
+    assert (world.log, reports, len(world.wires)) == ([], [], 1)
     assert not world.process.tasks
 
 

@@ -194,17 +194,17 @@ def test_a_lock_that_is_granted_when_the_session_may_have_expired_is_not_held(wo
 
 @pytest.mark.parametrize("event", ["confirmed", "deleted", "cancelled"])
 def test_a_lock_that_is_granted_in_jeopardy_is_returned_only_after_a_confirmation(world, event):
-    session, told = world.session(), []
+    session, reports = world.session(), []
     world.answer("session/keepalive", SILENCE)
     world.run(5.1)
-    task = world.wait_for(session, timeout_s=0, on_standing=lambda *report: told.append(report))
+    task = world.wait_for(session, timeout_s=0, on_standing=lambda *report: reports.append(report))
     (key,) = world.queue()
     assert not task.is_done
     {"confirmed": lambda: None, "deleted": lambda: world.delete(key), "cancelled": task.cancel}[event]()
     world.answer("session/keepalive", None)
     world.run(0.5)
     if event == "confirmed":
-        assert (task.result().standing, told) == (SAFE, [])
+        assert (task.result().standing, reports) == (SAFE, [])
         return
     if event == "deleted":
         assert (task.outcome.status, task.outcome.code) == (409, "lock_lost")
@@ -214,16 +214,16 @@ def test_a_lock_that_is_granted_in_jeopardy_is_returned_only_after_a_confirmatio
 
 def test_a_deleted_key_loses_its_lock_alone_and_a_failing_callback_is_logged(world, caplog):
     def fail(*report):
-        told.append(report)
+        reports.append(report)
         raise ValueError("a fault of the program")
 
-    session, told = world.session(), []
+    session, reports = world.session(), []
     first, kept, last = (world.hold(session, lock, on_standing=fail) for lock in ("/first", "/kept", "/last"))
     unobserved = world.hold(session)
     for held in (first, last, unobserved):
         world.delete(held.key)
     world.run(3.4)
-    assert told == [(first, LOST), (last, LOST)]
+    assert reports == [(first, LOST), (last, LOST)]
     assert (kept.standing, session.standing) == (SAFE, SAFE)
     records = [record for record in caplog.records if record.name == "znoded.client"]
     assert [("/first" in record.message, record.exc_info[0]) for record in records] == [

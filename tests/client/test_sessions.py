@@ -17,8 +17,8 @@ def times_s(world, path="session/keepalive"):
 def test_a_session_is_kept_alive_three_times_in_its_timeout_until_its_block_ends(world):
     async def work():
         async with await world.client.session(6000) as session:
-            session.on_lost.append(lambda: told.append("lost"))
-            held = await world.client.lock(session, "/lock", on_standing=lambda _, standing: told.append(standing))
+            session.on_lost.append(lambda: reports.append("lost"))
+            held = await world.client.lock(session, "/lock", on_standing=lambda _, standing: reports.append(standing))
             await world.client.io.sleep(9)
             assert (held.standing, world.is_open(session)) == (SAFE, True)
             assert session.lost_at_s - UPTIME_S == pytest.approx(14)
@@ -27,14 +27,14 @@ def test_a_session_is_kept_alive_three_times_in_its_timeout_until_its_block_ends
             held.check()
         await session.close()
 
-    told = []
+    reports = []
     world.result(work(), 10)
-    assert (times_s(world), times_s(world, "session/close"), told) == ([2, 4, 6, 8], [9], [LOST])
+    assert (times_s(world), times_s(world, "session/close"), reports) == ([2, 4, 6, 8], [9], [LOST])
     assert not world.process.tasks
 
 
 def test_the_granted_timeout_counts(world):
-    assert [world.session(*asked).timeout_ms for asked in ([], [10], [900_000])] == [10_000, 4000, 40_000]
+    assert [world.session(*arguments).timeout_ms for arguments in ([], [10], [900_000])] == [10_000, 4000, 40_000]
 
 
 @pytest.mark.parametrize(("delay_s", "lost_at_s"), [(1.3, 4), (1.4, 5.4)])
@@ -67,22 +67,22 @@ def test_a_session_that_another_client_opened_can_be_kept_alive(world):
 
 @worlds("asyncio", "twisted")
 def test_a_session_that_the_cluster_has_ended_is_lost_at_its_next_keep_alive(world):
-    session, told = world.session(6000, survive_outage=True), []
-    session.on_lost.append(lambda: told.append(session.standing))
+    session, reports = world.session(6000, survive_outage=True), []
+    session.on_lost.append(lambda: reports.append(session.standing))
     world.server.done("session/close", {"session": session.secret})
     world.run(2.1)
     assert not world.process.tasks
     world.result(session.close())
-    assert told == [LOST]
+    assert reports == [LOST]
 
 
 def test_any_other_refusal_of_a_keep_alive_is_no_confirmation_and_no_loss(world):
-    session, told = world.session(6000), []
-    world.hold(session, on_standing=lambda _, standing: told.append((round(world.now_s, 1), standing)))
+    session, reports = world.session(6000), []
+    world.hold(session, on_standing=lambda _, standing: reports.append((round(world.now_s, 1), standing)))
     world.answer("session/keepalive", in_turn(refusal("internal", 500), None, None, refusal("no_auth", 403)))
     world.run(11)
     assert times_s(world) == [2, 4, 6, 8, 10]
-    assert told == [(3, JEOPARDY), (4, SAFE), (9, JEOPARDY), (10, SAFE)]
+    assert reports == [(3, JEOPARDY), (4, SAFE), (9, JEOPARDY), (10, SAFE)]
 
 
 @worlds("asyncio", "twisted")
@@ -143,12 +143,12 @@ def test_check_passes_in_jeopardy_until_another_may_have_the_lock(world):
 
 
 def test_a_short_grace_period_is_reported_on_time_between_keep_alives(world):
-    session, told = world.session(6000, grace_s=0.5), []
+    session, reports = world.session(6000, grace_s=0.5), []
     assert session.lost_at_s - UPTIME_S == pytest.approx(3.5)
-    session.on_lost.append(lambda: told.append(world.now_s))
+    session.on_lost.append(lambda: reports.append(world.now_s))
     world.answer("session/keepalive", refusal("internal", 500))
     world.run(5)
-    assert (told, times_s(world)) == ([pytest.approx(3.5)], [2])
+    assert (reports, times_s(world)) == ([pytest.approx(3.5)], [2])
     with pytest.raises(ValueError, match=r"-0\.5"):
         world.session(grace_s=-0.5)
 

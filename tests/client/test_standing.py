@@ -26,21 +26,21 @@ class Holder(FakeCell):
     def __init__(self, members=1, **options):
         super().__init__(members)
         self.answer()
-        self.api, self.told = self.client(), []
+        self.api, self.reports = self.client(), []
         self.session = self.result(self.api.session(**options))
-        self.held = self.result(self.api.lock(self.session, "/lock", on_standing=lambda _, it: self.told.append(it)))
+        self.held = self.result(self.api.lock(self.session, "/lock", on_standing=lambda _, it: self.reports.append(it)))
 
     def answer(self, changes=()):
         for member in self.members:
             member.answers = {**ANSWERS, **dict(changes)}
-            member.asked.clear()
+            member.requests.clear()
 
     def outage(self, length_s):
         self.answer(dict.fromkeys(ANSWERS, refused(503, "not_leader")))
         self.let_pass(length_s)
 
     def requests(self, path):
-        return [asked.fields for member in self.members for asked in member.asked_for(path)]
+        return [request.fields for member in self.members for request in member.requests_to(path)]
 
 
 @pytest.mark.parametrize(
@@ -49,14 +49,14 @@ class Holder(FakeCell):
 )
 def test_the_grace_ends_and_the_session_is_then_closed_at_the_first_answer(options, lost_s):
     holder = Holder(**options)
-    holder.session.on_lost.append(lambda: holder.told.append(len(holder.requests("session/close"))))
+    holder.session.on_lost.append(lambda: holder.reports.append(len(holder.requests("session/close"))))
     holder.outage(lost_s - 0.1)
-    assert holder.told == [JEOPARDY]
+    assert holder.reports == [JEOPARDY]
     assert not holder.result(holder.held.wait_until_safe(), 0.2)
     holder.outage(115)
     holder.answer()
     holder.let_pass(2)
-    assert holder.told == [JEOPARDY, 0, LOST]
+    assert holder.reports == [JEOPARDY, 0, LOST]
     assert len(holder.requests("session/close")) == 1
     assert not holder.clock.getDelayedCalls()
 
@@ -73,7 +73,7 @@ def test_a_holder_resumes_although_two_of_five_members_stay_silent(length_s):
         assert holder.result(holder.held.wait_until_safe(), 5)
         holder.held.check()
         holder.let_pass(10)
-    assert holder.told == [JEOPARDY, SAFE] * 2
+    assert holder.reports == [JEOPARDY, SAFE] * 2
 
 
 @pytest.mark.parametrize("answer", [(200, {"missing": ["/lock/1"]}), refused(410, "session_expired")])
@@ -82,7 +82,7 @@ def test_a_holder_whose_lock_went_during_the_outage_is_never_safe_again(answer):
     holder.outage(20)
     holder.answer({"session/keepalive": answer})
     assert not holder.result(holder.held.wait_until_safe(), 2)
-    assert holder.told == [JEOPARDY, LOST]
+    assert holder.reports == [JEOPARDY, LOST]
     assert holder.session.is_lost == (answer[0] != 200)
 
 
@@ -102,7 +102,7 @@ def test_a_shared_keep_alive_confirms_keys_too():
     holder.answer({"session/keepalives": (200, {"alive": [True] * (BATCH_THRESHOLD + 1), "missing": ["/lock/1"]})})
     holder.let_pass(4)
     assert [fields["keys"] for fields in holder.requests("session/keepalives")] == [["/lock/1"]]
-    assert holder.told == [LOST]
+    assert holder.reports == [LOST]
 
 
 @pytest.mark.parametrize("survive_outage", [False, True])
@@ -130,7 +130,7 @@ def test_a_refused_release_is_repeated_while_that_can_help_and_the_session_lasts
     holder.result(holder.session.close())
     holder.let_pass(2)
     assert not holder.clock.getDelayedCalls()
-    assert (holder.held.standing, holder.told) == (LOST, [])
+    assert (holder.held.standing, holder.reports) == (LOST, [])
 
 
 def test_closing_a_lost_session_does_not_wait_for_the_outage_to_end():
@@ -152,7 +152,7 @@ def test_a_lost_session_is_left_to_expire_and_closed_only_after_the_lock_delay()
     holder = Holder()
     lose_with_unreadable_delay(holder)
     holder.let_pass(67)
-    assert {asked.path for asked in holder.members[0].asked} == {"get"}
+    assert {request.path for request in holder.members[0].requests} == {"get"}
     holder.let_pass(3)
     assert len(holder.requests("session/close")) == 1
 

@@ -111,14 +111,14 @@ def test_a_watch_leaves_a_silent_member_but_not_one_that_reports_progress(world)
 def test_a_watch_that_is_not_read_holds_up_nothing_and_misses_nothing(world):
     slow, (_, quick) = world.client.watch(key="/a"), follow(world, world.client.watch(key="/a"))
     world.result(anext(slow))
-    written, told = [], []
+    written, received = [], []
     for _ in range(2):
         written += [world.result(world.client.put("/a", bytes(multiplex.WINDOW_BYTES // 3))) for _ in range(8)]
         world.run()
         assert revisions(quick) == written
         assert world.server.site.feed.lag > 0
-        told += [world.result(anext(slow)) for _ in range(8)]
-    assert revisions(told) == written
+        received += [world.result(anext(slow)) for _ in range(8)]
+    assert revisions(received) == written
     world.result(slow.aclose())
     world.run()
     assert len(world.server.site.feed) == 1

@@ -24,9 +24,9 @@ def test_it_finds_the_ancestors_and_stays_small(seed):
         path, method = rng.choice([*paths, b"/", b"", b"a", b"xa/b"]), rng.choice(("add", "discard"))
         getattr(index, method)(path)
         getattr(model, method)(path)
-        asked = rng.choice(paths) + rng.choice((b"", b"/a", b"b"))
-        above = [top for top in model if top == b"/" or (top and (asked + b"/").startswith(top + b"/"))]
-        assert index.at_or_above(asked) == sorted(above, key=len)
+        query = rng.choice(paths) + rng.choice((b"", b"/a", b"b"))
+        above = [top for top in model if top == b"/" or (top and (query + b"/").startswith(top + b"/"))]
+        assert index.at_or_above(query) == sorted(above, key=len)
         assert size(index._root) <= 1 + 2 * len(model)
     for path in model:
         index.discard(path)

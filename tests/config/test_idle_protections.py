@@ -13,7 +13,7 @@ pytestmark = pytest.mark.usefixtures("workdir")
 MEMBERS, PROXY = {"cluster.members.1.peer": "127.0.0.1:2888"}, {"proxy.upstream": ["a:1"]}
 HOSTS = {"proxy.hosts": ["proxy1"]}
 PEERS = {"certificate": "own.pem", "ca": "ca.pem"}
-UNASKED = PEERS | {"client_auth": "none"}
+NO_CLIENT_AUTH = PEERS | {"client_auth": "none"}
 CLIENTS = {"certificate": "own.pem", "client_ca": "ca.pem"}
 
 
@@ -34,11 +34,11 @@ def test_proxy_hosts_need_certificates_or_a_secret():
     secrets = {"cluster.secret": "a" * 16}, {"cluster.secret_file": "secret"}, {"proxy.secret_file": "secret"}
     for keys in [
         MEMBERS,
-        MEMBERS | {"cluster.tls": UNASKED},
+        MEMBERS | {"cluster.tls": NO_CLIENT_AUTH},
         {"proxy.listen": ":2889"},
         cells(fed, secret),
         cells(fed | secret, also_fed),
-        cells(fed, also_fed | {"tls": UNASKED}) | {"cluster.tls": PEERS},
+        cells(fed, also_fed | {"tls": NO_CLIENT_AUTH}) | {"cluster.tls": PEERS},
     ]:
         check_problems([(keys,), (keys | HOSTS, "proxy.hosts")])
         check_warnings((keys | HOSTS | each, "proxy.hosts") for each in secrets)
@@ -78,7 +78,7 @@ def test_what_the_file_itself_leaves_open_is_a_warning():
                 {
                     "api.tls": CLIENTS | {"client_auth": "want"},
                     "admin.tls.certificate": "own.pem",
-                    "cluster.tls": UNASKED,
+                    "cluster.tls": NO_CLIENT_AUTH,
                 },
             ),
             (pinned,),

@@ -192,9 +192,9 @@ def expected_values(name, field):
         return values([True, False], ["true", 0])
     if name not in RANGES:
         return VALUES[name]
-    least, most, has_zero = RANGES[name]
-    taken = {least, most, *[0] * has_zero}
-    return [(each, each) for each in taken], [*{-1, 0, least - 1, most + 1} - taken, True, float(most), str(most)]
+    low, high, has_zero = RANGES[name]
+    taken = {low, high, *[0] * has_zero}
+    return [(each, each) for each in taken], [*{-1, 0, low - 1, high + 1} - taken, True, float(high), str(high)]
 
 
 def test_each_key_takes_its_values_and_refuses_others():
@@ -214,11 +214,9 @@ def test_each_key_takes_its_values_and_refuses_others():
 def test_the_refusal_of_a_number_names_it_and_the_range():
     for name, field in KEYS:
         if name in RANGES:
-            least, most, has_zero = RANGES[name]
-            (problem,) = read(name, field, most + 7)[1]
-            assert re.findall(r"\d+", problem.message) == [
-                str(each) for each in (most + 7, least, most, *[0] * has_zero)
-            ]
+            low, high, has_zero = RANGES[name]
+            (problem,) = read(name, field, high + 7)[1]
+            assert re.findall(r"\d+", problem.message) == [str(each) for each in (high + 7, low, high, *[0] * has_zero)]
 
 
 def test_the_refusal_of_another_value_names_it_and_what_would_be_right():

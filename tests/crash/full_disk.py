@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 
-def take_all_room(path: Path) -> None:
+def fill_disk(path: Path) -> None:
     """Write a file until the disk is full."""
     with path.open("wb", buffering=0) as file, suppress(OSError):
         while True:

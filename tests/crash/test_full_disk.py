@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.crash.conftest import DISK_BYTES
-from tests.crash.full_disk import take_all_room
+from tests.crash.full_disk import fill_disk
 from tests.zab_raft.members import JournalMember, commands_in
 from znoded.zab_raft.replica import replica as replica_module
 from znoded.zab_raft.storage import log_thread as log_thread_module
@@ -51,7 +51,7 @@ def test_member_starts_on_a_disk_that_others_filled(disk: Path) -> None:
     member = JournalMember(disk / "data", segment_bytes=SEGMENT_BYTES).start()
     for number in range(10):
         member.write(b"%d" % number)
-    take_all_room(disk / "ballast")
+    fill_disk(disk / "ballast")
     crash(member)
     again = JournalMember(disk / "data", segment_bytes=SEGMENT_BYTES).start()
     assert again.journal.commands == [b"%d" % number for number in range(10)]
@@ -67,10 +67,10 @@ def test_member_starts_on_a_disk_that_its_log_filled(disk: Path) -> None:
     for _ in range(3 * SEGMENT_BYTES // 5000):
         member.write(bytes(5000))
     member.checkpoint()
-    take_all_room(disk / "more")
+    fill_disk(disk / "more")
     taken = fill_until_refused(member, b"small" * 100)
     crash(member)
-    take_all_room(disk / "rest")
+    fill_disk(disk / "rest")
     again = JournalMember(disk / "data", segment_bytes=SEGMENT_BYTES).start()
     assert len(again.journal.commands) == 3 * SEGMENT_BYTES // 5000 + taken
     again.reactor.run_until(lambda: not again.replica.writable)
@@ -85,7 +85,7 @@ def test_member_starts_on_a_disk_that_its_log_filled(disk: Path) -> None:
 def test_attaches_that_find_no_room_are_refused_in_the_end(disk: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(replica_module, "ATTACHES_LIMIT", 20)
     member = JournalMember(disk / "data", segment_bytes=SEGMENT_BYTES).start()
-    take_all_room(disk / "ballast")
+    fill_disk(disk / "ballast")
     fill_until_refused(member, bytes(5000))
     attaches = 0
     while member.replica.propose_attach(bytes(5000)):
@@ -115,7 +115,7 @@ def test_checkpoint_on_a_full_disk_waits_and_the_member_goes_on(disk: Path) -> N
         member.write(bytes(5000))
     member.write(b"wait for the log's thread")
     ballast = disk / "ballast"
-    take_all_room(ballast)
+    fill_disk(ballast)
     dirty_bytes = member.journal.dirty_bytes
     member.checkpoint()
     assert member.journal.dirty_bytes == dirty_bytes

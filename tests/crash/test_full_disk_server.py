@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from tests.crash.full_disk import take_all_room
+from tests.crash.full_disk import fill_disk
 from tests.support.codec import CREATE, create_body
 from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
@@ -23,7 +23,7 @@ def test_full_disk_refuses_writes_and_keeps_serving_reads(disk: Path) -> None:
     with ServerProcess(disk, TOML) as server:
         client = RawClient(server.port, 10_000)
         client.create(b"/node")
-        take_all_room(disk / "ballast")
+        fill_disk(disk / "ballast")
         made = 0
         while not (refusal := create(client, made)):
             made += 1
@@ -43,13 +43,13 @@ def test_full_disk_refuses_writes_and_keeps_serving_reads(disk: Path) -> None:
 def test_a_restart_on_a_full_disk_serves_reads_to_the_sessions_there_are(disk: Path) -> None:
     with ServerProcess(disk, TOML) as server:
         client = RawClient(server.port, 10_000)
-        take_all_room(disk / "ballast")
+        fill_disk(disk / "ballast")
         made = 0
         while not create(client, made):
             made += 1
         client.close()
         server.kill()
-        take_all_room(disk / "more")
+        fill_disk(disk / "more")
         server.start()
         client = RawClient(server.port, 10_000, client.session)
         assert len(client.children(b"/")) == made + 1

@@ -72,8 +72,8 @@ def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tm
         assert f"\t{session}\tdigest:cleanup\t127.0.0.1:" in re.search(r"^client\t.*", top, re.M)[0]
 
         line = page.run("znoded history", {}, profile)
-        told = r"\d+\t\S+\tdeleted\t/app/orders\t-\t10001 znodes, all there at revision (\d+)\t(.*)\n"
-        revision, author = re.fullmatch(told, line).groups()
+        pattern = r"\d+\t\S+\tdeleted\t/app/orders\t-\t10001 znodes, all there at revision (\d+)\t(.*)\n"
+        revision, author = re.fullmatch(pattern, line).groups()
         assert author == f"digest:cleanup 127.0.0.1 {session}"
 
         if cell.leader() is ours:

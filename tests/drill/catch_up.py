@@ -46,7 +46,7 @@ COUNTER = b"/counter"
 async def drill_catch_up(directory: Path, base_port: int, znodes: int) -> None:
     """Both ways to catch up, on a cell of three. Raises AssertionError when the cell fails, or is too slow."""
     async with DrillCell(directory, base_port, extra_toml=EXTRA_TOML, is_cuttable=False) as cell:
-        operator, writer = Operator(cell), Client("writer", cell.ports, patience_s=20.0)
+        operator, writer = Operator(cell), Client("writer", cell.ports, request_timeout_s=20.0)
         await operator.start()
         await writer.start()
         await writer.insist(CREATE, create_body(COUNTER, b""))
@@ -72,7 +72,7 @@ async def _by_log(cell: DrillCell, writer: Client) -> list[Reads]:
         await _caught_up(cell, member)
 
     took_s, reads = await _measured(cell, member, writer, come_back)
-    print(f"member {member.number} caught up by log in {took_s:.1f} s; {_told(reads)}", flush=True)
+    print(f"member {member.number} caught up by log in {took_s:.1f} s; {_summary(reads)}", flush=True)
     return reads
 
 
@@ -93,7 +93,7 @@ async def _by_snapshot(cell: DrillCell, operator: Operator, writer: Client, znod
         await _caught_up(cell, member)
 
     took_s, reads = await _measured(cell, member, writer, come_anew)
-    print(f"{znodes} znodes reached the wiped member {member.number} in {took_s:.1f} s; {_told(reads)}", flush=True)
+    print(f"{znodes} znodes reached the wiped member {member.number} in {took_s:.1f} s; {_summary(reads)}", flush=True)
     return took_s, reads
 
 
@@ -114,7 +114,7 @@ async def _measured(
 async def _caught_up(cell: DrillCell, member: Member) -> None:
     """All vote, and `member` answers a linearizable read: it has all that was written before."""
     await settled(cell, cell.members.values(), CAUGHT_UP_TIMEOUT_S)
-    reader = Client("reader", [member.port], patience_s=CAUGHT_UP_TIMEOUT_S)
+    reader = Client("reader", [member.port], request_timeout_s=CAUGHT_UP_TIMEOUT_S)
     await reader.start()
     await reader.insist(GET_DATA, path_body(COUNTER))
     await reader.stop()
@@ -134,13 +134,13 @@ async def _write_on(writer: Client) -> None:
         await asyncio.sleep(1 / BACKGROUND_WRITES_PER_S)
 
 
-async def _stream(writer: Client, requests: Iterator[tuple[int, bytes]], in_flight_most: int) -> None:
+async def _stream(writer: Client, requests: Iterator[tuple[int, bytes]], max_in_flight: int) -> None:
     """Send all, so many in flight, and wait for the replies."""
     connection = await writer.connection()
     in_flight: deque[asyncio.Future[Reply]] = deque()
     for op, body in requests:
         in_flight.append(connection.request(op, body))
-        if len(in_flight) >= in_flight_most:
+        if len(in_flight) >= max_in_flight:
             _check(await in_flight.popleft())
     for reply in in_flight:
         _check(await reply)
@@ -169,6 +169,6 @@ def _multi(paths: Iterator[bytes]) -> bytes:
     return b"".join(head + create_body(path, DATA, PERSISTENT) for path in paths) + struct.pack(">i?i", -1, True, -1)
 
 
-def _told(reads: list[Reads]) -> str:
+def _summary(reads: list[Reads]) -> str:
     each = ", ".join(f"{1000 * read.longest_s:.0f} ms at {read.port} ({read.number})" for read in reads)
     return f"longest of the reads at the others {each}"

@@ -33,7 +33,7 @@ class Client:
         name: str,
         ports: Sequence[int],
         first: int = 0,
-        patience_s: float = REQUEST_TIMEOUT_S,
+        request_timeout_s: float = REQUEST_TIMEOUT_S,
         host: str = "127.0.0.1",
     ) -> None:
         self.name = name
@@ -45,7 +45,7 @@ class Client:
         self._host = host
         self._ports = ports
         self._port = ports[first % len(ports)]
-        self._patience_s = patience_s
+        self._request_timeout_s = request_timeout_s
         self._connection: Connection | None = None
         self._opened = asyncio.Event()
         self._keeper: asyncio.Task[None] | None = None
@@ -145,7 +145,7 @@ class Client:
                 connection.request(PING)
                 pinged_s = loop.time()
             await asyncio.sleep(WATCH_INTERVAL_S)
-            if connection.silent_s > self._patience_s:
+            if connection.silent_s > self._request_timeout_s:
                 connection.abort()
 
 

@@ -13,7 +13,7 @@ AT_ONCE = 500
 
 async def contents(port: int, folder: bytes) -> dict[bytes, bytes]:
     """Path to data and Stat, as getData has them, read through the member at `port` alone."""
-    client = Client(f"reader of {port}", [port], patience_s=10.0)
+    client = Client(f"reader of {port}", [port], request_timeout_s=10.0)
     await client.start()
     found: dict[bytes, bytes] = {}
     level = [folder]

@@ -55,10 +55,10 @@ async def cut(cell: DrillCell) -> str:
     return f"member {leader.number} cut off {ways} for {cut_s:.1f} s, {how.value}, {succession}"
 
 
-async def _succession(cell: DrillCell, others: list[int], patience_s: float) -> str:
+async def _succession(cell: DrillCell, others: list[int], timeout_s: float) -> str:
     """Tells how soon one of `others` leads. The write gap does not: all writers may be with the one that is cut off."""
     began_s = time.monotonic()
-    while time.monotonic() - began_s < patience_s:
+    while time.monotonic() - began_s < timeout_s:
         for number in others:
             if await asyncio.to_thread(cell.members[number].mode) == "leader":
                 return f"member {number} leads after {time.monotonic() - began_s:.3f} s"

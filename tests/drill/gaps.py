@@ -31,5 +31,5 @@ class Acknowledgements:
         return max(self._longest_gap_s, time.monotonic() - self._last_s)
 
 
-def told(gaps_s: Sequence[float]) -> str:
+def format_gaps(gaps_s: Sequence[float]) -> str:
     return f"median {statistics.median(gaps_s):.3f} s, longest {max(gaps_s):.3f} s"

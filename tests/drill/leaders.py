@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.drill.cell import DrillCell
 from tests.drill.disk_faults import DISK_PAUSE_S, DISK_PAUSES, SLOW_DISKS, WIPES
 from tests.drill.faults import Fault, chance, cut, kill, pause
-from tests.drill.gaps import told
+from tests.drill.gaps import format_gaps
 from tests.drill.load import Load, Result
 from tests.drill.proxy_faults import PROXY_FAULTS
 
@@ -35,11 +35,11 @@ async def drill_leaders(directory: Path, base_port: int, times: Mapping[str, int
             if name in DISK_PAUSES:
                 assert result.longest_gap_s > DISK_PAUSE_S / 2, f"{what}, and writes were acknowledged meanwhile"
             results[name].append(result)
-            print(f"{number}/{len(names)} {what}: {told_round(result)}", flush=True)
+            print(f"{number}/{len(names)} {what}: {format_round(result)}", flush=True)
         await load.stop()
     every = [result for some in results.values() for result in some]
     for name, some in results.items():
-        print(f"{len(some)} times {name}: longest write gap {told([result.longest_gap_s for result in some])}")
+        print(f"{len(some)} times {name}: longest write gap {format_gaps([result.longest_gap_s for result in some])}")
     print(
         f"{sum(each.writes for each in every)} acknowledged writes, none lost; "
         f"{sum(each.register_operations for each in every)} operations on registers, linearizable; "
@@ -49,5 +49,5 @@ async def drill_leaders(directory: Path, base_port: int, times: Mapping[str, int
     )
 
 
-def told_round(result: Result) -> str:
+def format_round(result: Result) -> str:
     return f"write gap {result.longest_gap_s:.3f} s, {result.writes} writes, {result.events} events"

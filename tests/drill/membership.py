@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.drill.cell import DrillCell, Member
-from tests.drill.leaders import told_round
+from tests.drill.leaders import format_round
 from tests.drill.load import Load
 from tests.drill.operator import Operator, settled
 
@@ -27,7 +27,7 @@ async def drill_membership(directory: Path, base_port: int, loops: int) -> None:
         for number in range(1, loops + 1):
             began_s = time.monotonic()
             what, result = await load.round(cell, partial(_go_around, cell, operator))
-            print(f"{number}/{loops} {what}: {told_round(result)}, {time.monotonic() - began_s:.0f} s", flush=True)
+            print(f"{number}/{loops} {what}: {format_round(result)}, {time.monotonic() - began_s:.0f} s", flush=True)
         await operator.stop()
         await load.stop()
     print(f"{loops} times around, nothing lost, {load.reconnects} reconnects, no session expired")

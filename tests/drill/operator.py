@@ -41,18 +41,18 @@ class Operator:
                 await asyncio.sleep(RETRY_S)
 
 
-async def settled(cell: DrillCell, members: Iterable[Member], patience_s: float = TIMEOUT_S) -> dict[int, Any]:
+async def settled(cell: DrillCell, members: Iterable[Member], timeout_s: float = TIMEOUT_S) -> dict[int, Any]:
     """Wait until exactly these are members, all vote, and nothing is missing. Returns the leader's row for each."""
     wanted = sorted(member.number for member in members)
-    told: Any = None
+    report: Any = None
     try:
-        async with asyncio.timeout(patience_s):
-            while not _is_settled(told, wanted):
+        async with asyncio.timeout(timeout_s):
+            while not _is_settled(report, wanted):
                 await asyncio.sleep(RETRY_S)
-                told = await asyncio.to_thread(ask_members, await cell.leader())
+                report = await asyncio.to_thread(ask_members, await cell.leader())
     except TimeoutError:
-        raise AssertionError(f"{wanted} are not settled within {patience_s:.0f} s: {told}") from None
-    return {each["number"]: each for each in told["members"]}
+        raise AssertionError(f"{wanted} are not settled within {timeout_s:.0f} s: {report}") from None
+    return {each["number"]: each for each in report["members"]}
 
 
 def ask_members(member: Member) -> Any:
@@ -64,7 +64,7 @@ def ask_members(member: Member) -> Any:
         return None
 
 
-def _is_settled(told: Any, wanted: list[int]) -> bool:
-    if told is None or [each["number"] for each in told["members"]] != wanted:
+def _is_settled(report: Any, wanted: list[int]) -> bool:
+    if report is None or [each["number"] for each in report["members"]] != wanted:
         return False
-    return all(each["phase"] == "voter" and not each["blocks"] for each in told["members"])
+    return all(each["phase"] == "voter" and not each["blocks"] for each in report["members"])

@@ -28,7 +28,7 @@ class Probe:
 
     def __init__(self, port: int, path: bytes) -> None:
         self._ours, theirs = _SPAWN.Pipe()
-        self._process = _SPAWN.Process(target=_read_until_told, args=(port, path, theirs), daemon=True)
+        self._process = _SPAWN.Process(target=_read_until_stopped, args=(port, path, theirs), daemon=True)
 
     def start(self) -> Self:
         """Return once it reads."""
@@ -43,7 +43,7 @@ class Probe:
         return reads
 
 
-def _read_until_told(port: int, path: bytes, pipe: Connection) -> None:
+def _read_until_stopped(port: int, path: bytes, pipe: Connection) -> None:
     client = RawClient(port, TIMEOUT_MS)
     number, longest_s = 0, 0.0
     pipe.send(None)

@@ -153,10 +153,10 @@ class FolderWatcher:
         self._folder = b""
 
     def _missing(self, created: Collection[bytes], versions: Mapping[bytes, int]) -> list[tuple[bytes, int, int]]:
-        told = self._counts
+        received = self._counts
         wanted = {(NODE_CREATED, path): 1 for path in created}
         wanted |= {(NODE_DATA_CHANGED, path): version for path, version in versions.items()}
-        return [(key[1], told[key], count) for key, count in wanted.items() if told[key] != count]
+        return [(key[1], received[key], count) for key, count in wanted.items() if received[key] != count]
 
     def _event(self, event: Event) -> None:
         if not self._folder or not event.path.startswith(self._folder + b"/"):

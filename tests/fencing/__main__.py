@@ -25,10 +25,10 @@ def main() -> None:
             counts = asyncio.run(
                 run_drill(Path(directory), options.port, options.rounds, lambda line: print(line, flush=True))
             )
-        print(f"{options.rounds} rounds of seed {options.seed}: {told(counts)}; {time.monotonic() - began_s:.0f} s")
+        print(f"{options.rounds} rounds of seed {options.seed}: {summary(counts)}; {time.monotonic() - began_s:.0f} s")
 
 
-def told(counts: dict[str, int]) -> str:
+def summary(counts: dict[str, int]) -> str:
     return ", ".join(f"{count} {what}" for what, count in counts.items())
 
 

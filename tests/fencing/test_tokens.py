@@ -65,8 +65,8 @@ def test_a_row_that_holds_no_number_is_named_and_not_taken_for_a_newer_holder(st
 
 def test_the_least_and_the_greatest_token_of_each_form_are_exact(guard):
     show, highest = guard
-    most = (1 << 63) - 1
-    for token in 0, 0.0, Decimal(0), "0" * 32, 2.0**53 - 1, most - 1, Decimal(most), str(most), most:
+    last = (1 << 63) - 1
+    for token in 0, 0.0, Decimal(0), "0" * 32, 2.0**53 - 1, last - 1, Decimal(last), str(last), last:
         show(token)
         assert (highest(), type(highest())) == (int(token), int)
 

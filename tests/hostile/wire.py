@@ -81,38 +81,38 @@ def unharmed(server: ServerProcess, slowest_s: float = 2.0, grown_bytes: int = 1
     before_bytes = anonymous_bytes(server)
     honest = HonestClient(server)
     honest.start()
-    most_bytes = MostBytes(server)
-    most_bytes.start()
+    memory = PeakMemory(server)
+    memory.start()
     try:
         yield honest
         wait_until(lambda: honest.rounds > 5 or honest.fault, "the honest client's rounds")
     finally:
-        most_bytes.finish()
+        memory.finish()
         honest.finish()
     assert honest.slowest_s < slowest_s
-    assert most_bytes.most - before_bytes < grown_bytes
+    assert memory.peak_bytes - before_bytes < grown_bytes
     assert_log_is_clean(server)
 
 
-class MostBytes(threading.Thread):
+class PeakMemory(threading.Thread):
     """Looks at the server's memory now and then."""
 
     def __init__(self, server: ServerProcess) -> None:
         super().__init__(daemon=True)
         self._server = server
         self._stopping = threading.Event()
-        self.most = 0
+        self.peak_bytes = 0
 
     def run(self) -> None:
         """Look until told to stop."""
         while not self._stopping.wait(0.05):
-            self.most = max(self.most, anonymous_bytes(self._server))
+            self.peak_bytes = max(self.peak_bytes, anonymous_bytes(self._server))
 
     def finish(self) -> None:
         """Look a last time."""
         self._stopping.set()
         self.join()
-        self.most = max(self.most, anonymous_bytes(self._server))
+        self.peak_bytes = max(self.peak_bytes, anonymous_bytes(self._server))
 
 
 def anonymous_bytes(server: ServerProcess) -> int:

@@ -51,15 +51,15 @@ def in_thread(target: Callable[[], Any]) -> threading.Thread:
 
 def test_a_lock_lets_one_holder_in_at_a_time(connect: Connect) -> None:
     inside = 0
-    most_inside = 0
+    peak_inside = 0
     entered = 0
 
     def work(client: KazooClient) -> None:
-        nonlocal inside, most_inside, entered
+        nonlocal inside, peak_inside, entered
         for _ in range(5):
             with client.Lock("/lock", "worker"):
                 inside += 1
-                most_inside = max(most_inside, inside)
+                peak_inside = max(peak_inside, inside)
                 entered += 1
                 client.get("/lock")
                 inside -= 1
@@ -68,7 +68,7 @@ def test_a_lock_lets_one_holder_in_at_a_time(connect: Connect) -> None:
     for thread in [in_thread(partial(work, client)) for client in clients]:
         thread.join(WAIT_TIMEOUT_S)
         assert not thread.is_alive()
-    assert (most_inside, entered) == (1, 20)
+    assert (peak_inside, entered) == (1, 20)
 
 
 def test_a_lock_passes_on_when_its_holder_goes(connect: Connect) -> None:
@@ -177,7 +177,7 @@ def test_a_session_its_ephemerals_and_its_watches_live_on_over_a_restart(
 def test_what_a_client_was_told_is_there_after_the_server_was_killed(connect: Connect, server: ServerProcess) -> None:
     client = connect()
     client.create("/queue")
-    told = {client.create("/queue/item-", b"x", sequence=True).rpartition("/")[2] for _ in range(50)}
+    created = {client.create("/queue/item-", b"x", sequence=True).rpartition("/")[2] for _ in range(50)}
     server.kill()
     server.start()
-    assert set(client.retry(client.get_children, "/queue")) == told
+    assert set(client.retry(client.get_children, "/queue")) == created

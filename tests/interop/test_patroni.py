@@ -193,18 +193,18 @@ def pair(parts: Parts, coordinator: ServerProcess) -> Iterator[list[Node]]:
         shutil.rmtree(directory, ignore_errors=True)  # the backends of a killed server may still be leaving
 
 
-def told_of_checkpoint(coordinator: ServerProcess, name: str) -> bool:
+def has_checkpointed(coordinator: ServerProcess, name: str) -> bool:
     """Whether the node has told the others that it leads, and that its checkpoint behind the promotion is made."""
     client = KazooClient(hosts=coordinator.address)
     client.start()
     try:
-        told = json.loads(client.get(f"/service/pair/members/{name}")[0])
+        status = json.loads(client.get(f"/service/pair/members/{name}")[0])
     except NoNodeError:  # it takes the znode away and makes it again
         return False
     finally:
         client.stop()
         client.close()
-    return told["role"] in LEADER_ROLES and "checkpoint_after_promote" not in told
+    return status["role"] in LEADER_ROLES and "checkpoint_after_promote" not in status
 
 
 def test_the_replica_is_promoted_when_the_leader_dies(pair: list[Node], coordinator: ServerProcess) -> None:
@@ -218,7 +218,7 @@ def test_the_replica_is_promoted_when_the_leader_dies(pair: list[Node], coordina
     # Patroni 3.0.2 forgets an event that comes while it reads the members, on ZooKeeper as here: `_cluster_loader` sets
     # `_fetch_cluster` last. An old leader that comes back within this second may wait for the checkpoint for ever.
     wait_until(
-        lambda: told_of_checkpoint(coordinator, replica.name), "the new leader has made its checkpoint", min_pause_s=0.2
+        lambda: has_checkpointed(coordinator, replica.name), "the new leader has made its checkpoint", min_pause_s=0.2
     )
     leader.start()
     wait_until(leader.follows, "the old leader follows the new one", min_pause_s=0.2)

@@ -15,7 +15,7 @@ import pytest
 
 from tests.cli.running import Znoded, connected
 from tests.crash.conftest import disk as disk
-from tests.crash.full_disk import take_all_room
+from tests.crash.full_disk import fill_disk
 from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import Pki
 from tests.support.proxy_process import ProxyProcess
@@ -253,7 +253,7 @@ def full_disk(site):
     volume = site.request.getfixturevalue("disk")
     site.last.data_dir = volume / "data"
     site.start()
-    take_all_room(volume / "ballast")
+    fill_disk(volume / "ballast")
     site.write(8)
 
 

@@ -181,8 +181,8 @@ def test_sizes_are_measured_on_demand_and_leave_out_what_is_denied(page, expect,
     for name in "abc":
         client.create(f"/sized/many/{name}", b"1", makepath=True)
     client.create("/sized/closed/inner", bytes(5000), makepath=True, acl=[make_digest_acl("ann", "pw", all=True)])
-    asked, main, names = [], page.locator("main"), page.locator("tbody td:first-child")
-    page.on("request", lambda request: "znode/sizes" in request.url and asked.append(request.url))
+    requested_urls, main, names = [], page.locator("main"), page.locator("tbody td:first-child")
+    page.on("request", lambda request: "znode/sizes" in request.url and requested_urls.append(request.url))
     page.goto(url(server, "tree/sized"))
     page.get_by_role("link", name="Sizes").click()
     expect(names).to_have_text([MARKUP, "many"])
@@ -190,7 +190,7 @@ def test_sizes_are_measured_on_demand_and_leave_out_what_is_denied(page, expect,
     expect(main).to_contain_text("You may not read 1 znode. Such a znode and its subtree are not counted./sized/closed")
     client.create("/sized/later")
     expect(page.get_by_role("option", name="later")).to_be_visible()  # the rest of the page has polled
-    assert (len(asked), page.locator("main img").count()) == (1, 0)
+    assert (len(requested_urls), page.locator("main img").count()) == (1, 0)
     page.get_by_role("button", name="Measure again").click()
     expect(names).to_have_text([MARKUP, "many", "later"])
     page.get_by_role("link", name="Znodes").click()

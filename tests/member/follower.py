@@ -36,17 +36,17 @@ class FollowingReplica(HandReplica):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.told: list[bytes] = []
+        self.sent_to_leader: list[bytes] = []
         self.confirms: bool | None = True
         """What reads are told; None: nothing, they wait."""
-        self.asked: list[Callable[[bool], None]] = []
+        self.read_requests: list[Callable[[bool], None]] = []
 
     @property
     def membership(self) -> Any:
         return self.application.planner.membership
 
     def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
-        self.asked.append(then)
+        self.read_requests.append(then)
         self.could_wait = can_wait
         if self.confirms is not None:
             then(self.confirms)
@@ -61,7 +61,7 @@ class FollowingReplica(HandReplica):
         ]
 
     def send_to_leader(self, payload: bytes) -> None:
-        self.told.append(payload)
+        self.sent_to_leader.append(payload)
 
 
 class FollowerHarness(ServerHarness):

@@ -43,10 +43,10 @@ def client(server: FollowerHarness) -> Client:
 
 def test_a_short_tick_makes_no_report_in_each_turn_of_the_reactor(server: FollowerHarness) -> None:
     short = FollowerHarness(tick_ms=1)
-    short.replica.asked.clear()
+    short.replica.read_requests.clear()
     for _ in range(100):
         short.clock.advance(0.001)
-    assert 3 <= len(short.replica.asked) <= 4
+    assert 3 <= len(short.replica.read_requests) <= 4
 
 
 def test_a_member_that_hears_a_leader_and_does_not_reach_it_sends_its_clients_away(
@@ -102,7 +102,7 @@ def test_a_write_that_waited_until_the_member_stops_is_left_open_and_is_no_error
     server.replica.confirms = None
     client.send(exists(1, b"/"), create(2, b"/a"), exists(3, b"/"))
     server.member.availability.serving = server.replica.writable = False
-    server.replica.asked.pop()(True)
+    server.replica.read_requests.pop()(True)
     assert client.replies() == [(1, ErrorCode.OK)]
     assert client.is_closed
 
@@ -133,15 +133,15 @@ def test_the_leader_is_told_who_reads_before_it_confirms_the_read(
     server: FollowerHarness, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The client may take its session for good from the moment at which it asked."""
-    told_before: list[list[bytes]] = []
+    sent_before: list[list[bytes]] = []
 
     def confirm(then: Callable[[bool], None]) -> None:
-        told_before.append(list(server.replica.told))
+        sent_before.append(list(server.replica.sent_to_leader))
         then(True)
 
     monkeypatch.setattr(server.member.gate, "confirm", confirm)
     client.send(exists(1, b"/"))
-    assert [[read_report(each)[0] for each in told] for told in told_before] == [[(client.session_id,)]]
+    assert [[read_report(each)[0] for each in payloads] for payloads in sent_before] == [[(client.session_id,)]]
 
 
 def test_a_client_that_pings_behind_a_read_that_waits_is_heard(
@@ -191,9 +191,9 @@ def test_a_state_that_was_read_ahead_is_the_one_that_is_loaded(server: FollowerH
 def test_a_leader_counts_who_is_there_and_a_follower_the_voters_alone(server: FollowerHarness) -> None:
     assert counters(server).keys() & COUNTERS == {"quorum_size"}
     server.replica.leads, server.replica.mode = True, "leader"
-    told = counters(server)
-    assert told.keys() >= COUNTERS | {"peer_state"}
-    assert (told["learners"], told["synced_followers"], told["pending_syncs"]) == (2, 2, 0)
+    values = counters(server)
+    assert values.keys() >= COUNTERS | {"peer_state"}
+    assert (values["learners"], values["synced_followers"], values["pending_syncs"]) == (2, 2, 0)
 
 
 # ---- what a probe is told
@@ -201,9 +201,9 @@ def test_a_leader_counts_who_is_there_and_a_follower_the_voters_alone(server: Fo
 
 def readiness(server: FollowerHarness) -> list[str]:
     """What is missing, once it is said."""
-    told: list[str] = []
-    server.member.role.readiness().addCallback(told.append)
-    return told
+    responses: list[str] = []
+    server.member.role.readiness().addCallback(responses.append)
+    return responses
 
 
 def test_a_member_that_confirms_a_read_is_ready(server: FollowerHarness) -> None:
@@ -228,28 +228,28 @@ def test_a_member_that_was_removed_says_so(server: FollowerHarness) -> None:
 def test_a_member_that_confirms_no_read_in_time_is_not_ready(server: FollowerHarness) -> None:
     """Its leader may have lost the others and not know it yet, or it has yet to catch up."""
     server.replica.confirms = None
-    told = readiness(server)
+    responses = readiness(server)
     server.clock.advance(PROBE_TIMEOUT_S - 0.01)
-    assert told == []
+    assert responses == []
     server.clock.advance(0.01)
-    (missing,) = told
+    (missing,) = responses
     assert "member 2 is the leader, but no read was confirmed within 750 ms" in missing
 
 
 def test_a_member_that_cannot_reach_its_leader_is_not_ready(server: FollowerHarness) -> None:
     server.replica.confirms, server.replica.reaches_leader = None, False
-    told = readiness(server)
+    responses = readiness(server)
     server.clock.advance(PROBE_TIMEOUT_S)
-    assert told == ["the leader, member 2, is unreachable, so reads and writes are blocked"]
+    assert responses == ["the leader, member 2, is unreachable, so reads and writes are blocked"]
 
 
 def test_a_member_that_sends_its_clients_away_is_not_ready(server: FollowerHarness) -> None:
     server.replica.reaches_leader = False
     server.pass_time(0)
     server.pass_time(TIMEOUT_MS + 1)
-    server.replica.asked.clear()
+    server.replica.read_requests.clear()
     assert readiness(server) == ["the leader, member 2, is unreachable, so reads and writes are blocked"]
-    assert server.replica.asked == []
+    assert server.replica.read_requests == []
     server.replica.reaches_leader = True
     server.pass_time(0)
     assert readiness(server) == [""]
@@ -263,12 +263,12 @@ def test_probes_wait_for_one_read_together(server: FollowerHarness) -> None:
     server.clock.advance(PROBE_TIMEOUT_S)
     assert len(first) == 1
     second, third = readiness(server), readiness(server)
-    (read,) = server.replica.asked
+    (read,) = server.replica.read_requests
     read(True)
     assert second == third == [""]
     server.clock.advance(PROBE_TIMEOUT_S)
     readiness(server)
-    assert len(server.replica.asked) == 2
+    assert len(server.replica.read_requests) == 2
 
 
 def test_a_member_that_stops_is_not_ready(server: FollowerHarness) -> None:
@@ -298,14 +298,14 @@ def test_a_leader_tells_since_when_and_how_large_its_proposals_were(server: Foll
     server.member.backend.application.leader.lead(2)
     for _ in range(5):
         server.pass_time(1_000)
-    told = counters(server)
-    assert (told["peer_state"], told["leader_uptime"]) == ("leading - broadcast", 5_000)
+    values = counters(server)
+    assert (values["peer_state"], values["leader_uptime"]) == ("leading - broadcast", 5_000)
     assert proposal_sizes(server) == [-1, -1, -1]
     for each, data_bytes in enumerate((100, 0, 50)):
         client.send(create(each, b"/%d" % each, bytes(data_bytes)))
         server.replica.commit()
-    last, least, most = proposal_sizes(server)
-    assert (last - least, most - least) == (50, 100)
+    last, smallest, largest = proposal_sizes(server)
+    assert (last - smallest, largest - smallest) == (50, 100)
 
 
 def proposal_sizes(server: FollowerHarness) -> list[int]:

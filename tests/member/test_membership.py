@@ -233,9 +233,9 @@ class TwoOfThree:
 
 
 def test_what_is_known_of_the_cell_can_be_told_as_json() -> None:
-    told = json.loads(json.dumps(members_report(parse({}), TwoOfThree())))
-    assert (told["member"], told["leader"], told["term"]) == (1, 2, 7)
-    assert [(each["number"], each["leads"], each["blocks"]) for each in told["members"]] == [
+    report = json.loads(json.dumps(members_report(parse({}), TwoOfThree())))
+    assert (report["member"], report["leader"], report["term"]) == (1, 2, 7)
+    assert [(each["number"], each["leads"], each["blocks"]) for each in report["members"]] == [
         (1, False, ""),
         (2, True, ""),
         (3, False, "not connected"),

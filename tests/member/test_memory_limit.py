@@ -11,7 +11,7 @@ from tests.support.waiting import wait_until
 
 FAST = "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n"
 SMALL = '[limits]\nmemory_bytes = "32MiB"\n'
-ROOM_BYTES = 2 << 20
+CAPACITY_BYTES = 2 << 20
 VALUE = bytes(800_000)
 
 
@@ -29,7 +29,7 @@ def test_the_smallest_voter_limits_all_while_it_is_down_and_until_it_has_more(tm
     with CellProcesses(tmp_path, lambda number: FAST + SMALL * (number == 3)) as cell:
         client = KazooClient(cell[0].address)
         client.start()
-        wait_until(lambda: limit_at(client) == ROOM_BYTES)
+        wait_until(lambda: limit_at(client) == CAPACITY_BYTES)
         client.create("/a", VALUE)
         client.create("/b", VALUE)
         shown = Znoded(cell[0].address)("status").out
@@ -46,14 +46,14 @@ def test_the_smallest_voter_limits_all_while_it_is_down_and_until_it_has_more(tm
         with pytest.raises(QuotaExceededError):
             client.retry(client.create, "/c", VALUE)
         assert "memory: the tree takes 86% of what member 3 has for it" in Znoded(cell[0].address)("status").out
-        wait_until(lambda: f"member 3, the voter with the least memory, has {ROOM_BYTES} bytes" in cell[0].log())
+        wait_until(lambda: f"member 3, the voter with the least memory, has {CAPACITY_BYTES} bytes" in cell[0].log())
         client.set("/a", VALUE)
         client.delete("/b")
         client.create("/c", VALUE)
         [config] = cell[2].data_dir.parent.glob("*.toml")
         config.write_text(config.read_text().replace("32MiB", "1GiB"))
         cell[2].launch()
-        wait_until(lambda: limit_at(client) > ROOM_BYTES)
+        wait_until(lambda: limit_at(client) > CAPACITY_BYTES)
         client.create("/d", VALUE)
         client.stop()
         client.close()

@@ -101,7 +101,7 @@ class TreeMachine:
     def work_ahead(self) -> None:
         """Nothing is in a hurry."""
 
-    def told(self, payload: bytes) -> None:
+    def on_tell(self, payload: bytes) -> None:
         """Nobody tells anything."""
 
     def plan_change(self, command: bytes) -> Plan | bytes:
@@ -223,8 +223,8 @@ def test_what_is_refused_changes_nothing_anywhere(cell: Cell) -> None:
 
 def test_a_reconfig_is_in_order_with_the_other_writes_of_its_session(cell: Cell) -> None:
     client = Client(cell, 2)
-    asked = [client.create(b"/a"), client.ask(OBSERVER), client.create(b"/b"), client.ask(None, b"9")]
-    assert [client.result(sequence)[0] for sequence in asked] == [0, 0, 0, 0]
+    sequences = [client.create(b"/a"), client.ask(OBSERVER), client.create(b"/b"), client.ask(None, b"9")]
+    assert [client.result(sequence)[0] for sequence in sequences] == [0, 0, 0, 0]
     check(cell)
 
 
@@ -242,9 +242,9 @@ def test_members_that_join_vote_when_they_have_caught_up(cell: Cell) -> None:
 
 def test_a_change_is_made_once_though_its_leader_dies(cell: Cell) -> None:
     client = Client(cell, 2)
-    asked = client.ask(OBSERVER)
+    reconfig = client.ask(OBSERVER)
     cell.run(0.004)
     cell[1].kill()
-    assert client.result(asked)[0] == ErrorCode.OK
+    assert client.result(reconfig)[0] == ErrorCode.OK
     assert [line for line in client.machine.lines if line.startswith("server.9=")] == [OBSERVER.decode()]
     check(cell)

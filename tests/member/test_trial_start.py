@@ -48,7 +48,7 @@ def put_version_2(directory, txn=WRITE):
     (directory / "version-2/log.1").write_bytes(files.log([files.txn(1, *txn)]))
 
 
-def give_version_2(member, txn=WRITE):
+def add_version_2(member, txn=WRITE):
     logs = member.directory / "logs"
     put_version_2(logs if logs.exists() else member.data_dir, txn)
 
@@ -84,7 +84,7 @@ def test_no_member_serves_an_empty_tree_beside_version_2(cluster, count, capsys)
     cluster.stop()
     holders = cluster.members[-count:]
     for member in holders:
-        give_version_2(member)
+        add_version_2(member)
     for member in cluster:
         member.launch()
     wait_until(lambda: sum(not each.running for each in holders) >= min(count, 2))
@@ -100,7 +100,7 @@ def test_no_member_serves_an_empty_tree_beside_version_2(cluster, count, capsys)
 def test_in_a_rolling_restart_the_last_member_waits_and_says_why(cluster):
     for member in cluster:
         member.stop()
-        give_version_2(member)
+        add_version_2(member)
         member.launch()
         if member is not cluster[2]:
             assert_stops(member)
@@ -117,7 +117,7 @@ def test_a_member_that_missed_all_writes_completes_a_quorum_and_status_warns(clu
     cluster[2].stop()
     write(cluster[0], "/own")
     cluster[1].stop()
-    give_version_2(cluster[2])
+    add_version_2(cluster[2])
     cluster[2].start()
     write(cluster[2], "/own/child")
     (warning,) = import_warnings(cluster[0], capsys)
@@ -130,13 +130,13 @@ def test_status_warns_of_an_import_that_yielded_to_a_used_cluster(cluster, capsy
     write(cluster[0], "/own")
     cluster[2].stop()
     empty(cluster[2])
-    give_version_2(cluster[2])
+    add_version_2(cluster[2])
     cluster[2].start()
     assert import_warnings(cluster[2], capsys)
 
 
 def test_a_version_2_without_writes_stops_nobody(cluster):
-    give_version_2(cluster[2], SESSION)
+    add_version_2(cluster[2], SESSION)
     cluster[2].restart()
     cluster[2].stop()
     empty(cluster[2])
@@ -146,9 +146,9 @@ def test_a_version_2_without_writes_stops_nobody(cluster):
 
 def test_a_trial_that_imported_no_writes_hides_nothing(tmp_path):
     server = ServerProcess(tmp_path)
-    give_version_2(server, SESSION)
+    add_version_2(server, SESSION)
     with server:
-        give_version_2(server)
+        add_version_2(server)
         server.stop()
         server.launch()
         assert_stops(server)
@@ -167,7 +167,7 @@ def test_a_seed_does_not_yield(cluster, tmp_path, way):
     if way != "restore":
         empty(member)
     if way == "first start":
-        give_version_2(member)
+        add_version_2(member)
     elif way == "import":
         put_version_2(tmp_path / "old")
         assert main(["import", str(tmp_path / "old"), "--data-dir", str(member.data_dir)]) == 0

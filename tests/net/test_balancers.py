@@ -42,10 +42,10 @@ class Recorder(Protocol):
 
 
 class Listener:
-    def __init__(self, room=1000):
+    def __init__(self, capacity=1000):
         self.clock = Clock()
         networks = ["192.0.2.0/28", "2001:db8:1::7"]
-        balancers = Balancers(self.clock, "the.key", networks, 10_000, lambda: room, lambda word: word == b"ruok")
+        balancers = Balancers(self.clock, "the.key", networks, 10_000, lambda: capacity, lambda word: word == b"ruok")
         self.factory = balancers.in_front_of(Factory.forProtocol(Recorder))
 
     def connect(self, *pieces, peer=None):
@@ -173,7 +173,7 @@ def test_a_header_that_is_slow_or_cut_off_is_logged():
 
 
 def test_silent_connections_are_limited_and_do_not_flood_the_log():
-    listener = Listener(room=0)
+    listener = Listener(capacity=0)
     with capturedLogs() as logs:
         silent = [listener.connect() for _ in range(MIN_WAITING + 100)]
     assert [each.aborted for each in silent] == [True] * 100 + [False] * MIN_WAITING

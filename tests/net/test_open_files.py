@@ -33,14 +33,14 @@ def test_the_limit_of_open_files(
     assert made == ([] if raised_to is None else [(raised_to, raised_to)])
 
 
-@pytest.mark.parametrize(("most", "files"), [(245_760, 122_880), (10_240, 10_240), (0, 256)])
-def test_a_system_that_allows_less_than_its_hard_limit(monkeypatch: pytest.MonkeyPatch, most: int, files: int) -> None:
+@pytest.mark.parametrize(("limit", "files"), [(245_760, 122_880), (10_240, 10_240), (0, 256)])
+def test_a_system_that_allows_less_than_its_hard_limit(monkeypatch: pytest.MonkeyPatch, limit: int, files: int) -> None:
     limits = [(256, INFINITE)]
 
-    def set_limits(_which: int, asked: tuple[int, int]) -> None:
-        if asked[0] > most:
+    def set_limits(_which: int, requested: tuple[int, int]) -> None:
+        if requested[0] > limit:
             raise ValueError("current limit exceeds maximum limit")
-        limits.append(asked)
+        limits.append(requested)
 
     monkeypatch.setattr(resource, "getrlimit", lambda which: limits[-1])
     monkeypatch.setattr(resource, "setrlimit", set_limits)

@@ -48,8 +48,8 @@ class Lock:
     taken_s: float | None = None
 
 
-def _client(name: str, server: Server, timeout_ms: int = OTHER_TIMEOUT_MS, patience_s: float = 5.0) -> Client:
-    client = Client(name, [server.port], patience_s=patience_s, host=server.host.ip)
+def _client(name: str, server: Server, timeout_ms: int = OTHER_TIMEOUT_MS, request_timeout_s: float = 5.0) -> Client:
+    client = Client(name, [server.port], request_timeout_s=request_timeout_s, host=server.host.ip)
     client.timeout_ms = timeout_ms
     return client
 
@@ -147,9 +147,9 @@ class Load:
         await RegisterUser(client, Acknowledgements()).use_one([self._register])
 
     async def _create(self, client: Client) -> None:
-        name, asked_s = client.name.encode(), time.monotonic()
+        name, sent_s = client.name.encode(), time.monotonic()
         if not (await client.call(CREATE, create_body(b"/created/" + name, LARGE_VALUE))).error:
-            self.created[name] = asked_s
+            self.created[name] = sent_s
 
     async def _take_locks(self, client: Client) -> None:
         """A lock that is no longer listed is free for anybody."""

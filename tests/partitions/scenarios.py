@@ -14,15 +14,15 @@ Rule = tuple[tuple[str, ...], tuple[str, ...], str]
 
 
 class Scenario(NamedTuple):
-    """The fault lasts until writes go on, the clients of `stranded` have lost their locks, and `told` was said.
+    """The fault lasts until writes go on, the clients of `stranded` have lost their locks, and `message` appears.
 
-    `told` is a role and a text that must appear in its log or its /readyz.
+    `message` is a role and a text that must appear in its log or its /readyz.
     """
 
     text: str
     rules: list[Rule]
     stranded: str = ""
-    told: tuple[str, str] | None = None
+    message: tuple[str, str] | None = None
 
 
 def _others(role: str) -> tuple[str, ...]:
@@ -45,7 +45,7 @@ SCENARIOS = {
     "loss": Scenario(
         "20 % of all packets between servers are lost",
         [(ROLES, ROLES, "numgen random mod 5 == 0")],
-        told=("leader", "packet loss to member"),
+        message=("leader", "packet loss to member"),
     ),
     "leader-loss": Scenario(
         "half of the packets from and to the leader are lost", _around("leader", "numgen random mod 2 == 0")

@@ -34,7 +34,7 @@ class Trial:
         async with asyncio.TaskGroup() as tasks:
             load = Load(self._servers, tasks)
             await asyncio.wait_for(load.start(), GIVE_UP_S)
-            await asyncio_until(self._give_roles, "one member leads", timeout_s=GIVE_UP_S, min_pause_s=POLL_S)
+            await asyncio_until(self._assign_roles, "one member leads", timeout_s=GIVE_UP_S, min_pause_s=POLL_S)
             elections = self._elections()
             try:
                 await self._disturb(load)
@@ -66,27 +66,29 @@ class Trial:
                 timeout_s=GIVE_UP_S,
                 min_pause_s=POLL_S,
             ),
-            asyncio_until(self._is_told, f"this was said: {scenario.told}", timeout_s=GIVE_UP_S, min_pause_s=POLL_S),
+            asyncio_until(
+                self._has_message, f"this was said: {scenario.message}", timeout_s=GIVE_UP_S, min_pause_s=POLL_S
+            ),
         )
 
     async def _writes_go_on(self, load: Load) -> None:
         since_s = time.monotonic()
 
         async def are_enough() -> bool:
-            return sum(asked_s > since_s for asked_s in load.created.values()) >= WRITES_DURING_FAULT
+            return sum(sent_s > since_s for sent_s in load.created.values()) >= WRITES_DURING_FAULT
 
         await asyncio_until(are_enough, "writes go on", timeout_s=GIVE_UP_S, min_pause_s=POLL_S)
 
-    async def _is_told(self) -> bool:
-        if self._scenario.told is None:
+    async def _has_message(self) -> bool:
+        if self._scenario.message is None:
             return True
-        role, text = self._scenario.told
+        role, text = self._scenario.message
         return text in self._roles[role].log_path.read_text() + await self._roles[role].readiness()
 
     async def _all_are_ready(self) -> bool:
         return all([await server.readiness() == "ready" for server in self._servers])
 
-    async def _give_roles(self) -> bool:
+    async def _assign_roles(self) -> bool:
         leaders = [server for server in self._servers[:MEMBERS] if await server.leads()]
         self._roles = dict(zip(ROLES, sorted(self._servers, key=lambda each: each not in leaders), strict=True))
         return len(leaders) == 1

@@ -94,7 +94,7 @@ def present_line(operator: Operator, number: int) -> Line:
     return Line((host,), line.role, int(port))
 
 
-def give_a_tree(operator: Operator) -> None:
+def provide_a_tree(operator: Operator) -> None:
     cluster = operator.cluster
     seats = cluster.seats if cluster else {}
     with_data = [number for number, seat in seats.items() if operator.world.at(seat.line.peer).disk is seat.disk]
@@ -110,7 +110,7 @@ def give_a_tree(operator: Operator) -> None:
         operator.flags.restore = True
     else:
         operator.flags.bootstrap = True
-        operator.empty_trees_asked += 1
+        operator.empty_trees_requested += 1
 
 
 def present_lines(operator: Operator) -> dict[str, Line]:
@@ -229,7 +229,7 @@ ADVICE = {
     "belongs to another cluster, which runs. Correct": correct_hosts,
     "has the files of another server": correct_hosts,
     "has another CA than this bundle": correct_hosts,
-    "none of these members has data. Give -e restore": give_a_tree,
+    "none of these members has data. Give -e restore": provide_a_tree,
     "nothing was restored. To replace it, stop all members and move it away": move_data_away,
     "nothing was restored. Leave out -e restore and --limit": leave_out_restore,
     "A new cluster needs every voter.* Leave out --limit": leave_out_limit,

@@ -207,7 +207,7 @@ def lose_all_data(operator: Operator) -> None:
     if sign != "deployed" and operator.random.random() < 0.5:
         operator.directory.record(None)
     if operator.random.random() < 0.5:
-        advice.give_a_tree(operator)
+        advice.provide_a_tree(operator)
     _happen(operator, [nothing, kill_run, limit_run])
 
 
@@ -256,7 +256,7 @@ def copy_for_rehearsal(operator: Operator, members: int = 1) -> Operator:
     spares = {name: Line((operator.world.new_host(),)) for name in list(copy.members)[:members]}
     copy.lines = spares | {name: line for name, line in copy.lines.items() if not number_of(name)}
     rehearser = Operator(operator.world, copy, operator.random)
-    rehearser.flags.restore, rehearser.empty_trees_asked, rehearser.refusals = True, 0, operator.refusals
+    rehearser.flags.restore, rehearser.empty_trees_requested, rehearser.refusals = True, 0, operator.refusals
     return rehearser
 
 

@@ -76,13 +76,13 @@ class StepCheck:
             staying = {machine_of(self._directory.lines[name].hosts[0]) for name in self._directory.voters}
             known = [name for name in self._application.hosts if machine_of(name) in staying]
             # Such as the rename of a sole voter, or a roll-out that replaces all machines but one.
-            knows_one_voter_at_most = sum(bool(self._world.at(name).process) for name in known) <= 1
-            assert knows_one_voter_at_most, "applications are locked out"
+            knows_max_one_voter = sum(bool(self._world.at(name).process) for name in known) <= 1
+            assert knows_max_one_voter, "applications are locked out"
 
 
-def verify_trees(world: World, owner: str, empty_trees_asked: int) -> None:
+def verify_trees(world: World, owner: str, empty_trees_requested: int) -> None:
     own = [each for each in world.clusters.values() if each.owner == owner]
-    assert sum(each.origin == EMPTY for each in own) <= empty_trees_asked, "an empty tree came unasked"
+    assert sum(each.origin == EMPTY for each in own) <= empty_trees_requested, "an empty tree came unasked"
     assert sum(bool(each.leader) for each in own) <= 1, "the cluster was split"
 
 

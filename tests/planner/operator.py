@@ -26,7 +26,7 @@ class Operator:
         self.flags = Flags()
         #: The directory after the last finished roll-out.
         self.committed = directory.copy()
-        self.empty_trees_asked = 1
+        self.empty_trees_requested = 1
         #: The keys of `advice.ADVICE` that were followed.
         self.refusals: list[str] = []
         self._application: Application | None = None
@@ -72,7 +72,7 @@ class Operator:
             run.execute(step)
         finally:
             check.verify()
-            verify_trees(self.world, self.directory.owner, self.empty_trees_asked)
+            verify_trees(self.world, self.directory.owner, self.empty_trees_requested)
 
     def roll_out(self) -> list[Step]:
         """Run the playbook once, to its end. Raises InstallError or StepFailed."""

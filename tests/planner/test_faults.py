@@ -75,7 +75,7 @@ def test_members_that_lost_all_data_wait_for_the_operators_choice(flag, origin):
         operator.host(name).lose_data()
     assert_refused(operator, "none of these members has data")
     setattr(operator.flags, flag, True)
-    operator.empty_trees_asked += flag == "bootstrap"
+    operator.empty_trees_requested += flag == "bootstrap"
     operator.finish()
     assert [each.origin for each in operator.world.clusters.values()] == [EMPTY, origin]
 

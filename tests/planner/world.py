@@ -230,8 +230,8 @@ class World:
             if voters != {each.number: self.at(each.peer) for each in host.process.members if each.role == VOTER}:
                 return
         has_seed = any(each.disk.is_seed for each in voters.values())
-        is_asked = any(BOOTSTRAP in each.disk.marks for each in voters.values())
-        if has_seed or is_asked or all(each.disk.marks or not each.has_deployed_record for each in voters.values()):
+        is_marked = any(BOOTSTRAP in each.disk.marks for each in voters.values())
+        if has_seed or is_marked or all(each.disk.marks or not each.has_deployed_record for each in voters.values()):
             seats = {each.number: Seat(each, votes=each.role == VOTER) for each in lines}
             cluster = Cluster(self.unique("cluster"), founder.owner, RESTORED if has_seed else EMPTY, seats)
             self.clusters[cluster.id] = cluster

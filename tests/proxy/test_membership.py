@@ -111,13 +111,13 @@ def test_a_resume_is_sent_elsewhere_while_the_only_member_in_reach_has_a_full_di
     server = cluster(net, A)
     proxy = net.proxy(A)
     client = proxy.client()
-    for has_room in False, True:
-        server.member.backend.writable = has_room
+    for is_writable in False, True:
+        server.member.backend.writable = is_writable
         net.wait(0.5)
         again = Client(proxy, "127.0.0.1")
         again.shake(client.session_id, client.password)
         net.settle()
-        assert again.established() if has_room else again.is_closed
+        assert again.established() if is_writable else again.is_closed
 
 
 def test_a_welcome_may_lack_the_members_but_not_have_others():

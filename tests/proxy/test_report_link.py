@@ -84,26 +84,26 @@ def test_reports_that_the_upstream_lost_are_repeated_on_the_second_connection(ne
     server, proxy = net.server(A), net.proxy(A)
     client = proxy.client(4_000)
     hold_the_stream(net, proxy, 1.5, client)
-    told = []
+    reports = []
     server.member.backend.confirm_reads = server.feed.confirm_reports = lambda _then: None
     net.wait_pinging(0.3, client)
-    server.member.backend.send_to_leader = told.append
+    server.member.backend.send_to_leader = reports.append
     server.feed.leader_reached()
     net.settle()
-    assert client.session_id in sessions_in(told)
+    assert client.session_id in sessions_in(reports)
 
 
 def test_a_read_whose_report_the_upstream_lost_confirms_nothing(net):
     server, proxy = net.server(A), net.proxy(A)
-    client, log, told, asked = proxy.client(), server.member.backend, [], []
-    log.confirm_reads, log.send_to_leader = asked.append, lambda _report: None
+    client, log, reports, read_requests = proxy.client(), server.member.backend, [], []
+    log.confirm_reads, log.send_to_leader = read_requests.append, lambda _report: None
     assert proxy.ask(client, exists(1, b"/")) == []
-    log.send_to_leader = told.append
+    log.send_to_leader = reports.append
     server.feed.leader_reached()
-    asked[-1](True)
+    read_requests[-1](True)
     net.settle()
-    assert (sessions_in(told), client.replies()) == ([client.session_id], [])
-    asked[-1](True)
+    assert (sessions_in(reports), client.replies()) == ([client.session_id], [])
+    read_requests[-1](True)
     net.settle()
     assert client.replies() == [(1, 0)]
 

@@ -189,8 +189,8 @@ def test_status_of_the_cluster_lists_the_proxies_with_their_clients(tier):
     with connected(tier.leaf.address):  # the clients of an earlier test can still be reported at first
         text = wait_for_value(lambda: znoded("status").out, lambda text: proxy_rows(text) == expected)
     assert "2 proxies with 1 client\n" in text
-    told = json.loads(znoded("status", "--json").out)
-    assert ([each["name"] for each in told["proxies"]], len(told["members"])) == ([NAME, "leaf"], 3)
+    report = json.loads(znoded("status", "--json").out)
+    assert ([each["name"] for each in report["proxies"]], len(report["members"])) == ([NAME, "leaf"], 3)
 
 
 def test_status_and_the_probe_work_against_proxies(tier):

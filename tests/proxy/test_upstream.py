@@ -65,14 +65,14 @@ def test_a_read_waits_for_what_was_committed_before_it(net):
 def test_one_confirmation_serves_all_reads_that_wait(net):
     server, proxy = net.server(A), net.proxy(A)
     clients = [proxy.client() for _ in range(10)]
-    log, asked = server.member.backend, []
+    log, read_requests = server.member.backend, []
     confirm = log.confirm_reads
-    log.confirm_reads = lambda then: (asked.append(then), confirm(then))
+    log.confirm_reads = lambda then: (read_requests.append(then), confirm(then))
     for client in clients:
         client.send(get_data(1, b"/"))
     net.settle()
     assert [client.replies() for client in clients] == [[(1, 0)]] * 10
-    assert len(asked) == 2  # the first read, and the nine that came while it was under way
+    assert len(read_requests) == 2  # the first read, and the nine that came while it was under way
 
 
 @pytest.mark.parametrize("is_committed", [False, True])

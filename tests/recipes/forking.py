@@ -27,9 +27,9 @@ def started(name, hosts, timeout_s=60):
 
 
 def child_and_parent(name, hosts, root):
-    client, unused, told, turns = started(name, hosts), started(name, hosts), [], []
+    client, unused, reports, turns = started(name, hosts), started(name, hosts), [], []
     handler = client.handler
-    lock = FencedLock(client, f"{root}/a", on_standing=lambda _lease, standing: told.append(standing))
+    lock = FencedLock(client, f"{root}/a", on_standing=lambda _lease, standing: reports.append(standing))
     by_hosts, free = FencedLock(hosts, f"{root}/b"), FencedLock(hosts, f"{root}/c")
     election = FencedElection(client, f"{root}/d")
     stopped = started(name, hosts)
@@ -71,14 +71,14 @@ def child_and_parent(name, hosts, root):
             lock.close()
             election.cancel()
             gc.collect()
-            assert not told
+            assert not reports
             sys.exit(7)
         status = []
         until(handler, lambda: status.append(os.waitpid(pid, os.WNOHANG)) or status[-1][0])
         assert os.waitstatus_to_exitcode(status[-1][1]) == 7
         for lease in (first, second, third):
             lease.guarded().commit()
-        assert (told, turns) == ([], [])
+        assert (reports, turns) == ([], [])
     until(handler, lambda: turns == ["turn"])
     assert client.exists(f"{root}/by-child")
 

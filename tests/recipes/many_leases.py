@@ -15,10 +15,10 @@ def main(name, hosts, root, held, waiting, timeout_s):
     handler, held, waiting = make_handler(name), int(held), int(waiting)
     client = KazooClient(hosts, timeout=float(timeout_s), handler=handler, randomize_hosts=False)
     client.start(60)
-    leases, told, turns, never = [], {}, [], handler.event_object()
+    leases, reports, turns, never = [], {}, [], handler.event_object()
 
     def on_standing(lease, standing):
-        told.setdefault(lease, []).append(standing)
+        reports.setdefault(lease, []).append(standing)
         if lease is leases[0]:
             never.wait()
 
@@ -33,7 +33,7 @@ def main(name, hosts, root, held, waiting, timeout_s):
             turns.append(number)
 
     def is_safe_again():
-        return all(told.get(lease, [None])[-1] in (Standing.SAFE, Standing.LOST) for lease in leases[1:])
+        return all(reports.get(lease, [None])[-1] in (Standing.SAFE, Standing.LOST) for lease in leases[1:])
 
     def report(*words):
         print(*words, flush=True)
@@ -49,7 +49,7 @@ def main(name, hosts, root, held, waiting, timeout_s):
     session = client.client_id
     while report(sum(lease.standing is not Standing.LOST for lease in leases), "held", len(turns), "turns"):
         until(handler, is_safe_again)
-        told.clear()
+        reports.clear()
     assert client.client_id == session
     for lease in leases:
         handler.spawn(lease.release)

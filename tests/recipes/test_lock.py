@@ -241,12 +241,12 @@ def test_no_lock_is_given_while_nobody_can_say_how_long_it_is_held(
         assert lease.remaining_s <= 30.0
 
 
-@pytest.mark.parametrize(("asked_s", "granted_s"), [(105.0, 40.0), (10.0, 10.0)])
+@pytest.mark.parametrize(("requested_s", "granted_s"), [(105.0, 40.0), (10.0, 10.0)])
 def test_the_remaining_time_is_not_overstated_where_conf_is_not_allowed(
-    start_server: Any, connect: Connect, asked_s: float, granted_s: float
+    start_server: Any, connect: Connect, requested_s: float, granted_s: float
 ) -> None:
     server = start_server('[words]\nallow = ["mntr"]\n')
-    client = connect(server.address, asked_s)
+    client = connect(server.address, requested_s)
     with FencedLock(client, "/lock").acquire() as lease:
         assert 0 < lease.remaining_s <= granted_s
     assert lease.session_timeout_s == granted_s

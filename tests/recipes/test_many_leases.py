@@ -97,30 +97,30 @@ def test_leases_need_no_thread_and_no_listener_each(client, path):
 
 
 def test_slow_callbacks_delay_no_other(connect, proxy, path):
-    client, all_told = connect(proxy.address), threading.Barrier(11)
-    lock = FencedReadLock(client, path, on_standing=lambda _lease, now: now is Standing.JEOPARDY and all_told.wait())
+    client, barrier = connect(proxy.address), threading.Barrier(11)
+    lock = FencedReadLock(client, path, on_standing=lambda _lease, now: now is Standing.JEOPARDY and barrier.wait())
     leases = [lock.acquire() for _ in range(10)]
     proxy.cut()
     proxy.mend()
-    wait_until(lambda: all_told.n_waiting == 10 and all(lease.standing is Standing.SAFE for lease in leases))
-    all_told.wait()
+    wait_until(lambda: barrier.n_waiting == 10 and all(lease.standing is Standing.SAFE for lease in leases))
+    barrier.wait()
     for lease in leases:
         lease.release()
 
 
 def test_a_znode_that_was_deleted_during_a_reconnect_is_never_safe_again(connect, client, proxy, path):
-    holder, told = connect(proxy.address), {}
-    lock = FencedReadLock(holder, path, on_standing=lambda lease, now: told.setdefault(lease, []).append(now))
+    holder, reports = connect(proxy.address), {}
+    lock = FencedReadLock(holder, path, on_standing=lambda lease, now: reports.setdefault(lease, []).append(now))
     leases = [lock.acquire() for _ in range(10)]
     proxy.cut()
-    wait_until(lambda: len(told) == 10)
+    wait_until(lambda: len(reports) == 10)
     for lease in leases[::2]:
         client.delete(
             next(f"{path}/{name}" for name in client.get_children(path) if lease.node[-50:-10] + "lock-" in name)
         )
     proxy.mend()
-    wait_until(lambda: all(len(each) == 2 for each in told.values()))
-    assert [told[lease][1] for lease in leases] == [Standing.LOST, Standing.SAFE] * 5
+    wait_until(lambda: all(len(each) == 2 for each in reports.values()))
+    assert [reports[lease][1] for lease in leases] == [Standing.LOST, Standing.SAFE] * 5
 
 
 def test_a_deletion_is_noticed_while_a_watcher_of_the_application_hangs(connect, client, path):

@@ -21,34 +21,34 @@ from znoded.recipes import FencedLock, Lease, Standing
 from znoded.testing.certificates import make_certificates
 
 
-class Told:
+class StandingReports:
     """What `on_standing` was called with."""
 
     def __init__(self) -> None:
-        self._told: queues.Queue[Standing] = queues.Queue()
+        self._queue: queues.Queue[Standing] = queues.Queue()
 
     def __call__(self, lease: Lease, standing: Standing) -> None:
-        self._told.put(standing)
+        self._queue.put(standing)
 
     def next(self) -> Standing:
-        return self._told.get(timeout=WAIT_TIMEOUT_S)
+        return self._queue.get(timeout=WAIT_TIMEOUT_S)
 
     @property
     def is_empty(self) -> bool:
-        return self._told.empty()
+        return self._queue.empty()
 
 
 def test_a_holder_is_in_jeopardy_without_contact_and_safe_with_it(connect: Connect, proxy: Proxy, path: str) -> None:
-    told = Told()
-    with FencedLock(connect(proxy.address), path, on_standing=told).acquire() as lease:
+    reports = StandingReports()
+    with FencedLock(connect(proxy.address), path, on_standing=reports).acquire() as lease:
         proxy.cut()
-        assert told.next() is Standing.JEOPARDY
+        assert reports.next() is Standing.JEOPARDY
         assert lease.standing is Standing.JEOPARDY
         assert lease.remaining_s == 0
         proxy.mend()
-        assert told.next() is Standing.SAFE
+        assert reports.next() is Standing.SAFE
         assert lease.standing is Standing.SAFE
-    assert told.is_empty
+    assert reports.is_empty
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
@@ -80,23 +80,23 @@ def test_only_kazoos_default_backoff_is_capped(proxy, path, retry, is_capped) ->
 
 
 def test_silence_is_jeopardy_although_no_connection_broke(connect: Connect, proxy: Proxy, path: str) -> None:
-    told = Told()
-    with FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=told).acquire():
+    reports = StandingReports()
+    with FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=reports).acquire():
         proxy.stall()
-        assert told.next() is Standing.JEOPARDY
+        assert reports.next() is Standing.JEOPARDY
         proxy.mend()
-        assert told.next() is Standing.SAFE
+        assert reports.next() is Standing.SAFE
 
 
 def test_a_lease_is_lost_when_its_session_may_be_over(
     connect: Connect, client: KazooClient, proxy: Proxy, path: str
 ) -> None:
-    told = Told()
-    lease = FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=told).acquire()
+    reports = StandingReports()
+    lease = FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=reports).acquire()
     waiting = InThread(FencedLock(client, path).acquire)
     proxy.cut()
-    assert told.next() is Standing.JEOPARDY
-    assert told.next() is Standing.LOST
+    assert reports.next() is Standing.JEOPARDY
+    assert reports.next() is Standing.LOST
     assert not waiting.is_done, "the server grants a little more than the timeout, the holder a little less"
     assert lease.wait_until_over(WAIT_TIMEOUT_S)
     assert waiting.result().token > lease.token
@@ -106,11 +106,11 @@ def test_a_lease_is_lost_when_its_session_may_be_over(
 def test_a_lease_is_lost_when_the_grace_is_over_and_leaves_its_place(
     connect: Connect, client: KazooClient, proxy: Proxy, path: str
 ) -> None:
-    told = Told()
-    lease = FencedLock(connect(proxy.address), path, grace_s=0.1, on_standing=told).acquire()
+    reports = StandingReports()
+    lease = FencedLock(connect(proxy.address), path, grace_s=0.1, on_standing=reports).acquire()
     proxy.cut()
-    assert told.next() is Standing.JEOPARDY
-    assert told.next() is Standing.LOST
+    assert reports.next() is Standing.JEOPARDY
+    assert reports.next() is Standing.LOST
     assert client.exists(lease.node), "its session goes on"
     proxy.mend()
     wait_until(lambda: not client.get_children(path))
@@ -118,18 +118,18 @@ def test_a_lease_is_lost_when_the_grace_is_over_and_leaves_its_place(
 
 
 def test_a_lease_is_lost_when_its_session_is_ended(connect: Connect, path: str) -> None:
-    told = Told()
+    reports = StandingReports()
     holder = connect()
-    FencedLock(holder, path, on_standing=told).acquire()
+    FencedLock(holder, path, on_standing=reports).acquire()
     holder.stop()
-    assert told.next() is Standing.LOST
+    assert reports.next() is Standing.LOST
 
 
 def test_a_lease_is_lost_when_somebody_deletes_its_znode(connect: Connect, client: KazooClient, path: str) -> None:
-    told = Told()
-    lease = FencedLock(connect(), path, on_standing=told).acquire()
+    reports = StandingReports()
+    lease = FencedLock(connect(), path, on_standing=reports).acquire()
     client.delete(lease.node)
-    assert told.next() is Standing.LOST
+    assert reports.next() is Standing.LOST
     wait_until(lambda: not client.get_children(path))
 
 
@@ -163,23 +163,23 @@ def test_a_lease_whose_thread_is_ended_by_its_callback_is_lost(connect: Connect,
 def test_a_lease_that_begins_without_contact_is_in_jeopardy(
     client: KazooClient, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    told = Told()
+    reports = StandingReports()
     with monkeypatch.context() as patch:
         patch.setattr("znoded.recipes.holding.session_id", lambda _client: None)  # the connection has just broken
-        lease = FencedLock(client, path, on_standing=told).acquire()
-    assert told.next() is Standing.JEOPARDY
-    assert told.next() is Standing.SAFE
+        lease = FencedLock(client, path, on_standing=reports).acquire()
+    assert reports.next() is Standing.JEOPARDY
+    assert reports.next() is Standing.SAFE
     lease.release()
 
 
 def test_a_connection_that_breaks_behind_a_confirmation_costs_no_lease(
     connect: Connect, proxy: Proxy, path: str
 ) -> None:
-    told = Told()
-    with FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=told).acquire():
+    reports = StandingReports()
+    with FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=reports).acquire():
         proxy.lose_answer_to(Op.SYNC)
-        assert told.next() is Standing.JEOPARDY
-        assert told.next() is Standing.SAFE
+        assert reports.next() is Standing.JEOPARDY
+        assert reports.next() is Standing.SAFE
 
 
 def test_reads_of_a_member_that_is_cut_off_are_no_contact(

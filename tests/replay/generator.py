@@ -240,10 +240,10 @@ class Generator:
         self._level = min(self._level + 1, self._top_level)
 
     def _members(self):
-        asked = self.command(Op.RECONFIG, ReconfigRequest(b"server.4=h:1:2", None, None, -1).encode())
+        request = self.command(Op.RECONFIG, ReconfigRequest(b"server.4=h:1:2", None, None, -1).encode())
         roster, text = self.chance.randbytes(4), b"server.%d=h:1:2\n" % self.chance.randrange(1000)
-        made, refused = proposals.accepted_reconfig(asked, roster, text), proposals.refused_reconfig(asked, -8)
-        self.add(self.pick([asked, made, made, refused, proposals.new_membership(self.time_ms(), roster, text)]))
+        made, refused = proposals.accepted_reconfig(request, roster, text), proposals.refused_reconfig(request, -8)
+        self.add(self.pick([request, made, made, refused, proposals.new_membership(self.time_ms(), roster, text)]))
 
     def _alarm(self):
         alarm = alarms.Alarm(self.pick(hostile.NAMES + hostile.BAD_NAMES), len(self.log), self.time_ms())
@@ -387,7 +387,7 @@ class Generator:
 
     def _legacy_txn(self):
         session_id = self.pick([*OLD_SESSIONS, *self.tree.sessions])
-        session, asked = self.tree.sessions.get(session_id), migration_ops.TxnRequest()
+        session, request = self.tree.sessions.get(session_id), migration_ops.TxnRequest()
         changes = [
             *[self._legacy_change()] * 6,
             _legacy_multi([self._legacy_change(), self._legacy_change()]),
@@ -397,13 +397,13 @@ class Generator:
             (Op.ERROR, encode_int(-999)),
         ]
         if session and session.sequence == ELSEWHERE and self.chance.random() < 0.3:
-            asked = migration_ops.TxnRequest(ATTACH, 0, True, encode_int(6000))
-        self._commit(self.pick(changes), session_id, asked, next_attach(session.attach if session else 0, 1, 5))
+            request = migration_ops.TxnRequest(ATTACH, 0, True, encode_int(6000))
+        self._commit(self.pick(changes), session_id, request, next_attach(session.attach if session else 0, 1, 5))
 
-    def _commit(self, change, session_id, asked, attach=0):
+    def _commit(self, change, session_id, request, attach=0):
         migration = self.tree.migration
-        txn = files.txn(migration.legacy_zxid + 1, *change, session_id, -1 if asked.op else 1)
-        self.add(migration_ops.legacy_txn(migration.link, session_id, attach, 0, asked, txn))
+        txn = files.txn(migration.legacy_zxid + 1, *change, session_id, -1 if request.op else 1)
+        self.add(migration_ops.legacy_txn(migration.link, session_id, attach, 0, request, txn))
 
 
 def _legacy_multi(changes):

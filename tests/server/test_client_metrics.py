@@ -37,7 +37,7 @@ def test_a_read_s_latency_includes_its_wait_for_the_leader() -> None:
     server.replica.confirms = None
     client.send(get_data(1, b"/"))
     server.clock.advance(0.25)
-    server.replica.asked[0](True)
+    server.replica.read_requests[0](True)
     assert client.replies() == [(1, 0)]
     assert server.member.stats.reads.min_s >= 0.25
 
@@ -91,8 +91,8 @@ def test_bytes_count_once_although_they_wait_for_the_leader_or_for_the_rest_of_t
     server.replica.confirms = None
     client.send(frame[:5])
     client.send(frame[5:])
-    while server.replica.asked:
-        server.replica.asked.pop()(True)
+    while server.replica.read_requests:
+        server.replica.read_requests.pop()(True)
     assert (client.replies(), server.member.stats.received_bytes - before) == ([(1, 0)], len(frame))
 
 

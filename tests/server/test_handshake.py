@@ -31,10 +31,10 @@ def test_a_new_session_is_granted_when_it_is_committed(server: ServerHarness) ->
     assert client.session_id in server.member.tree.sessions
 
 
-@pytest.mark.parametrize(("asked", "granted"), [(1, 4_000), (-5, 4_000), (5_000, 5_000), (2**31 - 1, 40_000)])
-def test_the_timeout_lies_between_two_and_twenty_ticks(server: ServerHarness, asked: int, granted: int) -> None:
+@pytest.mark.parametrize(("requested", "granted"), [(1, 4_000), (-5, 4_000), (5_000, 5_000), (2**31 - 1, 40_000)])
+def test_the_timeout_lies_between_two_and_twenty_ticks(server: ServerHarness, requested: int, granted: int) -> None:
     client = server.connect()
-    client.shake(timeout_ms=asked)
+    client.shake(timeout_ms=requested)
     server.replica.commit()
     assert client.established() == granted
 
@@ -195,8 +195,8 @@ def test_the_connect_request_and_words_are_packets_received(server: ServerHarnes
     server.client()
     asking = server.connect()
     asking.send(b"cons")
-    asked, opened = sorted(line.strip() for line in asking.transport.value().decode().splitlines() if line)
-    assert asked.endswith("[0](queued=0,recved=1,sent=0)")
+    own_line, opened = sorted(line.strip() for line in asking.transport.value().decode().splitlines() if line)
+    assert own_line.endswith("[0](queued=0,recved=1,sent=0)")
     assert "[1](queued=0,recved=1,sent=1,sid=0x" in opened
     assert ",lop=SESS," in opened
     assert f",lcxid=0x0,lzxid=0x{server.member.state.zxid:x}," in opened

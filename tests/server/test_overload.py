@@ -26,13 +26,13 @@ class BulkJob(ServerHarness):
 
     def run(self, seconds, writes_per_second):
         """Return the most writes that were in the log at once."""
-        most = 0
+        peak = 0
         for _ in range(round(seconds / STEP_S)):
             self.send()
-            most = max(most, self.replica.outstanding)
+            peak = max(peak, self.replica.outstanding)
             self.clock.advance(STEP_S)
             self.replica.commit(round(writes_per_second * STEP_S))
-        return most
+        return peak
 
     def finish(self):
         while self.replica.collected:

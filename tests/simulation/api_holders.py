@@ -108,7 +108,7 @@ class Holder:
     def holds(self) -> bool:
         return bool(self._token) and self._world.now_s < self._lease_ends_s
 
-    def _ask(self, route: str, asked: Fields, then: Then) -> None:
+    def _ask(self, route: str, request: Fields, then: Then) -> None:
         world, simulation = self._world, self._simulation
         outcome: Deferred[Fields | str] = Deferred()
         outcome.addCallback(then).addErrback(self._failed)
@@ -119,8 +119,8 @@ class Holder:
 
         def serve(server: Server) -> None:
             routes = self._api.routes_of(server)
-            asked["arrived_at"] = routes.backend.revision  # as the dispatcher does
-            working = Deferred.fromCoroutine(getattr(routes, route)(asked, IDENTITIES)).addErrback(self._code_of)
+            request["arrived_at"] = routes.backend.revision  # as the dispatcher does
+            working = Deferred.fromCoroutine(getattr(routes, route)(request, IDENTITIES)).addErrback(self._code_of)
             working.addCallbacks(lambda result: world.at(LATENCY_S, self._name, partial(answer, result)), self._failed)
 
         server = simulation.some_server(self._chance, lambda each: each.is_listening and each.has_joined)
@@ -177,8 +177,8 @@ class Holder:
             self._begin()
         else:
             self._contender, self.is_shared = self._chance.randbytes(16).hex(), self._chance.random() < 0.4
-            asked = {"session": self._secret, "lock": LOCK, "contender": self._contender, "shared": self.is_shared}
-            self._ask("acquire", asked | {"timeout_ms": WAIT_MS}, self._acquired)
+            request = {"session": self._secret, "lock": LOCK, "contender": self._contender, "shared": self.is_shared}
+            self._ask("acquire", request | {"timeout_ms": WAIT_MS}, self._acquired)
 
     def _acquired(self, answer: Fields | str) -> None:
         api = self._api
@@ -207,8 +207,8 @@ class Holder:
 
     def _put(self) -> None:
         put = {"op": "put", "key": "/api-bound", "ephemeral": True}
-        asked = {"session": self._secret, "compare": [], "then": [put], "else": []}
-        self._ask("txn", asked, partial(self._was_put, self._session_id))
+        request = {"session": self._secret, "compare": [], "then": [put], "else": []}
+        self._ask("txn", request, partial(self._was_put, self._session_id))
 
     def _was_put(self, session_id: str, answer: Fields | str) -> None:
         if not isinstance(answer, str):

@@ -27,7 +27,7 @@ WRITE_EVERY_S = 0.3
 LIMIT_BYTES = 6_000
 UNSTORED_LIMIT_BYTES = 4 * LIMIT_BYTES
 #: What is accepted until a member has heard of the backpressure, and the session commands of all members.
-UNDER_WAY_BYTES = 2 * LIMIT_BYTES
+IN_FLIGHT_BYTES = 2 * LIMIT_BYTES
 #: Without backpressure, the flood writes about twice the bound.
 FLOOD_VALUE_BYTES = 500
 FLOOD_EVERY_S = 0.05
@@ -115,7 +115,7 @@ class Backpressure:
         simulation = self._simulation
         simulation.is_quiet = False
         bounds = {
-            each: max(LIMIT_BYTES, each.replica.backlog_bytes) + UNDER_WAY_BYTES for each in simulation._running()
+            each: max(LIMIT_BYTES, each.replica.backlog_bytes) + IN_FLIGHT_BYTES for each in simulation._running()
         }
         held_bytes = 0
         for _ in range(round(lasts_s / FLOOD_EVERY_S)):

@@ -152,7 +152,7 @@ class Client:
         line = self.line
         assert line is not None
         if not timeout_ms:
-            self.simulation.told_expired(self)
+            self.simulation.on_expired(self)
             self._end_session()
             return
         if not self.session_id:

@@ -78,7 +78,7 @@ class Worker(Client):
         self._token = 0
         self._tenure: Tenure | None = None
         #: The request about the lock that is under way, and when it was sent.
-        self._asked: tuple[Call, float] | None = None
+        self._lock_request: tuple[Call, float] | None = None
 
     @property
     def is_paused(self) -> bool:
@@ -126,7 +126,7 @@ class Worker(Client):
         super()._respond(payload)
 
     def _lost(self) -> None:
-        self._asked = None
+        self._lock_request = None
         if self._tenure:
             self._tenure.contact_lost(self.world.now_s)
         super()._lost()
@@ -156,21 +156,21 @@ class Worker(Client):
             self._ask_about(calls.read(Op.GET_CHILDREN2, LOCK, False))
 
     def _ask_about(self, call: Call) -> None:
-        self._asked = call, self.world.now_s
+        self._lock_request = call, self.world.now_s
         self._ask(call)
 
     def _answered(self, call: Call) -> None:
         super()._answered(call)
-        if not self._asked or self._asked[0] is not call:
+        if not self._lock_request or self._lock_request[0] is not call:
             return
-        _, sent_s = self._asked
-        self._asked = None
+        _, sent_s = self._lock_request
+        self._lock_request = None
         if call.op == Op.EXISTS:
-            self._told_of_node(call, sent_s)
+            self._on_node_response(call, sent_s)
         elif call.op == Op.GET_CHILDREN2:
-            self._told_of_queue(call)
+            self._on_queue_response(call)
 
-    def _told_of_queue(self, call: Call) -> None:
+    def _on_queue_response(self, call: Call) -> None:
         children = [] if call.error else [name.decode() for name in Reader(call.body).strings() or ()]
         mine = own(children, self._own_id)
         if not mine and self._locks.is_calm:  # a limit may refuse its znodes for good
@@ -190,7 +190,7 @@ class Worker(Client):
             self._node = path_of(mine[0].name)
             self._ask_about(calls.read(Op.EXISTS, self._node, False))
 
-    def _told_of_node(self, call: Call, sent_s: float) -> None:
+    def _on_node_response(self, call: Call, sent_s: float) -> None:
         now_s = self.world.now_s
         stat = None if call.error else Stat.decode(Reader(call.body))
         if self.phase is Phase.WAITING and stat is not None:

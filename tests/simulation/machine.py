@@ -249,7 +249,7 @@ class Machine:
         )
         self._files = FileMembership(self.member.state, self.replica, self.changes, reactor, None)
         memory = self.simulation.features.memory
-        self._memory = VoterMemory(self.member.tree, self.replica, reactor, partial(memory.room_of, self.number))
+        self._memory = VoterMemory(self.member.tree, self.replica, reactor, partial(memory.capacity_of, self.number))
         with patch.object(startup, "release", self._release):
             started: Deferred[Any] = assembled.start()
         if memory.is_limited and self.level >= Level.HEALING:

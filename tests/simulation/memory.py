@@ -29,7 +29,7 @@ ODDS = 0.5
 CHANGE_EVERY_S = 1.0
 TINY, PLENTY = 100, 1 << 30
 #: 0 is a member that has the limit switched off.
-ROOMS = (0, 6_000, 9_000, 14_000, PLENTY, PLENTY)
+CAPACITIES = (0, 6_000, 9_000, 14_000, PLENTY, PLENTY)
 
 
 def has_little_memory(seed: int) -> bool:
@@ -43,7 +43,7 @@ class Memory:
         self._simulation = simulation
         self._chance = random.Random(f"{simulation.seed} memory")
         self.is_limited = simulation.settings_may_differ and has_little_memory(simulation.seed)
-        self._rooms: dict[int, int] = {}
+        self._capacities: dict[int, int] = {}
         self._reported: defaultdict[int, set[int]] = defaultdict(set)
         self._logged: dict[int, int] = {}
         self._estimate = self._largest_estimate = 0
@@ -51,18 +51,18 @@ class Memory:
         self._full_at: int | None = None
         self.has_plenty = False
 
-    def room_of(self, number: int) -> int:
-        if number not in self._rooms:
-            self._rooms[number] = PLENTY if self.has_plenty else self._chance.choice(ROOMS)
-        self._reported[number].add(self._rooms[number])
-        return self._rooms[number]
+    def capacity_of(self, number: int) -> int:
+        if number not in self._capacities:
+            self._capacities[number] = PLENTY if self.has_plenty else self._chance.choice(CAPACITIES)
+        self._reported[number].add(self._capacities[number])
+        return self._capacities[number]
 
     def shrink(self, number: int) -> None:
         """The member is too small for any tree."""
-        self._rooms[number] = TINY
+        self._capacities[number] = TINY
 
     def unshrink(self) -> None:
-        self._rooms = {number: room for number, room in self._rooms.items() if room != TINY}
+        self._capacities = {number: size for number, size in self._capacities.items() if size != TINY}
 
     def start(self) -> None:
         if self.is_limited:
@@ -70,7 +70,7 @@ class Memory:
 
     def _change(self) -> None:
         if not self._simulation.is_calm:
-            self._rooms.pop(self._chance.choice(list(self._simulation.machines)), None)
+            self._capacities.pop(self._chance.choice(list(self._simulation.machines)), None)
             self.start()
 
     def forget(self) -> None:
@@ -80,11 +80,11 @@ class Memory:
     def applied(self, tree: Tree, step: Step) -> None:
         logged, estimate = tree.voter_memory, memory.estimate(tree)
         self._largest_estimate = max(self._largest_estimate, estimate)
-        for number, room_bytes in logged.items():
+        for number, capacity_bytes in logged.items():
             require(
-                room_bytes in self._reported[number],
+                capacity_bytes in self._reported[number],
                 "logged memory was reported",
-                f"member {number} never had {room_bytes} bytes",
+                f"member {number} never had {capacity_bytes} bytes",
             )
         membership = Membership.decode(tree.membership) if tree.membership and self._logged != logged else Membership()
         for number in self._logged.keys() - logged.keys():
@@ -113,7 +113,7 @@ class Memory:
         simulation = self._simulation
         simulation._await("memory of the voters in the log", self._is_logged)
         self.has_plenty = True
-        self._rooms.clear()
+        self._capacities.clear()
         simulation._await(
             "more memory in the log", self._is_logged
         )  # from here on, the check of size limits allows no refusal for it
@@ -125,9 +125,9 @@ class Memory:
         leader = simulation.leader()
         membership = leader.replica.membership
         voters = [membership.members[each].number for each in membership.voters] or [leader.number]
-        wanted = {number: self.room_of(number) for number in voters if self.room_of(number)}
+        wanted = {number: self.capacity_of(number) for number in voters if self.capacity_of(number)}
         left_out = wanted.keys() - leader.tree.voter_memory.keys()
         if 2 * len(left_out) < len(voters):
             least_bytes = memory.estimate(leader.tree) / 0.9
-            wanted = {number: room for number, room in wanted.items() if number not in left_out or room >= least_bytes}
+            wanted = {number: size for number, size in wanted.items() if number not in left_out or size >= least_bytes}
         return all(each.tree.voter_memory == wanted for each in simulation.machines.values() if each.is_in_cluster)

@@ -41,7 +41,7 @@ class Weather:
 
     def __init__(self) -> None:
         self.late = 0.0
-        self.no_room = 0.0
+        self.queue_full = 0.0
         self.repeat = 0.0
 
 
@@ -368,7 +368,7 @@ class WorldPeers:
             return False
         network = self.network
         network.sent(self, raft_id, kind, record)
-        if kind is not FrameKind.TELL and network.weather.no_room and network.world.odds(network.weather.no_room):
+        if kind is not FrameKind.TELL and network.weather.queue_full and network.world.odds(network.weather.queue_full):
             if kind is not FrameKind.RAFT:
                 network.world.at(0, f"{link.name} is full", link.break_off)
             return False

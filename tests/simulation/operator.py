@@ -173,8 +173,8 @@ class Operator:
         known = {number for machine in entered for number in machine.replica.membership.by_number}
         outgoing = {raft_id for machine in entered for raft_id in machine.replica.configuration.outgoing}
         known |= {each.number for each in simulation.machines.values() if each.last_voter.id in outgoing}
-        most = MACHINES if self.is_wanted else simulation.trouble.members + 2
-        return [number for number in range(1, most + 1) if number not in known and number not in self.members()]
+        max_number = MACHINES if self.is_wanted else simulation.trouble.members + 2
+        return [number for number in range(1, max_number + 1) if number not in known and number not in self.members()]
 
     # ---- resizing
 
@@ -193,7 +193,7 @@ class Operator:
         members = self.members()
         if not members or self._simulation.leader() is None:
             return None
-        wish = self._drawn_wish(members, most_leaving=self.chance.choice((0, 1, len(members) - 1)))
+        wish = self._drawn_wish(members, max_leaving=self.chance.choice((0, 1, len(members) - 1)))
         for number in sorted(wish.keys() - members.keys()):
             self._prepare_newcomer(number, members).start()
         sites = self._simulation.features.addresses.sites
@@ -212,12 +212,12 @@ class Operator:
         if not serving:
             return
         machine = self.chance.choice(serving)
-        asked = machine, machine.process
-        self._commands.append(asked)
+        command = machine, machine.process
+        self._commands.append(command)
         self._world.note(f"znoded members at {machine.number}: {lists}")
 
         def ended(result: object) -> None:
-            self._commands.remove(asked)
+            self._commands.remove(command)
             if not isinstance(result, Failure):
                 self._simulation.reached[what] += 1
             elif result.check(ChangeFailed):
@@ -233,7 +233,7 @@ class Operator:
         members = self.members()
         if not members or self.allows_reconfig:
             return
-        wish = wish or self._drawn_wish(members, most_leaving=len(members) // 2)
+        wish = wish or self._drawn_wish(members, max_leaving=len(members) // 2)
         self._world.note(f"the files are edited: {wish}")
         self.expect_change_by_files()
         for number in wish.keys() - members.keys():
@@ -251,9 +251,9 @@ class Operator:
             self._simulation.reference.observers.append(self._applied)
         self._has_edited = True
 
-    def _drawn_wish(self, members: Roles, most_leaving: int) -> Roles:
+    def _drawn_wish(self, members: Roles, max_leaving: int) -> Roles:
         chance, free = self.chance, self._free_numbers()
-        leaving = chance.sample(sorted(members), chance.randint(0, most_leaving))
+        leaving = chance.sample(sorted(members), chance.randint(0, max_leaving))
         wish = {number: role for number, role in members.items() if number not in leaving}
         for number in chance.sample(free, min(len(free), chance.randint(not leaving, 2))):
             wish[number] = chance.choice(("voter", "voter", "learner"))

@@ -86,8 +86,8 @@ class ProxyWitness:
                 continue
             if host.serves and self._world.now_s - host.resumed_s > LOOK_S:
                 self._open.add(line)
-                most_s = (max(live.timeout_ms / 2, ELECTION_MS) / 1000 + LOOK_S) / host.rate
-                if line in before and (apart_s := self._apart_s(host)) > most_s:
+                max_s = (max(live.timeout_ms / 2, ELECTION_MS) / 1000 + LOOK_S) / host.rate
+                if line in before and (apart_s := self._apart_s(host)) > max_s:
                     text = f"proxy {host.number} is {apart_s:.3f} s from its cluster"
                     require(
                         False,

@@ -19,24 +19,24 @@ class Probes:
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         #: What a member lacks that was asked; None: it has yet to say.
-        self._told: dict[int, str | None] = {}
+        self._responses: dict[int, str | None] = {}
 
     def all_ready(self, servers: Iterable[Server]) -> bool:
         """Each of these that runs has said so."""
         running = [machine for machine in servers if machine.runs]
         for machine in running:
-            if machine.number not in self._told:
-                self._told[machine.number] = None
+            if machine.number not in self._responses:
+                self._responses[machine.number] = None
                 assert machine.process is not None
                 machine.process.run(partial(self._look, machine))
-        return all(self._told[machine.number] == "" for machine in running)
+        return all(self._responses[machine.number] == "" for machine in running)
 
     def _look(self, machine: Server) -> None:
         machine.member.role.readiness().addCallback(partial(self._answered, machine))
 
     def _answered(self, machine: Server, missing: str) -> None:
-        self._told[machine.number] = missing
+        self._responses[machine.number] = missing
         if missing:
             world = self._simulation.world
             world.note(f"{machine.number} is not ready: {missing}")
-            world.at(ASKS_AGAIN_S, "asks again", partial(self._told.pop, machine.number))
+            world.at(ASKS_AGAIN_S, "asks again", partial(self._responses.pop, machine.number))

@@ -202,11 +202,11 @@ class Reference:
         """The tops of a tenant's subtrees that a move loaded or purged: in the history, but without a live event."""
         step = self.steps[zxid]
         before, after = self.steps[max(each for each in self.steps if each < zxid)].state.nodes, step.state.nodes
-        told = {path for _, path, _ in step.events}
+        notified = {path for _, path, _ in step.events}
         return [
             (int(EventType.NODE_CREATED if path in after else EventType.NODE_DELETED), path)
             for path in roots_of(tenant)
-            if (path in before) != (path in after) and path not in told
+            if (path in before) != (path in after) and path not in notified
         ]
 
     def changes_between(self, path: bytes, after: int, until: int) -> Iterable[tuple[int, int]]:

@@ -58,7 +58,7 @@ def usage(nodes: Nodes, top: bytes) -> tuple[int, int]:
     return len(sizes), sum(sizes)
 
 
-def _memory_room(tree: Tree) -> int:
+def _free_memory_bytes(tree: Tree) -> int:
     return tree.memory_limit_bytes - memory.estimate(tree)
 
 
@@ -92,8 +92,8 @@ class Before(NamedTuple):
     nodes: Nodes
     access: Access
     options: TreeOptions
-    room_bytes: int
-    memory_room_bytes: int
+    free_keyspace_bytes: int
+    free_memory_bytes: int
     #: Of the tenant's paths, stats and settings. It has to leave as much memory free.
     tenant_overhead_bytes: int
 
@@ -105,11 +105,11 @@ class Before(NamedTuple):
             names = [each.rpartition(b"/") for each in (*self.nodes, path)]
             if sum(len(name) for above, _, name in names if above == parent) > self.options.children_bytes:
                 return "children_bytes"
-        if max(self.room_bytes, 0) < added_bytes + is_create * (len(path) + ZNODE_BYTES):
+        if max(self.free_keyspace_bytes, 0) < added_bytes + is_create * (len(path) + ZNODE_BYTES):
             return "keyspace_bytes"
         is_first_child = not any(each.startswith(parent + b"/") for each in self.nodes)
         new_bytes = 2 * len(path) + ZNODE_BYTES + 400 + is_first_child * (400 + len(parent))
-        if max(self.memory_room_bytes, 0) < added_bytes + is_create * new_bytes:
+        if max(self.free_memory_bytes, 0) < added_bytes + is_create * new_bytes:
             return "memory_bytes"
 
         def is_above(top: bytes, max_znodes: int, max_bytes: int) -> bool:
@@ -122,7 +122,7 @@ class Before(NamedTuple):
         policy = self.access.policy
         if not policy or not is_within(path, TOP):
             return ""
-        free_bytes = self.memory_room_bytes - new_bytes + ZNODE_BYTES - STAT_BYTES
+        free_bytes = self.free_memory_bytes - new_bytes + ZNODE_BYTES - STAT_BYTES
         if is_create and self.tenant_overhead_bytes + len(path) + STAT_BYTES > free_bytes:
             return "a tenant's share of the memory"
         is_large = len(data) > policy["max_value_bytes"]
@@ -160,23 +160,23 @@ class Rules:
             if step.op in (*_CREATES, Op.SET_DATA, Op.DELETE):
                 self._check_write(before, tree, step)
             elif step.op == Op.MULTI:
-                grown_bytes = before.room_bytes - (tree.keyspace_limit_bytes - tree.keyspace_bytes)
+                grown_bytes = before.free_keyspace_bytes - (tree.keyspace_limit_bytes - tree.keyspace_bytes)
                 require(
-                    grown_bytes <= max(before.room_bytes, 0),
+                    grown_bytes <= max(before.free_keyspace_bytes, 0),
                     "size limits",
                     f"zxid {tree.zxid} exceeds the keyspace limit",
                 )
-                is_within_memory = _memory_room(tree) >= min(before.memory_room_bytes, 0)
+                is_within_memory = _free_memory_bytes(tree) >= min(before.free_memory_bytes, 0)
                 require(is_within_memory, "size limits", f"zxid {tree.zxid} exceeds the memory limit")
         access = Access.of(nodes)
         if access != self._accesses[-1]:
             self._zxids.append(tree.zxid)
             self._accesses.append(access)
         self._check_usage(tree, access)
-        room_bytes = tree.keyspace_limit_bytes - tree.keyspace_bytes
+        free_bytes = tree.keyspace_limit_bytes - tree.keyspace_bytes
         tenant = tree.tenants.by_name.get(NAME) if tree.tenants else None
         overhead_bytes = tenant.overhead_bytes if tenant else 0
-        self._before = Before(nodes, access, tree.options, room_bytes, _memory_room(tree), overhead_bytes)
+        self._before = Before(nodes, access, tree.options, free_bytes, _free_memory_bytes(tree), overhead_bytes)
         self.nodes, self.level = nodes, tree.level
 
     def _check_write(self, before: Before, tree: Tree, step: Step) -> None:

@@ -45,24 +45,24 @@ class SessionWitness:
         touches = self._touches.setdefault(session_id, deque(maxlen=TOUCHES_KEPT))
         touches.append((self._simulation.world.now_s, number))
 
-    def answered(self, session_id: int, asked_s: float, timeout_ms: int) -> None:
+    def answered(self, session_id: int, sent_s: float, timeout_ms: int) -> None:
         """Any server answered a request, be it a ping that the leader never learns of."""
-        self.answered_s[session_id] = max(self.answered_s.get(session_id, (0.0, 0.0)), (asked_s, timeout_ms / 1000))
+        self.answered_s[session_id] = max(self.answered_s.get(session_id, (0.0, 0.0)), (sent_s, timeout_ms / 1000))
 
-    def leased(self, session_id: int, asked_s: float, timeout_ms: int, zxid: int) -> None:
+    def leased(self, session_id: int, sent_s: float, timeout_ms: int, zxid: int) -> None:
         """A linearizable read was answered at this zxid: its client counts on a whole timeout from when it asked.
 
         So the leader of that term must have heard of the session since, whether or not the client falls silent now.
         """
         simulation = self._simulation
-        until_s = asked_s + timeout_ms / 1000
+        until_s = sent_s + timeout_ms / 1000
         self._leased_until_s[session_id] = max(until_s, self._leased_until_s.get(session_id, 0.0))
         self._check_lease(session_id)
         leader = simulation.leader()
         if leader is None or leader.replica.term != simulation.reference.state(zxid).term:
             return
         if (live := leader.member.sessions.get(session_id)) is not None:
-            early_s = asked_s - live.silent_since_ms / 1000 / leader.rate
+            early_s = sent_s - live.silent_since_ms / 1000 / leader.rate
             text = f"the leader last heard of session {session_id:x} {early_s:.3f} s before a read that is answered"
             require(early_s < CLOCK_S, "full session timeout", text)
 
@@ -102,11 +102,11 @@ class SessionWitness:
         since_s = max(leader.leads_since_s, leader.resumed_s)
         if now_s - since_s < timeout_s:
             return f"member {leader.number} leads, or goes on, for {now_s - since_s:.3f} s, its timeout is {timeout_s}"
-        asked_s, granted_s = self.answered_s.get(session_id, (0.0, 0.0))
+        sent_s, granted_s = self.answered_s.get(session_id, (0.0, 0.0))
         lease_s = granted_s / 2 * self._simulation.trouble.skew  # by the slowest clock
-        is_of_this_term = asked_s > leader.leads_since_s + lease_s
-        if is_of_this_term and now_s - asked_s < granted_s - (lease_s - granted_s / 2) - CLOCK_S:
-            return f"a request of {now_s - asked_s:.3f} s ago was answered, its timeout is {granted_s}"
+        is_of_this_term = sent_s > leader.leads_since_s + lease_s
+        if is_of_this_term and now_s - sent_s < granted_s - (lease_s - granted_s / 2) - CLOCK_S:
+            return f"a request of {now_s - sent_s:.3f} s ago was answered, its timeout is {granted_s}"
         on_its_way_s = TICK_MS / 1000 / REPORTS_PER_TICK * 1.5 + ON_ITS_WAY_S
         for touch_s, number in self._touches.get(session_id, ()):
             teller, since_s = self._teller(session_id, number, touch_s)

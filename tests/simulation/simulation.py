@@ -40,7 +40,7 @@ from tests.simulation.slow_disks import maybe_slow_down
 from tests.simulation.trouble import Trouble
 from tests.simulation.versions import Versions
 from tests.simulation.world import Process, World
-from tests.simulation.write_order import WriteOrder, asked_in
+from tests.simulation.write_order import WriteOrder, request_in
 from tests.tree.tables import state
 from tests.zab_raft.core.history import Violation, require
 from tests.zab_raft.replica.hand_over import hand_over
@@ -135,7 +135,11 @@ class Simulation:
 
     def _run(self) -> None:
         weather = self.network.weather
-        weather.late, weather.repeat, weather.no_room = self.trouble.late, self.trouble.repeat, self.trouble.no_room
+        weather.late, weather.repeat, weather.queue_full = (
+            self.trouble.late,
+            self.trouble.repeat,
+            self.trouble.queue_full,
+        )
         for machine in self.machines.values():
             machine.start()
         self._await("a leader in the beginning", lambda: any(machine.leads for machine in self.machines.values()))
@@ -322,7 +326,7 @@ class Simulation:
         assert client.line is not None
         self._order.sent(client.line, client.writes_sent, call)
 
-    def told_expired(self, client: Client) -> None:
+    def on_expired(self, client: Client) -> None:
         """A client is told that its session is gone, or about to be."""
         self.reached["expired"] += 1
         session_id = client.session_id
@@ -347,7 +351,7 @@ class Simulation:
             "response matches the log",
             f"{call}, and that is a command of session {session_id:x}",
         )
-        require(asked_in(step) == call.record, "response matches the log", f"{call}, and that was another command")
+        require(request_in(step) == call.record, "response matches the log", f"{call}, and that was another command")
         require(
             (error, body) == (call.error, call.body),
             "response matches the log",
@@ -558,7 +562,7 @@ class Simulation:
         self.world.note("the trouble ends")
         self.is_calm = True
         weather = self.network.weather
-        weather.late = weather.repeat = weather.no_room = 0.0
+        weather.late = weather.repeat = weather.queue_full = 0.0
         self.features.end_trouble()
         self._heal()
         self.disk_faults.mend()

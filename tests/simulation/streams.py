@@ -56,7 +56,7 @@ SHORT_HISTORY_BYTES = 2_000
 FUTURE = 1 << 40
 LATENCY_S = 0.002
 
-Told = tuple[int, tuple[tuple[str, str], ...]]
+EventLine = tuple[int, tuple[tuple[str, str], ...]]
 
 
 class StreamMachine(Machine):
@@ -86,7 +86,7 @@ class Connection:
         if self.watcher.connection is self and not self.is_broken:
             for text in data.splitlines():
                 if text.startswith(b"{"):
-                    self.watcher.told_line(json.loads(text))
+                    self.watcher.on_line(json.loads(text))
 
     def finish(self) -> None: ...
 
@@ -108,7 +108,7 @@ class Watcher:
         self.name = f"watcher {number}"
         self.chance = random.Random(f"{simulation.seed} {number}")
         self.after = 0
-        self.told: list[Told] = []
+        self.received: list[EventLine] = []
         #: Behind the first revision and up to the second, the history was gone.
         self.gaps: list[tuple[int, int]] = []
         self.connection: Connection | None = None
@@ -146,12 +146,12 @@ class Watcher:
 
     async def _read_the_past(self, backend: Backend, feed: Feed) -> None:
         """All that was there at a revision that it was told of; or a refusal, but not as one of the future."""
-        if not self.told:
+        if not self.received:
             return
-        revision, _ = self.chance.choice(self.told)
-        asked = {"prefix": "/", "revision": revision, "limit": 10_000, "keys_only": False}
+        revision, _ = self.chance.choice(self.received)
+        request = {"prefix": "/", "revision": revision, "limit": 10_000, "keys_only": False}
         try:
-            answer = await Operations(backend).range(asked, (SUPER,), Allowance(lambda: inf))
+            answer = await Operations(backend).range(request, (SUPER,), Allowance(lambda: inf))
         except ApiError as error:
             require(
                 error.code != "future_revision",
@@ -236,7 +236,7 @@ class Watcher:
         """Whether nobody could tell it of this one."""
         return any(after < revision <= oldest for after, oldest in self.gaps)
 
-    def told_line(self, line: dict[str, Any]) -> None:
+    def on_line(self, line: dict[str, Any]) -> None:
         """A line came: it is newer than all before it."""
         if line["type"] == "error":
             code, oldest = line["error"]["code"], line["error"].get("oldest", 0)
@@ -256,7 +256,7 @@ class Watcher:
         else:
             require(revision > self.after, "event order", f"{self.name} is told of {revision} behind {self.after}")
             events = tuple((event["event"], event["key"]) for event in line["events"])
-            self.told.append((revision, events))
+            self.received.append((revision, events))
         self.after = revision
 
 
@@ -311,25 +311,25 @@ class StreamSimulation(Simulation):
         assert leader is not None
         newest = leader.member.state.zxid
         self._await("watchers that are told all", lambda: all(watcher.after >= newest for watcher in self.watchers))
-        everything: dict[int, Told] = {each[0]: each for each in told_of(all_changes(leader))}
+        everything: dict[int, EventLine] = {each[0]: each for each in event_lines(all_changes(leader))}
         # What the leader's history no longer has is known from what was applied.
         for revision, step in self.reference.steps.items():
             if events := tuple((EVENTS[kind], path.decode()) for kind, path, _ in step.events if kind in EVENTS):
                 everything.setdefault(revision, (revision, events))
         for watcher in self.watchers:
-            for each in watcher.told:
+            for each in watcher.received:
                 same = everything.setdefault(each[0], each)
                 require(each == same, "no lost event", f"{watcher.name} was told {each}, and it was {same}")
         for watcher in self.watchers:
             wanted = [each for each in sorted(everything.values()) if each[0] <= newest and not watcher.lacks(each[0])]
-            told = [each for each in watcher.told if each[0] <= newest]
-            missed = [each for each in wanted if each not in told][:3]
+            received = [each for each in watcher.received if each[0] <= newest]
+            missed = [each for each in wanted if each not in received][:3]
             require(
-                told == wanted,
+                received == wanted,
                 "no lost event",
-                f"{watcher.name} was told {len(told)} of {len(wanted)}; missed {missed}",
+                f"{watcher.name} was told {len(received)} of {len(wanted)}; missed {missed}",
             )
-        self.reached["event told"] += sum(len(watcher.told) for watcher in self.watchers)
+        self.reached["event told"] += sum(len(watcher.received) for watcher in self.watchers)
 
 
 def all_changes(machine: Machine) -> list[Change]:
@@ -343,7 +343,7 @@ def all_changes(machine: Machine) -> list[Change]:
     return changes
 
 
-def told_of(changes: list[Change]) -> list[Told]:
+def event_lines(changes: list[Change]) -> list[EventLine]:
     """What a watch of everything is told of these changes."""
     lines = []
     for revision, of_revision in groupby(changes, attrgetter("revision")):

@@ -65,8 +65,8 @@ def test_a_session_outlasts_pings_that_the_leader_never_learns_of(tmp_path, plac
             if fault == "freezes":
                 server.pause()
         run._await("expiry", lambda: holder.session_id in run.reference.ended)
-        asked_s, _ = run.sessions.answered_s[holder.session_id]
-        assert began_s <= asked_s <= run.world.now_s - timeout_s
+        sent_s, _ = run.sessions.answered_s[holder.session_id]
+        assert began_s <= sent_s <= run.world.now_s - timeout_s
         assert run.world.now_s < began_s + 1.5 * timeout_s + TICK_MS / 1000
 
 

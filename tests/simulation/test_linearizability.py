@@ -93,9 +93,9 @@ def drawn(chance: random.Random) -> Operation:
     data, version, began = chance.choice((b"a", b"b", b"c")), chance.choice((-1, -1, 0)), chance.randrange(10)
     if chance.random() < 0.6:
         return Operation(op, data, version, began, NEVER, None, None, None)
-    told = data if op == Op.GET_DATA else None
+    read = data if op == Op.GET_DATA else None
     error = chance.choice((OK, OK, OK, ErrorCode.NO_NODE, ErrorCode.BAD_VERSION))
-    return Operation(op, data, version, began, began + chance.randrange(3), error, told, chance.choice((None, 0, 1, 2)))
+    return Operation(op, data, version, began, began + chance.randrange(3), error, read, chance.choice((None, 0, 1, 2)))
 
 
 def test_the_short_cuts_change_no_verdict() -> None:

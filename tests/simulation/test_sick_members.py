@@ -358,6 +358,6 @@ def test_a_voters_memory_outlives_a_failover_and_follows_its_reports():
         run._await("memory in the log", memory._is_logged)
         down.end()
         run._await("leader", run.leader)
-        memory._rooms[run.leader().number] *= 2
-        run._await("more memory in the log", lambda: run.leader().tree.voter_memory == memory._rooms)
+        memory._capacities[run.leader().number] *= 2
+        run._await("more memory in the log", lambda: run.leader().tree.voter_memory == memory._capacities)
         down.start()

@@ -23,7 +23,7 @@ class Trouble:
     think_s: float
     late: float
     repeat: float
-    no_room: float
+    queue_full: float
     skew: float
     write_s: float
     kill: int
@@ -60,7 +60,7 @@ class Trouble:
             think_s=chance.choice((0.06, 0.2)),
             late=chance.choice((0.0, 0.02, 0.1)),
             repeat=chance.choice((0.0, 0.0, 0.05)),
-            no_room=chance.choice((0.0, 0.0, 0.02)),
+            queue_full=chance.choice((0.0, 0.0, 0.02)),
             skew=chance.choice((1.0, 1.2)),
             write_s=chance.choice((0.001, 0.005, 0.03)),
             kill=chance.choice((0, 2, 4)),

@@ -175,14 +175,14 @@ class WatchBook:
                     continue
                 if self._was_hidden(path, zxid - 1, until) or self._was_hidden(where, self._set_at[kind, where], until):
                     continue
-                is_told = kind in LASTING and not has_history and self._is_told_of(path, where, until)
+                was_notified = kind in LASTING and not has_history and self._is_notified_of(path, where, until)
                 text = f"{self._name} has a reply of {until} and its {kind.value} watch was not told of event"
-                require(is_told, "watch delivery", f"{text} {event_type} of {path.decode()} at zxid {zxid}")
+                require(was_notified, "watch delivery", f"{text} {event_type} of {path.decode()} at zxid {zxid}")
 
     def _was_hidden(self, path: bytes, first: int, last: int) -> bool:
         return False in self._read_verdicts(path, first, last)
 
-    def _is_told_of(self, path: bytes, top: bytes, zxid: int) -> bool:
+    def _is_notified_of(self, path: bytes, top: bytes, zxid: int) -> bool:
         """Whether an event stands for changes of a znode: one of it, or if it is gone, of what is left above it."""
         nodes = self._reference.state(zxid).nodes
         while path not in nodes and path != top:

@@ -71,7 +71,7 @@ class WriteOrder:
         sent = self._sent.get((session_id, attach), Sent())
         for place in range(sent.admitted, len(sent.calls)):
             ordinal, call = sent.calls[place]
-            if call.record == asked_in(step):
+            if call.record == request_in(step):
                 last = self._last_ordinal.get(session_id, 0)
                 require(ordinal > last, "session order", f"{call} at {zxid}: write {ordinal} behind write {last}")
                 self._last_ordinal[session_id] = ordinal
@@ -84,7 +84,7 @@ class WriteOrder:
         )
 
 
-def asked_in(step: Step) -> bytes:
+def request_in(step: Step) -> bytes:
     """The record that a client sent."""
     if step.op == Command.DECIDED_RECONFIG:
         command = original(step.command)

@@ -42,8 +42,8 @@ def test_a_path_is_listed_with_its_watchers_in_all_processes(processes):
 
 
 def test_a_workers_connections_are_listed_as_it_would_list_them(processes):
-    def rows(*asked):
-        return [row | {"established": None} for row in ask("cons", *asked)["connections"]]
+    def rows(*arguments):
+        return [row | {"established": None} for row in ask("cons", *arguments)["connections"]]
 
     processes[1].watcher.send(create(8, b"/x"), create(9, b"/y"))
     processes[2].connect("192.0.2.9")

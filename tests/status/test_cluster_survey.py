@@ -26,14 +26,14 @@ HOP_S = 1 / 128
 class Process:
     def __init__(self, world, name, member=None):
         self.world, self.name, self.member = world, name, member
-        self.links, self.asked, self.is_silent, self.fault = {}, [], False, ""
+        self.links, self.questions, self.is_silent, self.fault = {}, [], False, ""
         self.hop_s = HOP_S
         self.survey = ClusterSurvey(world.clock, lambda: name, member, lambda: list(map(self.neighbour, self.links)))
         self.survey.on("echo", self._answer)
         self.survey.on("act", self._answer, members_only=True)
 
     def _answer(self, question):
-        self.asked.append(question)
+        self.questions.append(question)
         return question
 
     def neighbour(self, other):
@@ -91,7 +91,7 @@ def test_each_process_answers_once_whoever_asks(world, asker):
     replies = world.all[asker].begin(question={"é": [1]})
     world.run()
     assert replies == [Reply(*each, {"é": [1]}) for each in zip(NAMES, [1, 1, 2, 3, None, None, None], strict=True)]
-    assert [len(each.asked) for each in world.all] == [1] * 7
+    assert [len(each.questions) for each in world.all] == [1] * 7
     assert world.clock.seconds() < 0.2
 
 
@@ -125,13 +125,13 @@ def test_a_process_whose_answer_came_late_is_waited_for_again(world):
 def test_a_neighbour_with_a_fault_is_sent_nothing(world):
     world.members[1].fault = TOO_OLD
     assert world.members[2].ask() == {"member 1": 1, "member 1 worker 1": 1, "member 2": TOO_OLD, "member 3": 1}
-    assert not world.members[1].asked
+    assert not world.members[1].questions
 
 
 def test_a_topic_for_members_reaches_no_proxy_and_comes_from_none(world):
     assert world.members[1].ask("act") == dict.fromkeys(NAMES[:4], 1)
     assert world.a.ask("act", 2)["member 2"] == "takes this question only from a member"
-    assert [each.asked for each in world.all[:4]] == [[1]] * 4
+    assert [each.questions for each in world.all[:4]] == [[1]] * 4
 
 
 def test_an_unknown_topic_is_not_passed_on(world):
@@ -152,21 +152,21 @@ def test_a_proxy_cannot_answer_for_a_member(world):
 
 
 def test_a_flood_of_equal_questions_shares_rounds(world):
-    asked = []
+    surveys = []
     for _ in range(1000):
-        asked.append(world.b.begin())
+        surveys.append(world.b.begin())
         world.clock.advance(0.001)
     world.run()
-    assert all(len(replies) == 7 for replies in asked)
-    assert len(world.members[2].asked) <= 21
+    assert all(len(replies) == 7 for replies in surveys)
+    assert len(world.members[2].questions) <= 21
 
 
 def test_a_flood_of_different_questions_is_refused_and_spares_other_topics(world):
     member = world.members[0]
-    asked = [member.begin(question=number) for number in range(100)]
+    surveys = [member.begin(question=number) for number in range(100)]
     assert len(member.ask("act")) == 4
-    assert [len(replies) for replies in asked] == [7] * 18 + [1] * 82
-    assert asked[-1] == [Reply("member 1", 1, error=BUSY)]
+    assert [len(replies) for replies in surveys] == [7] * 18 + [1] * 82
+    assert surveys[-1] == [Reply("member 1", 1, error=BUSY)]
     assert member.ask() == dict.fromkeys(NAMES, 1)
 
 
@@ -175,7 +175,7 @@ def test_a_member_limits_the_questions_of_its_proxies(world):
     for number in range(500):
         member.survey.received(member.neighbour(world.a), encode_request(SurveyRequest(number, "echo", "1", 10**9)))
     world.run()
-    assert len(world.members[0].asked) == cluster_survey.FROM_BELOW_PER_SECOND
+    assert len(world.members[0].questions) == cluster_survey.FROM_BELOW_PER_SECOND
     world.clock.advance(1)
     assert world.a.ask() == dict.fromkeys(NAMES, 1)
 

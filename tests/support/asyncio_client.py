@@ -52,7 +52,7 @@ class Connection(asyncio.Protocol):
         session: Session,
         timeout_ms: int,
         on_event: Callable[[Event], None],
-        patience_s: float,
+        connect_timeout_s: float,
         host: str = "127.0.0.1",
     ) -> Connection:
         """Connect and be let in; `timeout_ms` and the session's id are 0 behind that if the session has expired.
@@ -60,7 +60,7 @@ class Connection(asyncio.Protocol):
         Raises OSError, TimeoutError among others.
         """
         loop = asyncio.get_running_loop()
-        async with asyncio.timeout(patience_s):
+        async with asyncio.timeout(connect_timeout_s):
             transport, connection = await loop.create_connection(lambda: cls(session, timeout_ms, on_event), host, port)
             try:
                 await connection._shake_hands(transport)

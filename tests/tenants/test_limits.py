@@ -337,16 +337,16 @@ def test_the_watches_of_each_proxy_behind_one_member_count_until_it_falls_silent
     proxy.pass_time(1.5)
     tenancy = server.parts.tenancy
 
-    def room():
+    def free_watches():
         return max(count for count in range(9) if tenancy.may_watch([b"/t/a"] * count))
 
     for sender in 71, 72:
         tenancy.reported(2, from_sender(60, from_sender(sender, reports[-1])))
     server.pass_time(2)
     tenancy.reported(2, from_sender(72, reports[-1]))
-    assert room() == 3
+    assert free_watches() == 3
     server.pass_time(2)
-    assert room() == 5
+    assert free_watches() == 5
 
 
 def test_a_malformed_request_behind_a_delayed_one_is_refused_in_its_turn():

@@ -106,13 +106,13 @@ class Following:
         self.link_up(0 if self.migration.legacy_zxid else FIRST)
         return self
 
-    def txn(self, change, session=OLD, asked=None, attach=0, sequence=0, cxid=None, digest=b""):
-        """The next txn: of a client at an old server, unless it answers what was `asked`."""
+    def txn(self, change, session=OLD, request=None, attach=0, sequence=0, cxid=None, digest=b""):
+        """The next txn: of a client at an old server, unless it answers `request`."""
         self.zxid += 1
-        cxid = (-1 if asked else 1) if cxid is None else cxid
+        cxid = (-1 if request else 1) if cxid is None else cxid
         txn = files.txn(self.zxid, *change, session, cxid) + digest
         return self.apply(
-            commands.legacy_txn(self.link, session if asked else 0, attach, sequence, asked or TxnRequest(), txn)
+            commands.legacy_txn(self.link, session if request else 0, attach, sequence, request or TxnRequest(), txn)
         )
 
     def old_session(self, session=OLD):

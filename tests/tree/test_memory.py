@@ -25,15 +25,15 @@ def at_level(level=Level.HEALING):
     return tree
 
 
-def leave_room(tree, room_bytes):
-    limit_bytes = memory.estimate(tree.raw) + room_bytes
+def leave_free(tree, free_bytes):
+    limit_bytes = memory.estimate(tree.raw) + free_bytes
     assert tree.apply(memory.command(1, 1, {1: 1 << 40, 2: limit_bytes})) == (0, b"")
 
 
 def test_growth_past_the_smallest_voter_is_refused_until_something_is_deleted():
     tree = at_level()
     client = tree.session()
-    leave_room(tree, len(b"/a") * 2 + 72 + memory.ZNODE_BYTES + 10)
+    leave_free(tree, len(b"/a") * 2 + 72 + memory.ZNODE_BYTES + 10)
     assert client.create(b"/a", bytes(11)) == FULL
     assert client.create(b"/a", bytes(10)) == b"/a"
     assert client.create(b"/b") == client.set(b"/a", bytes(11)) == FULL
@@ -50,7 +50,7 @@ def test_above_a_lowered_limit_a_multi_may_use_what_it_frees():
     tree = at_level()
     client = tree.session()
     client.create(b"/a", bytes(50))
-    leave_room(tree, -1000)
+    leave_free(tree, -1000)
     before_bytes = memory.estimate(tree.raw)
     for size_bytes, survivor in ((51, b"/a"), (50, b"/b")):
         client.multi(
@@ -59,11 +59,11 @@ def test_above_a_lowered_limit_a_multi_may_use_what_it_frees():
         assert (tree.data(survivor), memory.estimate(tree.raw)) == (bytes(50), before_bytes)
 
 
-@pytest.mark.parametrize("room_bytes", [481, 482, 485, 486, 487, 585, 586, 1382, 1383, 1384, 1482, 1483])
-def test_a_write_is_refused_exactly_if_it_would_pass_the_limit(room_bytes):
+@pytest.mark.parametrize("free_bytes", [481, 482, 485, 486, 487, 585, 586, 1382, 1383, 1384, 1482, 1483])
+def test_a_write_is_refused_exactly_if_it_would_pass_the_limit(free_bytes):
     tree, free = at_level(), at_level()
     client, unlimited = tree.session(), free.session()
-    leave_room(tree, room_bytes)
+    leave_free(tree, free_bytes)
     for write in (
         lambda c: c.create(b"/parent"),
         lambda c: c.create(b"/parent/a"),
@@ -79,7 +79,7 @@ def test_a_write_is_refused_exactly_if_it_would_pass_the_limit(room_bytes):
 def test_the_limit_outlives_a_term_and_a_checkpoint_and_ends_with_its_voter():
     tree = at_level()
     client = tree.session()
-    leave_room(tree, 0)
+    leave_free(tree, 0)
     tree.apply(new_term(1, 2, SECRET, tree.raw.options, Level.HEALING))
     tree.raw = loaded(tree.raw.take_changes())
     tree.apply(memory.command(1, 1, {}))  # a late one of the former leader
@@ -105,7 +105,7 @@ def test_at_the_limit_a_znode_may_change_its_acl_unless_that_adds_one_to_the_tre
     client = tree.session()
     for path, n in (b"/a", 1), (b"/b", 1), (b"/c", 2):
         client.create(path, acl=own_acl(n, 1))
-    leave_room(tree, 0)
+    leave_free(tree, 0)
     assert client.set_acl(b"/a", own_acl(3, 1)) == FULL
     assert client.set_acl(b"/a", own_acl(2, 1)).aversion == 1
     assert client.set_acl(b"/b", own_acl(3, 1)).aversion == 1

@@ -137,10 +137,10 @@ class TestDecidedReconfig:
         assert client.send(Command.DECIDED_RECONFIG, record)[0] == ErrorCode.MARSHALLING_ERROR
 
     def test_who_proposed_it_knows_it_again(self, client: Client) -> None:
-        asked_for = command(client)
-        assert original(accepted_reconfig(asked_for, b"second", SECOND)) == asked_for
-        assert original(refused_reconfig(asked_for, ErrorCode.BAD_VERSION)) == asked_for
-        assert original(asked_for) == asked_for
+        reconfig = command(client)
+        assert original(accepted_reconfig(reconfig, b"second", SECOND)) == reconfig
+        assert original(refused_reconfig(reconfig, ErrorCode.BAD_VERSION)) == reconfig
+        assert original(reconfig) == reconfig
         assert original(b"short") == b"short"
 
     def test_bytes_that_are_no_command_cannot_be_decided(self) -> None:
@@ -150,8 +150,8 @@ class TestDecidedReconfig:
 
 class TestAsking:
     def test_the_request_and_the_identities_are_told(self, client: Client) -> None:
-        asked = check_request(client.tree.raw, command(client), False)
-        assert asked == CheckedReconfig(REQUEST, encode_identities([(b"super", b"")]))
+        checked = check_request(client.tree.raw, command(client), False)
+        assert checked == CheckedReconfig(REQUEST, encode_identities([(b"super", b"")]))
 
     def test_the_version_may_be_left_out_or_has_to_be_the_present_one(self, client: Client) -> None:
         tree = client.tree.raw
@@ -165,18 +165,18 @@ class TestAsking:
         assert refusal(client, command(client), is_pending=True) == ErrorCode.RECONFIG_DISABLED
 
     def test_it_is_refused_to_a_session_that_is_gone(self, client: Client) -> None:
-        asked_for = command(client)
+        reconfig = command(client)
         client.close()
-        assert refusal(client, asked_for, is_pending=True) == ErrorCode.SESSION_EXPIRED
+        assert refusal(client, reconfig, is_pending=True) == ErrorCode.SESSION_EXPIRED
 
     def test_one_change_at_a_time_comes_before_the_version(self, client: Client) -> None:
         wrong_version = ReconfigRequest(None, b"9", None, 99)
         assert refusal(client, command(client, wrong_version), is_pending=True) == ErrorCode.RECONFIG_IN_PROGRESS
 
     def test_a_repeat_is_not_planned_again(self, tree: TreeHarness, client: Client) -> None:
-        asked_for = command(client)
-        tree.apply(accepted_reconfig(asked_for, b"second", SECOND))
-        assert refusal(client, asked_for) == ErrorCode.RECONFIG_IN_PROGRESS
+        reconfig = command(client)
+        tree.apply(accepted_reconfig(reconfig, b"second", SECOND))
+        assert refusal(client, reconfig) == ErrorCode.RECONFIG_IN_PROGRESS
 
     def test_a_newer_attach_begins_again(self, client: Client) -> None:
         attach = client.attach

@@ -11,7 +11,7 @@ MISMATCH = "the certificate of member 3 is for billing.invalid, not for its host
 def cluster(home, third):
     """Members 1 and 2 have the right certificate. Member 3 has `third.crt`, a copy of the one named."""
     main(["certs", str(home), "--hosts", "127.0.0.1,billing.invalid"])
-    give_third(home, third)
+    copy_to_third(home, third)
 
     def toml(number):
         own = home / ("third" if number == 3 else "member-1")
@@ -20,7 +20,7 @@ def cluster(home, third):
     return CellProcesses(home, toml)
 
 
-def give_third(home, name):
+def copy_to_third(home, name):
     for suffix in ("crt", "key"):
         (home / f"third.{suffix}").write_bytes((home / f"{name}.{suffix}").read_bytes())
 
@@ -43,10 +43,10 @@ def test_a_cluster_of_the_previous_release_upgrades_and_warns(tmp_path, old_pyth
 def test_a_new_cluster_refuses_until_the_certificate_is_right(tmp_path):
     with cluster(tmp_path, "member-1") as members:
         members[2].stop()
-        give_third(tmp_path, "member-2")
+        copy_to_third(tmp_path, "member-2")
         members[2].launch()
         wait_until(lambda: f"refused: {MISMATCH}" in members[0].log_path.read_text())
         assert not members[2].serves()
-        give_third(tmp_path, "member-1")
+        copy_to_third(tmp_path, "member-1")
         members[2].wait_until_it_serves()
         assert "znoded 0.1" not in members[0].log_path.read_text()

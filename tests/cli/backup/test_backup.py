@@ -67,13 +67,13 @@ def test_an_archive_is_private_and_restores_the_tree(archive: Path, tmp_path: Pa
     assert {LONG_PATH.encode(), b"/large-3"} <= read_stopped(str(tmp_path)).nodes.keys()
 
 
-@pytest.mark.parametrize(("options", "told"), [((), "401"), (("--auth", "digest:super:test"), "403")])
+@pytest.mark.parametrize(("options", "message"), [((), "401"), (("--auth", "digest:super:test"), "403")])
 def test_only_an_operator_gets_an_archive(
-    server: ServerProcess, tmp_path: Path, capsys: Captured, options: tuple[str, ...], told: str
+    server: ServerProcess, tmp_path: Path, capsys: Captured, options: tuple[str, ...], message: str
 ) -> None:
     (tmp_path / "file").write_text("the last backup")
     assert back_up(server, tmp_path / "file", *options) == 1
-    assert f"answers {told}" in capsys.readouterr().err
+    assert f"answers {message}" in capsys.readouterr().err
     assert [path.read_text() for path in tmp_path.iterdir()] == ["the last backup"]
 
 

@@ -188,9 +188,9 @@ def test_a_new_line_gets_a_client_address_like_the_others_unless_forced(scripted
     line = "server.4=127.0.0.4:2888"
     for words in ["add", line], ["replace", 3, line]:
         scripted.znoded.ok("members", *words)
-        assert scripted.asked[-1][-1]["add"][0].endswith("2181")
+        assert scripted.requests[-1][-1]["add"][0].endswith("2181")
         scripted.znoded.ok("members", *words, "--force")
-        assert scripted.asked[-1][-1]["add"] == [line]
+        assert scripted.requests[-1][-1]["add"] == [line]
 
 
 def test_a_change_fails_if_something_else_answers(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:

@@ -145,7 +145,7 @@ def test_the_command_repeats_a_change_with_the_operator_token_until_the_timeout(
     scripted.routes |= {NAMESPACE: {}, SCALE: {"spec": {"replicas": 3}}, "/members": answers}
     command = "pre-stop", "zk", "--data-dir", server.data_dir, "--account", account, "--admin-port", server.admin_port
     assert marks(scripted.znoded.fails(*command, "--timeout", 1)) == ["refused"]
-    assert [body for method, *_, body in scripted.asked if method == "POST"] == [{"remove": [4]}] * 4
+    assert [body for method, *_, body in scripted.requests if method == "POST"] == [{"remove": [4]}] * 4
     assert (server.data_dir / "operator-token").read_bytes().strip() in server.sent("/members")[-1]
     assert marks(scripted.znoded.fails(*command)) == ["gone"]
 

@@ -27,11 +27,11 @@ def run(scripted, monkeypatch):
 
     def run(answers, *options):
         """Return the report, and the query and the body of each move."""
-        scripted.routes[COUNT], scripted.asked = answers, []
+        scripted.routes[COUNT], scripted.requests = answers, []
         done = scripted.znoded("rebalance", "--json", *options)
         report = json.loads(done.out)
         assert done.status == bool(report["stopped"])
-        return report, [each[2:] for each in scripted.asked if each[1] == MOVE]
+        return report, [each[2:] for each in scripted.requests if each[1] == MOVE]
 
     return run
 
@@ -40,7 +40,7 @@ def test_sessions_leave_the_fullest_member_until_the_counts_are_even(scripted, r
     scripted.routes[MOVE]["back"] = {"0x10": 2}
     report, moves = run([counts(5, 3, 4), counts(4, 4, 4)], "--min-timeout", 7)
     assert moves == [({"within_ms": "50"}, {"sessions": ["0x10"]})]
-    assert scripted.asked[0][2] == {"min_timeout_ms": "7000"}
+    assert scripted.requests[0][2] == {"min_timeout_ms": "7000"}
     assert (report["closed"], report["even"], report["stopped"]) == (1, True, None)
     found = [(each["before"], each["excess"], each["after"]) for each in report["members"]]
     assert found == [(5, 1, 4), (3, 0, 4), (4, 0, 4)]

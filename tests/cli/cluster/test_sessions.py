@@ -19,7 +19,7 @@ def test_all_pages_are_listed(scripted):
         ["0xc", "proxy", "h:9", "4000", "0", "-"],
     ]
     assert scripted.znoded.ok("sessions", "0xb").splitlines()[1:] == owner["ephemerals"]
-    assert [query for _, _, query, _ in scripted.asked] == [{}, {"after": "0xb"}, {"id": "0xb"}]
+    assert [query for _, _, query, _ in scripted.requests] == [{}, {"after": "0xb"}, {"id": "0xb"}]
 
 
 def test_an_older_member_is_asked_for_addresses_and_missing_ones_get_a_warning(scripted):
@@ -34,4 +34,4 @@ def test_the_named_session_is_expired(scripted):
     answer = scripted.routes["/sessions/expire"] = {"expired": "0xb", "ephemeral_count": 4}
     assert numbers(scripted.znoded.ok("expire-session", "0xb")) == [0xB, 4]
     assert scripted.znoded.json("expire-session", "0xb") == answer
-    assert scripted.asked == [("POST", "/sessions/expire", {"id": "0xb"}, None)] * 2
+    assert scripted.requests == [("POST", "/sessions/expire", {"id": "0xb"}, None)] * 2

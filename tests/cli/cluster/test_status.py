@@ -170,8 +170,8 @@ def test_a_proxy_that_is_cut_off_is_known_by_its_settings(scripted):
 def test_older_members_are_asked_at_their_client_ports_or_the_admin_listener(scripted):
     scripted.routes |= COMMANDS | {"/cluster": refusal(404), "/members": cluster()}
     scripted.words[2182] = zookeeper("leader", 88) | {"envi": "znoded.version=0.5.0\n"}
-    asked, reached, hidden = scripted.znoded.json("status")["members"]
-    assert (asked["revision"], asked["note"]) == (0x21, None)
+    queried, reached, hidden = scripted.znoded.json("status")["members"]
+    assert (queried["revision"], queried["note"]) == (0x21, None)
     assert (reached["revision"], reached["znoded_version"]) == (88, "0.5.0")
     assert (hidden["revision"], hidden["problem"], bool(hidden["note"])) == (None, None, True)
     scripted.routes["/commands/monitor"] = {"error": "<stopping>"}

@@ -43,7 +43,7 @@ def test_options_and_the_chroot_reach_the_server_and_paths_come_back_without_it(
     lines = ["total 10 11 12 13 /q", "path 20 21 22 23 /q/x", "client 30 31 32 33 s ann a p"]
     assert (list(map(" ".join, rows(done.out))), marks(done.err)) == (lines, ["down", "why"])
     assert scripted.znoded.json("top") == REPORT
-    assert [query for _, _, query, _ in scripted.asked] == [
+    assert [query for _, _, query, _ in scripted.requests] == [
         {"path": "/app/q", "sort": "bytes", "limit": "7", "interval_ms": "2500", "depth": "0"},
         {"path": "/", "sort": "all", "limit": "20", "interval_ms": "1000"},
     ]
@@ -92,7 +92,7 @@ def test_the_live_view_sorts_by_a_key_and_shows_an_outage_until_it_ends(scripted
     monkeypatch.setattr(top, "time", scripted.clock)
     scripted.znoded.ok("top", terminal=True)
     assert ["<refused>" in str(each) for each in shown] == [False, False, True, False]
-    assert scripted.asked[-1][2]["sort"] == "writes"
+    assert scripted.requests[-1][2]["sort"] == "writes"
 
 
 def test_the_screen_takes_single_keys_and_restores_the_terminal(monkeypatch, capsys):

@@ -62,8 +62,8 @@ def test_the_address_of_every_client(servers, znoded):
     with ExitStack() as stack:
         clients = [stack.enter_context(connected(each.address)) for each in (*servers, *[servers[3]] * 3)]
         expected = {"{}:{}".format(*each._connection._socket.getsockname()) for each in clients}
-        for asked in znoded, Znoded(admin_port=servers[3].admin_port):
-            assert {each["address"] for each in asked.json("sessions")} == expected
+        for cli in znoded, Znoded(admin_port=servers[3].admin_port):
+            assert {each["address"] for each in cli.json("sessions")} == expected
 
 
 def test_a_page_of_sessions_fits_into_one_survey():

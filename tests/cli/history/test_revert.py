@@ -96,13 +96,13 @@ def test_the_loss_of_the_member_of_the_operator_token_names_the_way_out(server, 
     then = now(client)
     client.create("/a")
 
-    for owner, name, error, told in (
+    for owner, name, error, message in (
         (revert, "_ask", KazooTimeoutError, "nothing was changed"),
         (Writer, "_write", ConnectionLoss, "may have been applied"),
     ):
         with patch.object(owner, name, side_effect=error):
             done = znoded("revert", "/a", "--to", then, "--data-dir", server.data_dir, stdin=b"y\n")
-        assert f"{told}; if this member stays down, repeat the command on another" in done.err
+        assert f"{message}; if this member stays down, repeat the command on another" in done.err
         assert ("may have been applied" in done.err) == (owner is Writer)
 
 
@@ -304,8 +304,8 @@ def test_a_short_history_or_another_cluster_changes_nothing(server, forgetful):
         for _ in range(8):
             client.set("/flood", bytes(200_000))
         for moment in command[3], "1h":
-            told = znoded.fails("revert", "/a", "--to", moment, "-y")
-            assert all(part in told for part in ("reaches back to 20", "revision", "nothing was changed", "-backup"))
+            stderr = znoded.fails("revert", "/a", "--to", moment, "-y")
+            assert all(part in stderr for part in ("reaches back to 20", "revision", "nothing was changed", "-backup"))
         assert client.exists("/a") is None
 
 
@@ -434,8 +434,8 @@ def test_rm_guesses_no_admin_listener(forgetful, monkeypatch):
     monkeypatch.setattr(Server, "admin_urls", lambda _: iter(()))
     znoded = Znoded(forgetful.address)
     znoded.ok("create", "/unnamed")
-    told = znoded("rm", "-r", "/unnamed").err
-    assert ("ZNODED_ADMIN" in told, "--admin" in told) == (True, False)
+    stderr = znoded("rm", "-r", "/unnamed").err
+    assert ("ZNODED_ADMIN" in stderr, "--admin" in stderr) == (True, False)
 
 
 def test_a_member_without_the_new_routes_is_read_znode_by_znode(znoded, client):

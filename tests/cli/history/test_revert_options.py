@@ -97,8 +97,8 @@ def test_the_question_names_the_cluster(scene, tmp_path):
         ("/a", ["--profile", profile, "--hosts", scene.hosts], scene.hosts, False),
         ("/chroot/a", ["--admin", server.admin_url], server.admin_url, False),
     ]:
-        asked = Znoded()("revert", path, "--to", then, *options, stdin=b"yep\n").err
-        assert (f"{server.cluster_id} at {expected[0]}" in asked, "profile" in asked) == (True, expected[1])
+        prompt = Znoded()("revert", path, "--to", then, *options, stdin=b"yep\n").err
+        assert (f"{server.cluster_id} at {expected[0]}" in prompt, "profile" in prompt) == (True, expected[1])
     assert scene.state() == {"/a": ""}
 
 

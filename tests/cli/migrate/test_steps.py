@@ -34,7 +34,7 @@ def test_a_step_sends_its_options_and_shows_waivers_and_refusals(scripted, comma
     scripted.routes[route] = [answer, answer, refusal(409)]
     assert marks(scripted.znoded.ok(*command.split(), "--waive", CHECK)) == ["waived"]
     assert scripted.znoded.json(*command.split()) == answer
-    assert scripted.asked == [("POST", route, {}, body | {"waive": [CHECK]}), ("POST", route, {}, body)]
+    assert scripted.requests == [("POST", route, {}, body | {"waive": [CHECK]}), ("POST", route, {}, body)]
     assert marks(scripted.znoded.fails(*command.split())) == ["refused"]
 
 
@@ -58,7 +58,7 @@ def test_the_status_shows_who_is_still_at_zookeeper(scripted):
     details = {"stragglers": [straggler, straggler | {"connected_at": ""}], "failed_checks": {"b": ["<failed>"]}}
     scripted.routes["/migration"] = [answer | details, answer | {"phase": "none"}]
     text = scripted.znoded.ok("migrate", "status", "--waive", CHECK)
-    assert scripted.asked == [("GET", "/migration", {"waive": CHECK}, None)]
+    assert scripted.requests == [("GET", "/migration", {"waive": CHECK}, None)]
     assert numbers(text) == [0x51, 17, 26, 4, 0xB, *START, 0xA, 6, 0xA, 6]
     assert " ".join(marks(text)) == "link leader port from now lock from first lock next failed waived warning"
     assert marks(scripted.znoded.ok("migrate", "status")) == ["next", "plain", "waived", "warning"]
@@ -72,7 +72,11 @@ def test_a_verification_fails_with_a_problem(scripted, problems):
     answer = WAIVED | {"znodes": 12, "digest": "equal", "rehearsal": seen, "problems": problems, "notes": ["<note>"]}
     scripted.routes["/migration/verify"] = answer
     done = scripted.znoded("migrate", "verify", "--waive", CHECK)
-    assert (done.status, "passed" in done.out, scripted.asked[0][2]) == (len(problems), not problems, {"waive": CHECK})
+    assert (done.status, "passed" in done.out, scripted.requests[0][2]) == (
+        len(problems),
+        not problems,
+        {"waive": CHECK},
+    )
     assert numbers(done.out) == [12, 0x51, 90, *START, 8, 700, 5, 3, 6, 900, 0xA]
     assert marks(done.out) == ["at", *["problem"] * len(problems), "waived", "note"]
     done = scripted.znoded("migrate", "verify", "--json")
@@ -100,7 +104,7 @@ def test_a_wrong_export_command_neither_freezes_nor_thaws(scripted, tmp_path):
         ([tmp_path, "--live"], str(tmp_path)),
     ]:
         done = scripted.znoded("export", *arguments)
-        assert (done.status > 0, named in done.err, scripted.asked) == (True, True, []), arguments
+        assert (done.status > 0, named in done.err, scripted.requests) == (True, True, []), arguments
 
 
 @pytest.mark.parametrize("failure", [refusal(409), ConnectionResetError(), KeyboardInterrupt()])
@@ -108,7 +112,7 @@ def test_a_failed_export_says_how_to_thaw_the_cluster(scripted, tmp_path, failur
     scripted.routes |= {"/migration/freeze": FROZEN, "/migration/snapshot": failure}
     done = scripted.znoded("export", "--live", tmp_path / "out", "--waive", CHECK)
     assert (done.status, "--live --abort" in done.err) == (1, True)
-    assert [each[2:] for each in scripted.asked[:2]] == [({}, {"waive": [CHECK]}), ({"zxid": "81"}, None)]
+    assert [each[2:] for each in scripted.requests[:2]] == [({}, {"waive": [CHECK]}), ({"zxid": "81"}, None)]
     assert not list(tmp_path.rglob("snapshot*"))
 
 
@@ -129,4 +133,4 @@ def test_a_live_export_is_written_only_if_the_whole_snapshot_arrives(scripted, t
 def test_all_waivers_are_sent(scripted):
     scripted.routes["/migration/finish"] = WAIVED
     scripted.znoded.ok("migrate", "finish", "--waive=ports-closed", "--waive=stray-writes")
-    assert scripted.asked[0][3] == {"waive": ["ports-closed", "stray-writes"]}
+    assert scripted.requests[0][3] == {"waive": ["ports-closed", "stray-writes"]}

@@ -88,8 +88,8 @@ def limit_of(limit_bytes, oldest=None, is_proxy=False):
 
 
 def test_a_change_needs_room_beside_one_segment_and_one_block():
-    for limit_bytes, room_bytes in (None, 768 * KIB), (2 * MIB, 1664 * KIB), (64 * MIB, 63 * MIB - 128 * KIB):
-        assert [limit_of(limit_bytes).can_hold(room_bytes + more) for more in (0, 1)] == [True, False]
+    for limit_bytes, free_bytes in (None, 768 * KIB), (2 * MIB, 1664 * KIB), (64 * MIB, 63 * MIB - 128 * KIB):
+        assert [limit_of(limit_bytes).can_hold(free_bytes + more) for more in (0, 1)] == [True, False]
     assert [limit_of(MIB).is_exceeded(MIB + more) for more in (0, 1)] == [False, True]
     sizes = MIB, 9 * MIB
     warnings = [

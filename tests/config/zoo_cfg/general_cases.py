@@ -37,8 +37,8 @@ NUMBERS = [
     PLAIN("fsync.warningthresholdms=0", {"logging.slow_fsync_ms": 1}),
     PLAIN("fsync.warningthresholdms=99999999", {"logging.slow_fsync_ms": 3_600_000}),
     *(
-        case(f"jute.maxbuffer={most + more}", {"limits.frame_bytes": most}, notes=[f"jute.maxbuffer: {most}"] * more)
-        for case, most in ((PLAIN, 64 * MIB), (CLUSTER, 14 * MIB - 8192))
+        case(f"jute.maxbuffer={limit + more}", {"limits.frame_bytes": limit}, notes=[f"jute.maxbuffer: {limit}"] * more)
+        for case, limit in ((PLAIN, 64 * MIB), (CLUSTER, 14 * MIB - 8192))
         for more in (0, 1)
     ),
 ]

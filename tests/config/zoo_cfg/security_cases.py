@@ -45,8 +45,8 @@ def _of_every_listener(case, ssl, table):
     ]
 
 
-def _without_stores(ssl, asked_by):
-    return [f"{ssl}.{store}.location: {asked_by}" for store in ("keyStore", "trustStore")]
+def _without_stores(ssl, required_by):
+    return [f"{ssl}.{store}.location: {required_by}" for store in ("keyStore", "trustStore")]
 
 
 STORES = [

@@ -76,9 +76,9 @@ class Column:
         """The nearest value that the column can hold."""
         if not self.bits:
             return "" if self.choices and value not in self.choices else str(value)[: self.length]
-        least = 0 if "unsigned" in self.type else -(1 << self.bits - 1)
-        most = min(least + (1 << self.bits), 10 ** (self.precision - (self.scale or 0))) - 1
-        return max(least, min(int(re.match(r"(-?\d+)?", str(value))[0] or 0), most))
+        minimum = 0 if "unsigned" in self.type else -(1 << self.bits - 1)
+        maximum = min(minimum + (1 << self.bits), 10 ** (self.precision - (self.scale or 0))) - 1
+        return max(minimum, min(int(re.match(r"(-?\d+)?", str(value))[0] or 0), maximum))
 
 
 @dataclass

@@ -33,8 +33,8 @@ def test_zookeeper_serves_the_export_of_an_import(parts, tmp_path):
         ensemble.start()
         wanted = {path: node["stat"] for path, node in truth["nodes"].items() if not path.startswith("/zookeeper")}
         with connected(server.address) as client:
-            asked = {path: client.exists_async(path) for path in wanted}
-            assert {path: list(stat.get() or ()) for path, stat in asked.items()} == wanted
+            requests = {path: client.exists_async(path) for path in wanted}
+            assert {path: list(stat.get() or ()) for path, stat in requests.items()} == wanted
         assert_serves(server.address, truth)
 
 

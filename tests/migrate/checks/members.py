@@ -43,10 +43,10 @@ class Member:
 
 
 class Members:
-    """`moved` has what ZooKeeper says of a session, and `asked` the sessions that it was asked about."""
+    """`moved` has what ZooKeeper says of a session, and `queried` the sessions that it was asked about."""
 
     def __init__(self):
-        self.clock, self.tree, self.members, self.moved, self.asked = Clock(), Tree(), {}, {}, []
+        self.clock, self.tree, self.members, self.moved, self.queried = Clock(), Tree(), {}, {}, []
         self.tree.migration = Migration(Phase.FOLLOWING, is_up=True)
         self.link = SimpleNamespace(stage=Stage.UP, backlog=17, snapshot_bytes=4321, check_moved=self._ask_owner)
         rehearsal = SimpleNamespace(report=lambda: {"notes": []})
@@ -56,9 +56,9 @@ class Members:
         self.leader, self.asker, self.third = self._all = list(self.members.values())
 
     def _ask_owner(self, session_id, then):
-        self.asked.append(session_id)
+        self.queried.append(session_id)
         if session_id in self.moved:
-            self.clock.callLater(0.25 * len(self.asked), then, self.moved[session_id])
+            self.clock.callLater(0.25 * len(self.queried), then, self.moved[session_id])
 
     def apply(self, payload):
         for member in self._all:

@@ -223,8 +223,8 @@ def test_an_abandoned_session_does_not_block_the_cutover():
 def test_a_session_that_may_have_gone_back_without_a_write_blocks_the_cutover(zookeeper):
     cluster = Guarded()
     cluster.client().drop()
-    told = cluster.step(cluster.control.status(), lambda: zookeeper(cluster))
-    assert (told.step, list(told.failed_checks), bool(told.stragglers[0].address)) == ("move", ["sessions"], True)
+    report = cluster.step(cluster.control.status(), lambda: zookeeper(cluster))
+    assert (report.step, list(report.failed_checks), bool(report.stragglers[0].address)) == ("move", ["sessions"], True)
 
 
 def test_status_names_a_straggler_by_its_address_and_ephemerals():
@@ -232,11 +232,11 @@ def test_status_names_a_straggler_by_its_address_and_ephemerals():
     cluster.inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
     cluster.inform(files.create(b"/lock", ephemeral=True))
     cluster.answers[CLIENT_PORT] = FOLLOWER
-    (told,) = cluster.status().stragglers
-    assert (told.address, told.opened_at, told.ephemerals) == ("", f"server.{OLD >> 56} (old2)", ["/lock"])
+    (stray,) = cluster.status().stragglers
+    assert (stray.address, stray.opened_at, stray.ephemerals) == ("", f"server.{OLD >> 56} (old2)", ["/lock"])
     cluster.answers[CLIENT_PORT] += b" /10.0.0.7:41000[1](queued=0,sid=%#x,lop=PING)\n" % OLD
-    (told,) = cluster.status().stragglers
-    assert (told.session, told.address, told.connected_at) == (hex(OLD), "10.0.0.7:41000", CLIENT_PORT)
+    (stray,) = cluster.status().stragglers
+    assert (stray.session, stray.address, stray.connected_at) == (hex(OLD), "10.0.0.7:41000", CLIENT_PORT)
     assert cluster.status(viewer=None).stragglers == []
     cluster.inform(files.create(b"/secret", acl=SECRET_ACL))
     cluster.inform(files.create(b"/secret/name", ephemeral=True))

@@ -32,8 +32,8 @@ def test_a_waiver_passes_one_check_and_no_other(cluster):
     assert failed_checks(cluster, cluster.control.cutover()) == {"sessions", "ports-closed"}
     assert failed_checks(cluster, cluster.control.cutover(waive={Check.SESSIONS})) == {"ports-closed"}
     cluster.open.remove(CLIENT_PORT)
-    told = cluster.step(cluster.control.cutover(waive={Check.SESSIONS}), cluster.answer)
-    assert (cluster.migration.phase, list(told["waived_checks"])) == (Phase.OWN, ["sessions"])
+    body = cluster.step(cluster.control.cutover(waive={Check.SESSIONS}), cluster.answer)
+    assert (cluster.migration.phase, list(body["waived_checks"])) == (Phase.OWN, ["sessions"])
 
 
 def test_without_a_link_only_the_waiver_of_the_link_takes_over(cluster):
@@ -65,13 +65,13 @@ def test_the_routes_take_waivers_and_name_the_checks(cluster):
     def cutover(*names):
         return admin.json("/migration/cutover", method="POST", body=json.dumps({"waive": names}).encode(), user=SUPER)
 
-    code, told = cutover("link")
-    assert (code, list(told["failed_checks"]), "\n  [sessions] 1 of 1" in told["error"]) == (409, ["sessions"], True)
-    for code, told in (cutover("sessions", "session"), admin.json("/migration/verify?waive=session")):
-        assert (code, "there is no check 'session'; the checks are link, " in told["error"]) == (400, True)
+    code, body = cutover("link")
+    assert (code, list(body["failed_checks"]), "\n  [sessions] 1 of 1" in body["error"]) == (409, ["sessions"], True)
+    for code, body in (cutover("sessions", "session"), admin.json("/migration/verify?waive=session")):
+        assert (code, "there is no check 'session'; the checks are link, " in body["error"]) == (400, True)
     assert cutover(["sessions"])[0] == 400
-    told = admin.json("/migration?waive=sessions&waive=link")[1]
-    assert (told["step"], told["blockers"], list(told["waived_checks"])) == ("cutover", [], ["sessions"])
+    body = admin.json("/migration?waive=sessions&waive=link")[1]
+    assert (body["step"], body["blockers"], list(body["waived_checks"])) == ("cutover", [], ["sessions"])
 
 
 def test_each_step_has_its_checks():

@@ -25,8 +25,8 @@ def test_only_zookeepers_word_clears_a_session(cluster):
     cluster.clock.callLater(0, cluster.tree.sessions.pop, 4)
     cluster.moved = {3: False, 5: False, 6: True, 7: True, 9: False}
     assert cluster.survey(takes_s=3).strays == Strays([3, 6, 7, 8, 9], {6: "host:6", 8: "host:8", 9: "host:9"})
-    assert cluster.asked == [5, 6, 7, 8]
-    cluster.moved[8], cluster.asked = False, []
+    assert cluster.queried == [5, 6, 7, 8]
+    cluster.moved[8], cluster.queried = False, []
     assert cluster.survey(takes_s=1).strays.sessions == [3, 6, 7, 9]
 
 
@@ -59,7 +59,7 @@ def test_of_too_many_sessions_those_with_ephemerals_that_no_proxy_hears_are_aske
     cluster.session(6, "host:6")
     cluster.session(7, "host:7").add_ephemeral(b"/b")
     cluster.moved = dict.fromkeys(range(9), False)
-    assert (cluster.survey(takes_s=0.5).strays, cluster.asked) == (Strays([5, 6], {5: "host:5"}), [7, 4])
+    assert (cluster.survey(takes_s=0.5).strays, cluster.queried) == (Strays([5, 6], {5: "host:5"}), [7, 4])
 
 
 def test_a_hundred_stragglers_are_described_with_the_owners_of_ephemerals_first():

@@ -88,7 +88,7 @@ class Host:
         self.others = {n: {"mode": "follower", "has_verified": True, "claims_restart": False} for n in OTHERS}
         self.public = {}
         #: The phases and turns in which another machine was asked.
-        self.asked_in = set()
+        self.probed_in = set()
         self.members = {101: ("voter", False), 102: ("voter", True), 103: ("voter", True)}
         self._replace_edges(monkeypatch.setattr)
 
@@ -291,7 +291,7 @@ class Host:
 
     def _ask(self, host, port):
         assert self.phase != "frozen", "a machine that is off would prolong the freeze"
-        self.asked_in.add((self.phase, self.board.turn))
+        self.probed_in.add((self.phase, self.board.turn))
         server = int(host.rpartition(".")[2])
         is_there = server in self.others and port == self.offers[server].peer_port - 1
         return rendezvous.Status(self.offers[server], **self.others[server]) if is_there else None

@@ -297,7 +297,7 @@ def test_a_zookeeper_that_cannot_be_stopped_after_the_cutover_keeps_its_data_and
 def test_no_other_machine_is_asked_in_its_turn_or_between_the_cutover_and_the_stop_of_zookeeper(host):
     host.board = replace(host.moved().board, turn=8)
     host.after(0.5, phase="own", board=replace(host.board, turn=None))
-    assert (host.run(), host.asked_in) == (["start", "stop"], set())
+    assert (host.run(), host.probed_in) == (["start", "stop"], set())
 
 
 def test_each_check_that_neither_time_nor_the_handover_mends_stops_the_run_by_itself(host):

@@ -174,17 +174,17 @@ def test_all_machines_hand_over_at_once_and_keep_the_quorum(machines_of):
 
     last.run()
     last.says(WAITS)
-    before, most_down = [each.pid for each in everyone], 0
+    before, peak_down = [each.pid for each in everyone], 0
     runs = [each.run("--start-command", SERVE) for each in everyone]
 
     def have_ended():
-        nonlocal most_down
+        nonlocal peak_down
         down = [each for each in everyone if each.pid is None]
-        most_down = max(most_down, sum(each.pid is None for each in down))
+        peak_down = max(peak_down, sum(each.pid is None for each in down))
         return all(run.poll() is not None for run in runs)
 
     wait_until(have_ended)
-    assert most_down == 1
+    assert peak_down == 1
     for machine, pid in zip(everyone, before, strict=True):
         machine.ends(0)
         assert machine.pid not in (None, pid)

@@ -320,11 +320,11 @@ def test_the_log_gets_what_it_has_room_for_and_the_rest_is_limited_beyond_a_snap
     monkeypatch.setattr(link, "MAX_LINK_COMMAND_BYTES", 2 * size)
     ends = Ends().sync(Kind.SNAP)
     ends.compared(Resync(LAST, [bytes(2 * size - HEAD.size - 8)]))
-    for room, backlog in [(0, 5), (1, 4), (2 * size, 3), (2 * size + 1, 2), (0, 5)]:
+    for freed_bytes, backlog in [(0, 5), (1, 4), (2 * size, 3), (2 * size + 1, 2), (0, 5)]:
         ends.outstanding_bytes = link.MAX_PROPOSED_BYTES
         for _ in range(5 - ends.link.backlog):
             ends.inform()
-        ends.outstanding_bytes -= room
+        ends.outstanding_bytes -= freed_bytes
         ends.link.applied()
         assert (ends.link.backlog, ends.link.stage) == (backlog, Stage.UP)
     ends.inform()

@@ -43,11 +43,11 @@ def test_status_names_each_step_and_what_blocks_it():
     assert (status(cell).step, "no quorum port is open" in status(cell).blockers[0]) == ("follow", True)
     cell.open.add(LEADER)
     cell.snap().inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
-    told = status(cell)
-    assert (told.step, told.sessions_elsewhere, told.open_ports) == ("move", [hex(OLD)], [CLIENT_PORT])
+    report = status(cell)
+    assert (report.step, report.sessions_elsewhere, report.open_ports) == ("move", [hex(OLD)], [CLIENT_PORT])
     with pytest.raises(StepRefused) as refused:
         cell.step(cell.control.cutover())
-    assert refused.value.blockers == told.blockers
+    assert refused.value.blockers == report.blockers
     cell.connect().shake(OLD, zookeeper_password(OLD))
     cell.answer()
     assert status(cell).step == "close"

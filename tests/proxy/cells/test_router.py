@@ -152,7 +152,7 @@ def test_moves_under_lagging_proxies_lose_no_write_and_serve_no_old_value(networ
     fronts = [Front(network), Front(network)]
     strangers = [front.client(port) for front in fronts for port in (DEFAULT, TO_B)]
     steps = [*steps_of_a_move(a, b), *steps_of_a_move(b, a), *steps_of_a_move(a, b)]
-    client, session, zxid, sent, acknowledged, asked = None, {}, 0, 0, 0, {}
+    client, session, zxid, sent, acknowledged, in_flight = None, {}, 0, 0, 0, {}
     sent_in_moves = 0
     for turn in range(2000):
         sent_in_moves = sent if steps else sent_in_moves
@@ -164,19 +164,19 @@ def test_moves_under_lagging_proxies_lose_no_write_and_serve_no_old_value(networ
             steps.pop(0)()
         chance.choice(strangers).send(create(1, b"/t"))
         if client is None or client.is_closed or (steps and chance.random() < 0.1):
-            client, asked = chance.choice(fronts).connect(TO_TENANT, zxid=zxid, **session), None
-        elif asked == {}:
+            client, in_flight = chance.choice(fronts).connect(TO_TENANT, zxid=zxid, **session), None
+        elif in_flight == {}:
             sent += 1
-            asked = {2 * sent: None, 2 * sent + 1: acknowledged}
+            in_flight = {2 * sent: None, 2 * sent + 1: acknowledged}
             client.send(set_data(2 * sent, b"/t", b"%d" % sent), get_data(2 * sent + 1, b"/t"))
         network.wait(0.025)
-        if asked is None and client.transport.value():
-            is_open, asked = client.established(), {}
+        if in_flight is None and client.transport.value():
+            is_open, in_flight = client.established(), {}
             session = {"session_id": client.session_id, "password": client.password} if is_open else {}
             zxid *= bool(is_open)
         for reader in map(Reader, client.frames()):
             xid, seen, error = reader.int(), reader.long(), reader.int()
-            least = asked.pop(xid)
+            least = in_flight.pop(xid)
             zxid = max(zxid, seen)
             assert error in (0, ErrorCode.NO_AUTH, ErrorCode.NOT_READ_ONLY), (seed, turn)
             if not error and least is None:

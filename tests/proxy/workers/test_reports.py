@@ -19,7 +19,7 @@ class Worker(Child):
     def __init__(self, parent, number):
         reactor = SimpleNamespace(seconds=parent.clock.seconds, adoptStreamConnection=lambda *_: None)
         super().__init__(reactor, number, number, -1, parent.pool)
-        self.report, self.asked = parent.clients.report, []
+        self.report, self.requests = parent.clients.report, []
         parent.pool._slots[number - 1].child = self
         self.beat()
 
@@ -27,7 +27,7 @@ class Worker(Child):
         self.transport = SimpleNamespace(pid=0)
 
     def send(self, message):
-        self.asked.append(decode(message.message))
+        self.requests.append(decode(message.message))
 
     def beat(self, packets=0):
         report = self.report()
@@ -35,7 +35,7 @@ class Worker(Child):
         self._received(Heartbeat([True], [report], 0, 0))
 
     def answer(self, *paths):
-        ask = self.asked.pop(0)
+        ask = self.requests.pop(0)
         self._received(SurveyAnswer(0, ask.number, self.report(), Lists([], [Watcher(1, list(paths))], [], 0)))
         return json.loads(ask.query)
 
@@ -75,8 +75,8 @@ def test_answers_of_any_size_are_whole_and_fresh_without_a_pause_and_are_not_kep
 def test_a_flood_of_all_words_shares_rounds_one_at_a_time_and_none_is_refused(parent):
     parent.ask(*list(QUERIES) * 100)
     questions = []
-    while parent.one.asked:
-        assert len(parent.one.asked) == 1
+    while parent.one.requests:
+        assert len(parent.one.requests) == 1
         questions.append(parent.one.answer(b"/a"))
         parent.two.answer()
     assert questions == ["mntr", "mntr", "cons", "wchc", "wchs", "srst", "crst"]

@@ -123,11 +123,11 @@ def test_a_daemon_with_a_json_log_that_is_rotated(tmp_path):
             os.kill(pid, signal.SIGTERM)
             wait_until(lambda: is_gone(pid))
         assert is_gone(worker_pids(log_path)[1])
-        told = []
+        notifications = []
         with suppress(BlockingIOError):
             while True:
-                told.append(systemd.recv(1000, socket.MSG_DONTWAIT).split()[0])
-    assert told == [b"READY=1", b"STOPPING=1"]
+                notifications.append(systemd.recv(1000, socket.MSG_DONTWAIT).split()[0])
+    assert notifications == [b"READY=1", b"STOPPING=1"]
     messages = [json.loads(line)["message"] for line in log_path.read_text().splitlines()]
     assert "worker 1 exited with status 0; restarting it in 0.1 s" in messages
     assert "worker 1: serving clients, with a copy of 4 znodes" in messages

@@ -191,10 +191,10 @@ class Worker:
         self._take_turn("wait")
 
     def _take_turn(self, how):
-        chance, odds, told = self._chance, self._world.odds, []
+        chance, odds, seen = self._chance, self._world.odds, []
         kind = chance.choice((FencedLock, FencedWriteLock, FencedReadLock, FencedElection))
         grace_s, survives, has_third = chance.choice((0.3, 6, 45)), odds(0.4), kind is not FencedElection and odds(0.3)
-        options = {"grace_s": grace_s, "survive_outage": survives, "on_standing": lambda _lease, new: told.append(new)}
+        options = {"grace_s": grace_s, "survive_outage": survives, "on_standing": lambda _lease, new: seen.append(new)}
         if kind is not FencedElection:
             options |= {"curator_read_write": has_third, "handover_s": chance.choice((0, 0, 0.2))}
         recipe = kind(self._hosts if odds(0.1) else self._client, LOCK, self.program.name, **options)
@@ -214,9 +214,9 @@ class Worker:
         elif lease := recipe.try_acquire() if how == "try" else recipe.acquire(timeout_s):
             with lease:
                 work(lease)
-        is_news = all(old not in (new, Standing.LOST) for old, new in pairwise([Standing.SAFE, *told]))
-        require(is_news, f"on_standing gets each change once: {told}")
-        self._counts.update(f"told {each.value}" for each in told)
+        is_news = all(old not in (new, Standing.LOST) for old, new in pairwise([Standing.SAFE, *seen]))
+        require(is_news, f"on_standing gets each change once: {seen}")
+        self._counts.update(f"told {each.value}" for each in seen)
 
     def _hold(self, hold):
         self._world.note(f"{self.program.name} has token {hold.lease.token}, {hold.lease.node}")

@@ -17,24 +17,24 @@ def hold(app, hosts, timeout_s=12):
     return client, FencedLock(client, LOCK, survive_outage=True).acquire()
 
 
-def assert_leaves_after(sim, patience_s):
-    """Silence the connection at its next confirmation. The client looks at it eight times within its patience."""
+def assert_leaves_after(sim, max_silence_s):
+    """Silence the connection at its next confirmation. The client looks at it eight times in `max_silence_s`."""
     sim.app.run_to_request(Op.SYNC)
     (silent,) = (each for each in sim.app.sockets if each.up.is_held and not each.is_closed)
-    assert patience_s - 0.01 <= sim.until(lambda: silent.is_closed) <= patience_s * 9 / 8 + 0.01
+    assert max_silence_s - 0.01 <= sim.until(lambda: silent.is_closed) <= max_silence_s * 9 / 8 + 0.01
 
 
 @pytest.mark.parametrize(
-    ("hosts", "timeout_s", "patience_s", "others"),
+    ("hosts", "timeout_s", "max_silence_s", "others"),
     [("a,b", 12, 2, "b"), ("a", 12, 4, "a"), ("a,b,c", 18, 3, "bc"), ("a,b", 2, 0.5, "b")],
 )
-def test_a_silent_server_is_left_for_one_that_answers(sim, app, hosts, timeout_s, patience_s, others):
+def test_a_silent_server_is_left_for_one_that_answers(sim, app, hosts, timeout_s, max_silence_s, others):
     _, lease = hold(app, hosts, timeout_s)
     app.greetings.clear()
-    assert_leaves_after(sim, patience_s)
+    assert_leaves_after(sim, max_silence_s)
     assert lease.wait_until_safe(0.6)
     assert app.greetings == [*((each, "ruok") for each in others), (others[0], "session"), (others[0], "conf")]
-    assert app.dials[2].timeout_s == patience_s / 2
+    assert app.dials[2].timeout_s == max_silence_s / 2
     assert len(app.open_sockets) == 2
     assert any(f"{ADDRESSES['a']}:2181" in each for each in sim.logged("INFO"))
 
@@ -100,14 +100,14 @@ def test_each_change_doubles_the_patience_until_a_confirmation_or_the_last_relea
     assert_leaves_after(sim, 1)
 
 
-@pytest.mark.parametrize(("prompt_confirmations", "patience_s"), [(0, 3), (1, 2)])
-def test_the_patience_is_twice_the_silence_before_the_last_confirmation(sim, app, prompt_confirmations, patience_s):
+@pytest.mark.parametrize(("prompt_confirmations", "max_silence_s"), [(0, 3), (1, 2)])
+def test_the_patience_is_twice_the_silence_before_the_last_confirmation(sim, app, prompt_confirmations, max_silence_s):
     hold(app, "a,b")
     app.run_to_request(Op.SYNC)
     sim.sleep(1.9)  # of which 1.5 s lie between two looks
     app.mend()
     sim.sleep(3 * prompt_confirmations)
-    assert_leaves_after(sim, patience_s)
+    assert_leaves_after(sim, max_silence_s)
 
 
 def test_the_server_that_was_left_is_skipped_once_for_each_host(sim, app):
@@ -132,8 +132,8 @@ def test_servers_that_accept_and_stay_silent_get_a_twelfth_of_the_timeout_and_th
     _, lease = hold(app, "a,b,c,d")
     app.stall("bc")
     app.cut("a")
-    for host, patience_s in (("c", 1), ("d", 2)):
-        assert patience_s <= sim.until(lambda host=host: (host, "session") in app.greetings) <= 1.2 * patience_s
+    for host, max_silence_s in (("c", 1), ("d", 2)):
+        assert max_silence_s <= sim.until(lambda host=host: (host, "session") in app.greetings) <= 1.2 * max_silence_s
     assert lease.wait_until_safe(0.05)
     assert_leaves_after(sim, 2)
 

@@ -169,7 +169,7 @@ def test_an_acquire_under_way_ends_in_the_child_and_leaves_the_parents_place(sim
 
 @pytest.mark.parametrize("change", ["jeopardy", "lost"])
 def test_a_callback_under_way_is_the_last_in_the_child(sim, app, client, other, standings, fork_without_hooks, change):
-    lease = FencedLock(client, LOCK, on_standing=lambda *told: standings(*told) or sim.sleep(1)).acquire()
+    lease = FencedLock(client, LOCK, on_standing=lambda *report: standings(*report) or sim.sleep(1)).acquire()
     app.disconnect() if change == "jeopardy" else other.delete(lease.node)
     sim.sleep(0.5)
     nodes = sim.children(LOCK)

@@ -135,18 +135,18 @@ def test_waiters_wake_a_few_at_a_time_and_in_order():
     assert awake() == [MAX_WAKING + 3]
 
 
-@pytest.mark.parametrize(("callback_s", "most_threads"), [(0, 2), (0.5, 7)])
-def test_slow_callbacks_delay_no_other_and_quick_ones_share_threads(sim, app, client, callback_s, most_threads):
-    told = []
-    lock = FencedReadLock(client, LOCK, on_standing=lambda each, _: told.append(each) or callback_s and sim.sleep(0.5))
+@pytest.mark.parametrize(("callback_s", "max_threads"), [(0, 2), (0.5, 7)])
+def test_slow_callbacks_delay_no_other_and_quick_ones_share_threads(sim, app, client, callback_s, max_threads):
+    seen = []
+    lock = FencedReadLock(client, LOCK, on_standing=lambda each, _: seen.append(each) or callback_s and sim.sleep(0.5))
     leases = [lock.acquire() for _ in range(6)]
     threads = len(app.threads)
     for _ in range(2):
-        told.clear()
+        seen.clear()
         app.disconnect()
         sim.sleep(0.01)
-        assert told == leases
-        assert len(app.threads) <= threads + most_threads
+        assert seen == leases
+        assert len(app.threads) <= threads + max_threads
         sim.sleep(2.5)
         assert len(app.threads) == threads == KAZOO_THREADS + 2
 

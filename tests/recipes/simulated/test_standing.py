@@ -220,8 +220,8 @@ def test_a_lease_ends_at_once_with_any_of_its_znodes(sim, client, other):
 
 def test_a_znode_that_was_deleted_during_a_reconnect_is_never_safe_again(sim, app, client, other):
     for deleted in ((0, 3), (2, 5), (1, 4)):
-        told = [Standings() for _ in range(3)]
-        leases = [FencedReadLock(client, LOCK, on_standing=each).acquire() for each in told]
+        recorders = [Standings() for _ in range(3)]
+        leases = [FencedReadLock(client, LOCK, on_standing=each).acquire() for each in recorders]
         nodes = sim.children(LOCK)
         app.cut()
         for index in deleted:
@@ -229,7 +229,7 @@ def test_a_znode_that_was_deleted_during_a_reconnect_is_never_safe_again(sim, ap
         app.mend()
         sim.sleep(0.25)
         lost = {index // 2 for index in deleted}
-        assert told == [["jeopardy", "lost" if number in lost else "safe"] for number in range(3)]
+        assert recorders == [["jeopardy", "lost" if number in lost else "safe"] for number in range(3)]
         for each in leases:
             each.release()
 

@@ -100,7 +100,7 @@ def watch(persistent: tuple[bytes, ...], recursive: tuple[bytes, ...], zxid: int
     return request(-8, Op.SET_WATCHES2, i8(zxid), *[i4(0)] * 3, *lists)
 
 
-def told(client: Client) -> list[tuple[int, int, bytes]]:
+def notifications(client: Client) -> list[tuple[int, int, bytes]]:
     """Zxid, event type and path of each notification that came."""
     found = []
     for payload in client.frames():
@@ -116,7 +116,7 @@ def missed(client: Client, zxid: int, path: bytes) -> list[tuple[int, int, bytes
     """What a recursive watch is told when it is set again: zxid, event type and path of each event."""
     client.frames()
     client.send(watch((), (path,), zxid))
-    return told(client)
+    return notifications(client)
 
 
 @pytest.fixture
@@ -235,7 +235,7 @@ def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: i
     persistent, recursive = (b"/", b"/a", b"/a/x", b"/b/y"), (b"/b",)
     stayed = server.client()
     stayed.send(watch(persistent, recursive, server.member.state.zxid))
-    told(stayed)
+    notifications(stayed)
     begin = server.member.state.zxid
     for number in range(200):
         folder = choose.choice(FOLDERS)
@@ -251,15 +251,15 @@ def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: i
         )
         writer.send(change)
         server.replica.commit()
-    heard = told(stayed)
+    heard = notifications(stayed)
     assert len(heard) > 20
     came_back = server.client()
     came_back.send(watch(persistent, recursive, begin))
-    assert told(came_back) == heard
+    assert notifications(came_back) == heard
     knows_all = server.client()
     knows_all.connection.add_identities((ANN,))
     knows_all.send(watch(persistent, recursive, begin))
-    assert len(told(knows_all)) > len(heard)
+    assert len(notifications(knows_all)) > len(heard)
 
 
 def test_a_watch_that_missed_nothing_gets_no_event_when_the_history_has_expired() -> None:

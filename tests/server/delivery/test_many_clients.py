@@ -81,13 +81,13 @@ def write(server: ServerHarness, *requests: bytes) -> None:
     assert [error for _, error in writer.replies()] == [0] * len(requests)
 
 
-def ask(watchers: list[Watcher], asked: bytes) -> None:
+def ask(watchers: list[Watcher], payload: bytes) -> None:
     for watcher in watchers:
-        watcher.send(asked)
+        watcher.send(payload)
         assert len(watcher.replies()) == 1
 
 
-def assert_told(watchers: list[Watcher], *replies: tuple[int, int]) -> None:
+def assert_received(watchers: list[Watcher], *replies: tuple[int, int]) -> None:
     assert [watcher.replies() for watcher in watchers] == [list(replies)] * len(watchers)
 
 
@@ -101,7 +101,7 @@ def test_each_is_told_and_counted_once_whatever_its_transport(server: ServerHarn
     in_all, *of_each = (stats.packets_sent - count for stats, count in zip(counted, before, strict=True))
     assert of_each == [1] * in_all
     assert queued.replies() == [(1, 0), CHANGED]
-    assert_told(crowd, CHANGED)
+    assert_received(crowd, CHANGED)
 
 
 def test_it_comes_behind_earlier_replies_and_before_that_of_its_cause(
@@ -113,29 +113,29 @@ def test_it_comes_behind_earlier_replies_and_before_that_of_its_cause(
     server.replica.commit()
     assert earlier.replies() == [(2, 0), (3, 0), CHANGED]
     assert cause.replies() == [CHANGED, (2, 0), (3, 0)]
-    assert_told(others, CHANGED)
+    assert_received(others, CHANGED)
 
 
 def test_the_events_of_a_batch_keep_their_order(server: ServerHarness, crowd: list[Watcher]) -> None:
     ask(crowd, get_children(2, b"/", watch=True))
     ask(crowd[:2], exists(3, b"/b", watch=True))
     write(server, set_data(1, b"/a"), create(2, b"/b"))
-    assert_told(crowd[:2], CHANGED, CREATED, CHILDREN_CHANGED)
-    assert_told(crowd[2:], CHANGED, CHILDREN_CHANGED)
+    assert_received(crowd[:2], CHANGED, CREATED, CHILDREN_CHANGED)
+    assert_received(crowd[2:], CHANGED, CHILDREN_CHANGED)
 
 
 def test_a_large_one_is_told_in_the_order_in_which_it_connected(
     server: ServerHarness, crowd: list[Watcher], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(delivery, "SORTED_WATCHERS", len(crowd))
-    told: list[Watcher] = []
+    order: list[Watcher] = []
     for place, watcher in enumerate(crowd):
         watcher.connection.accepted_ms = -place
         send = watcher.connection._sender._socket_send
-        watcher.connection._sender._socket_send = lambda data, who=watcher, send=send: told.append(who) or send(data)
+        watcher.connection._sender._socket_send = lambda data, who=watcher, send=send: order.append(who) or send(data)
     write(server, set_data(1, b"/a"))
-    assert told == crowd[::-1]
-    assert_told(crowd, CHANGED)
+    assert order == crowd[::-1]
+    assert_received(crowd, CHANGED)
 
 
 def test_only_those_that_may_read_are_told(server: ServerHarness, crowd: list[Watcher]) -> None:
@@ -144,8 +144,8 @@ def test_only_those_that_may_read_are_told(server: ServerHarness, crowd: list[Wa
     readers = i4(Perm.READ) + string(b"digest") + string(b"reader:x")
     writers = i4(Perm.WRITE) + string(b"world") + string(b"anyone")
     write(server, request(1, Op.SET_ACL, string(b"/a"), i4(2), readers, writers, i4(-1)), set_data(2, b"/a"))
-    assert_told(crowd[::2], CHANGED)
-    assert_told(crowd[1::2])
+    assert_received(crowd[::2], CHANGED)
+    assert_received(crowd[1::2])
 
 
 def test_one_that_is_blocked_is_told_behind_what_it_has_not_taken(server: ServerHarness, crowd: list[Watcher]) -> None:
@@ -158,7 +158,7 @@ def test_one_that_is_blocked_is_told_behind_what_it_has_not_taken(server: Server
     write(server, set_data(1, b"/a"))
     assert slow.connection.out, "where it counts for the limit"
     assert slow.replies() == [(2, 0), CHANGED]
-    assert_told(others, CHANGED)
+    assert_received(others, CHANGED)
 
 
 def test_one_that_was_reset_ends_and_the_others_are_told(server: ServerHarness, crowd: list[Watcher]) -> None:
@@ -170,7 +170,7 @@ def test_one_that_was_reset_ends_and_the_others_are_told(server: ServerHarness, 
     assert poll.poll(TIMEOUT_S * 1000)
     write(server, set_data(1, b"/a"))
     assert gone.server_end.disconnected
-    assert_told([first, *others], CHANGED)
+    assert_received([first, *others], CHANGED)
 
 
 def test_each_writer_of_a_batch_gets_its_own_answers_once(server: ServerHarness, crowd: list[Watcher]) -> None:
@@ -199,4 +199,4 @@ def test_large_answers_are_not_joined_for_all_at_once(
     server.replica.commit()
     [output] = together
     assert len(output) <= SMALL_OUTPUT_BYTES
-    assert_told([small, large], (2, 0), (3, 0))
+    assert_received([small, large], (2, 0), (3, 0))

@@ -89,9 +89,9 @@ def test_each_gets_the_same_frames_and_counts_as_one_by_one(monkeypatch, seed):
         before = server.member.stats.packets_sent
         server.write(multi(operations + [deleting(path) for path in rng.sample(paths, 20)]))
         assert not any(client.connection.out_bytes for client in clients)
-        told = [(client.frames(), client.connection.stats.packets_sent) for client in clients]
-        assert server.member.stats.packets_sent - before == 1 + sum(len(frames) for frames, _ in told) > 100
-        return told
+        received = [(client.frames(), client.connection.stats.packets_sent) for client in clients]
+        assert server.member.stats.packets_sent - before == 1 + sum(len(frames) for frames, _ in received) > 100
+        return received
 
     monkeypatch.setattr(notifications, "BLOCK_EVENTS", 17)
     bundled = outcome()

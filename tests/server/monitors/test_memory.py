@@ -21,9 +21,9 @@ from znoded.tree.tree import Tree
 MIB = 1 << 20
 
 
-@pytest.mark.parametrize(("memory_mib", "room_mib"), [(96, 6), (256, 64), (512, 224), (1024, 544), (4096, 2976)])
-def test_the_room_for_the_tree(memory_mib, room_mib):
-    assert tree_capacity_bytes(parse({}), memory_mib * MIB) == room_mib * MIB
+@pytest.mark.parametrize(("memory_mib", "capacity_mib"), [(96, 6), (256, 64), (512, 224), (1024, 544), (4096, 2976)])
+def test_the_room_for_the_tree(memory_mib, capacity_mib):
+    assert tree_capacity_bytes(parse({}), memory_mib * MIB) == capacity_mib * MIB
 
 
 def test_buffers_shrink_with_the_memory_unless_they_are_set():

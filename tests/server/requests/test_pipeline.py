@@ -116,12 +116,12 @@ def test_a_digest_of_nothing_is_refused_and_one_of_an_empty_text_is_not(
 
 
 @pytest.mark.parametrize(
-    ("path", "told"), [(b"/\xff", "/\ufffd".encode()), ("/é".encode(), "/é".encode()), (None, None)]
+    ("path", "expected"), [(b"/\xff", "/\ufffd".encode()), ("/é".encode(), "/é".encode()), (None, None)]
 )
-def test_sync_gives_the_path_back_readable(client: Client, path: bytes | None, told: bytes | None) -> None:
+def test_sync_gives_the_path_back_readable(client: Client, path: bytes | None, expected: bytes | None) -> None:
     client.send(request(2, Op.SYNC, string(path)))
     (reply,) = client.frames()
-    assert reply[16:] == string(told)
+    assert reply[16:] == string(expected)
 
 
 @pytest.mark.parametrize(("freshness", "error"), [(b"linearizable", 0), (b"serializable", 0), (b"stale", -115)])
@@ -301,9 +301,9 @@ def test_a_session_may_watch_only_so_much() -> None:
     assert client.replies() == [(1, -101), (2, -101), (3, -125), (4, -101)]
 
 
-@pytest.mark.parametrize(("limit", "most"), [("watches_per_session", 2), ("watch_bytes_per_session", 1024)])
-def test_a_watch_on_a_znode_that_is_there_has_the_same_limits(limit: str, most: int) -> None:
-    server = ServerHarness(**{f"limits.{limit}": most})
+@pytest.mark.parametrize(("limit", "maximum"), [("watches_per_session", 2), ("watch_bytes_per_session", 1024)])
+def test_a_watch_on_a_znode_that_is_there_has_the_same_limits(limit: str, maximum: int) -> None:
+    server = ServerHarness(**{f"limits.{limit}": maximum})
     client = server.client()
     paths = [b"/" + letter * 511 for letter in (b"x", b"y", b"z")]
     client.send(*[create(1, path) for path in paths])

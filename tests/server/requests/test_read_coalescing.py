@@ -85,7 +85,7 @@ def test_it_tells_once_that_a_burst_has_come_and_once_that_it_has_left(member: S
     assert member.bursts == []
     member.rests_behind(BURST)
     member.rests_behind(BURST)
-    for told in ([True], [True, False], [True, False]):
+    for expected in ([True], [True, False], [True, False]):
         member.now_s += BURST_END_S * 0.6
         member._coalescer.expire_burst()
-        assert member.bursts == told
+        assert member.bursts == expected

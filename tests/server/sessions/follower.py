@@ -27,17 +27,17 @@ class Follower(FollowerHarness):
                     client.send(ping())
 
     def take_reported(self):
-        reports, self.replica.told[:] = list(self.replica.told), []
+        reports, self.replica.sent_to_leader[:] = list(self.replica.sent_to_leader), []
         return [each for report in reports if any(report[:8]) for each in read_report(report)[0]]
 
     def stop_confirming(self):
         """Right after a confirmed report."""
         self.member.leases.renew()
         self.replica.confirms = None
-        self.replica.asked.clear()
+        self.replica.read_requests.clear()
 
     def confirm(self):
         self.replica.confirms = True
-        asked, self.replica.asked[:] = list(self.replica.asked), []
-        for then in asked:
+        callbacks, self.replica.read_requests[:] = list(self.replica.read_requests), []
+        for then in callbacks:
             then(True)

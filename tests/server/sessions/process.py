@@ -40,9 +40,9 @@ class Process:
 
     def __init__(self, tick_ms=2_000, **backend):
         self.clock, self.paused_ms = Clock(), 0
-        self.told, self.reads, self.heartbeat_reads, self.connections = [], [], [], []
+        self.sent, self.reads, self.heartbeat_reads, self.connections = [], [], [], []
         flags = {"standalone": False, "leads": False, "reaches_leader": True, "writable": True, "term": 7} | backend
-        self.backend = SimpleNamespace(send_to_leader=self.told.append, **flags)
+        self.backend = SimpleNamespace(send_to_leader=self.sent.append, **flags)
         self.availability = SimpleNamespace(
             serving=True, has_storm=False, is_draining=False, rejects_clients=False, ends_sessions=True
         )
@@ -95,5 +95,5 @@ class Process:
 
     def reports(self):
         """The reports since the last call: the set of a report's sessions, or the list of its addresses."""
-        told, self.told[:] = list(self.told), []
-        return [addresses_in(each) if each.startswith(ADDRESSES) else set(read_report(each)[0]) for each in told]
+        payloads, self.sent[:] = list(self.sent), []
+        return [addresses_in(each) if each.startswith(ADDRESSES) else set(read_report(each)[0]) for each in payloads]

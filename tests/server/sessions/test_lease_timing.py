@@ -65,7 +65,7 @@ def test_a_standalone_server_needs_no_confirmation():
     process.leases.report()
     process.leases.renew()
     process.wait(3_000)
-    assert (connection.has_ended, process.leases.covers(4_000), process.told) == (False, True, [])
+    assert (connection.has_ended, process.leases.covers(4_000), process.sent) == (False, True, [])
 
 
 def test_confirmations_count_by_their_reports_in_any_order(process):
@@ -133,7 +133,7 @@ def test_reports_carry_the_id_and_the_clock_of_their_process(process):
     for each in process, process, other:
         each.wait(70)
         each.leases.renew()
-    (_, first, first_ms), (_, second, second_ms), (_, third, _) = map(read_report, process.told + other.told)
+    (_, first, first_ms), (_, second, second_ms), (_, third, _) = map(read_report, process.sent + other.sent)
     assert (first_ms, second_ms) == (START_MS + 70, START_MS + 140)
     assert 0 != first == second != third
 
@@ -144,7 +144,7 @@ def test_the_leader_adds_no_lease_to_the_timeout_after_a_last_report(process, me
     leader.add(1, 4_000, 0, 0)
     process.connect(1)
     getattr(process.leases, method)()
-    for report in process.told:
+    for report in process.sent:
         leader.receive_report(report, 1_000)
     assert (leader.has_due(due_ms - 1), leader.has_due(due_ms)) == (False, True)
 

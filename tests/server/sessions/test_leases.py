@@ -47,7 +47,7 @@ def test_a_late_confirmation_counts_from_when_its_report_was_sent(server):
     client = server.client(4_000)
     server.stop_confirming()
     server.wait(1_900, client)
-    server.replica.asked[0](True)
+    server.replica.read_requests[0](True)
     server.wait(200, client)
     assert not client.is_closed
     server.wait(200, client)
@@ -59,7 +59,7 @@ def test_a_confirmation_that_is_read_after_the_lease_lapsed_does_not_renew_it(se
     server.stop_confirming()
     server.wait(1_900, client)
     server.paused_ms = 200
-    server.replica.asked[-1](True)
+    server.replica.read_requests[-1](True)
     assert client.is_closed
 
 
@@ -189,7 +189,7 @@ def test_a_member_whose_reports_are_not_confirmed_takes_no_clients_until_one_is(
     server.wait(1_500)
     assert server.member.availability.rejects_clients
     server.wait(20_000)
-    assert len(server.replica.asked) == MAX_OUTSTANDING
+    assert len(server.replica.read_requests) == MAX_OUTSTANDING
     server.confirm()
     server.wait(275)
     assert not server.client().is_closed
@@ -227,7 +227,7 @@ def test_what_is_not_confirmed_is_reported_again_before_any_read_is(server, way_
     server.wait(275)
     pinging.send(ping())
     server.wait(275)
-    server.replica.asked[0](True)
+    server.replica.read_requests[0](True)
     server.member.unconnected.touch(unconnected)
     reading.send(exists(1, b"/"))
     server.take_reported()

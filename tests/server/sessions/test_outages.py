@@ -155,8 +155,8 @@ def test_confirmations_that_all_come_too_late_for_a_lease_are_outages(monkeypatc
     for time_ms in range(0, ends_ms, STEP_MS):
         assert time_ms > lives_ms or client.session_id in server.member.tree.sessions
         server.wait(STEP_MS)
-        while server.replica.asked:
-            server.clock.callLater(delay_ms / 1000, server.replica.asked.pop(0), True)
+        while server.replica.read_requests:
+            server.clock.callLater(delay_ms / 1000, server.replica.read_requests.pop(0), True)
         if server.replica.collected:
             server.replica.commit()
     assert client.session_id not in server.member.tree.sessions

@@ -59,8 +59,8 @@ def proposed(server):
 
 
 def reports(server):
-    told, server.replica.told = server.replica.told, []
-    return [set(ids) for payload in told if not payload.startswith(ADDRESSES) and (ids := read_report(payload)[0])]
+    payloads, server.replica.sent_to_leader = server.replica.sent_to_leader, []
+    return [set(ids) for payload in payloads if not payload.startswith(ADDRESSES) and (ids := read_report(payload)[0])]
 
 
 def run(server, seconds, commits=True):
@@ -100,7 +100,7 @@ def test_clients_that_are_ahead_share_one_confirmation_and_are_heard_before_it(s
     server.replica.confirms = None
     reports(server)
     clients = come_back(server, sessions, zxid=server.member.state.zxid + 1)
-    (confirmed,) = server.replica.asked
+    (confirmed,) = server.replica.read_requests
     assert reports(server) == [{session_id for session_id, _ in sessions}]
     server.client()  # which moves the zxid
     confirmed(True)
@@ -279,8 +279,8 @@ def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(server,
 
 def test_addresses_are_reported_once_for_each_leader_without_a_scan_at_each_tick(server):
     def reported():
-        told, server.replica.told = server.replica.told, []
-        return [entry[0] for payload in told if payload.startswith(ADDRESSES) for entry in addresses_in(payload)]
+        payloads, server.replica.sent_to_leader = server.replica.sent_to_leader, []
+        return [entry[0] for payload in payloads if payload.startswith(ADDRESSES) for entry in addresses_in(payload)]
 
     server.replica.propose([new_term(0, 1, bytes(32), server.member.tree.options, server.replica.required_level)])
     first = server.client()

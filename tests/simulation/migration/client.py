@@ -48,8 +48,8 @@ class DataWatches:
 
     def read(self, call: Call) -> None:
         mzxid = 0 if call.error else mzxid_of(call.body)
-        is_told = self.armed.get(call.path, mzxid) == mzxid or self._client.simulation.has_lost_writes
-        require(is_told, "watch delivery", f"{call}: it sees a change before its watch has fired")
+        was_notified = self.armed.get(call.path, mzxid) == mzxid or self._client.simulation.has_lost_writes
+        require(was_notified, "watch delivery", f"{call}: it sees a change before its watch has fired")
         if call.watch and mzxid and not self._client.is_at_zookeeper:
             self.armed[call.path] = mzxid
 
@@ -64,7 +64,7 @@ class MovingClient(Client):
         #: The zxid at which its session got the lock; 0 as soon as it asks to give it up.
         self.token = 0
         self._book = DataWatches(self)
-        self._asked_s: dict[Call, float] = {}
+        self._call_began_s: dict[Call, float] = {}
 
     def _connect(self) -> None:
         if self.line is not None:
@@ -116,14 +116,14 @@ class MovingClient(Client):
         """Only a read behind a sync has to be up to date, as of when the sync was asked for."""
         sync = self._pending[-1] if self._pending and self._pending[-1].op == Op.SYNC else None
         super()._ask(call)
-        self._asked_s[call] = self.world.now_s
+        self._call_began_s[call] = self.world.now_s
         if call.op == Op.GET_DATA and sync is not None:
             call.began = sync.began
         elif call.op == Op.GET_DATA:
             self.simulation.calls.pop()
 
     def _answered(self, call: Call) -> None:
-        asked_s = self._asked_s.pop(call)
+        sent_s = self._call_began_s.pop(call)
         if call.error in (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED):
             call.error = ErrorCode.SYSTEM_ERROR  # nothing was done
             self.leave()
@@ -135,6 +135,6 @@ class MovingClient(Client):
             if call.op == Op.GET_DATA:
                 self._book.read(call)
                 self._versions[call.path] = 0 if call.error else int.from_bytes(call.body[-36:-32])
-            self.simulation.answered(self, call, asked_s)
+            self.simulation.answered(self, call, sent_s)
             if call.op == Op.CREATE and call.path == LOCK and not call.error and not self.wants_to_close:
                 self.token = call.zxid

@@ -156,7 +156,7 @@ class MigrationSimulation(Simulation):
     def begin_trouble(self) -> None:
         if self.has_trouble and self.is_calm:
             weather, trouble = self.network.weather, self.trouble
-            weather.late, weather.repeat, weather.no_room = trouble.late, trouble.repeat, trouble.no_room
+            weather.late, weather.repeat, weather.queue_full = trouble.late, trouble.repeat, trouble.queue_full
             self.is_calm = False
             self._troubles += 1
             self._go_on_troubling(self._troubles)
@@ -329,7 +329,7 @@ class MigrationSimulation(Simulation):
         )
         self._ended.add(session)
 
-    def told_expired(self, client: Client) -> None:
+    def on_expired(self, client: Client) -> None:
         self.reached["expired"] += 1
         is_gone = client.session_id in self._ended or client.session_id in self.ensemble.closed_s
         require(
@@ -338,19 +338,19 @@ class MigrationSimulation(Simulation):
             f"client {client.number} is told that its session is gone",
         )
 
-    def answered(self, client: MovingClient, call: Call, asked_s: float) -> None:
+    def answered(self, client: MovingClient, call: Call, sent_s: float) -> None:
         if self.has_lost_writes:
             return
-        closed_s = self.ensemble.closed_s.get(client.session_id, asked_s)
+        closed_s = self.ensemble.closed_s.get(client.session_id, sent_s)
         if (
             self.phase is Phase.FOLLOWING
             and call.zxid >> 32 <= self.ensemble.epoch
             and client.session_id in self._ended
         ):
             require(
-                asked_s - closed_s < NOTICE_S,
+                sent_s - closed_s < NOTICE_S,
                 "no link, no clients",
-                f"{call}, {asked_s - closed_s:.1f} s after its session ended",
+                f"{call}, {sent_s - closed_s:.1f} s after its session ended",
             )
         if call.is_write or call.op == Op.SYNC:
             is_later = call.zxid > call.floor if call.is_write else call.zxid >= call.floor

@@ -69,8 +69,8 @@ def test_errors_in_each_phase(source: MemoryCell, target: MemoryCell) -> None:
     def errors(cell: MemoryCell) -> tuple[list[int], list[str | None]]:
         wire = ask(cell.client(), get_data(1, b"/t/a"), get_data(2, b"/t/a/b"), set_data(3, b"/t/a"))
         lock = {"lock": "/t/lock", "session": cell.session()}
-        asked = ("get", {"key": "/t/a"}), ("txn", PUT), ("lock/acquire", lock)
-        return wire, [cell.ask(*each, user=SUPER)[1].get("error", {}).get("code") for each in asked]
+        requests = ("get", {"key": "/t/a"}), ("txn", PUT), ("lock/acquire", lock)
+        return wire, [cell.ask(*each, user=SUPER)[1].get("error", {}).get("code") for each in requests]
 
     refused = [ErrorCode.NO_AUTH] * 3
     move(source, target, before="release")
@@ -283,5 +283,5 @@ def test_a_recursive_watch_from_above_catches_up_on_what_has_arrived_below_it(so
     clients, seen_zxid = {path: target.client() for path in (b"/", b"/zookeeper")}, target.tree.zxid
     move(source, target)
     for top, expected in (b"/", [b"/t", b"/t/a", b"/t/a/b", POLICY]), (b"/zookeeper", [POLICY]):
-        told = events(restored(clients[top], seen_zxid, recursive=[top]))
-        assert {each for each in told if each[1] in (*target.znodes, POLICY)} == {(CREATED, path) for path in expected}
+        seen = events(restored(clients[top], seen_zxid, recursive=[top]))
+        assert {each for each in seen if each[1] in (*target.znodes, POLICY)} == {(CREATED, path) for path in expected}

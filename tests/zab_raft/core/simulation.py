@@ -350,7 +350,7 @@ class Simulation:
             return self.chance.choice(leaders)
         return max(leaders, key=lambda member: member.alive.term)
 
-    def _asked(self, member: Member, label: str, action: Callable[[Node], object]) -> bool:
+    def _call(self, member: Member, label: str, action: Callable[[Node], object]) -> bool:
         """Call the member as its driver would; False if it refuses."""
         self._note(f"{member.id} {label}")
         try:
@@ -376,7 +376,7 @@ class Simulation:
             first = node.propose(commands)
             leader.proposals.update(zip(range(first, first + count), commands, strict=True))
 
-        self._asked(leader, f"propose {commands}", propose)
+        self._call(leader, f"propose {commands}", propose)
 
     def _client_reads(self) -> None:
         running = self._running()
@@ -386,7 +386,7 @@ class Simulation:
         self._commands += 1
         context = self._commands
         member.reads[context] = self.history.visible
-        if not self._asked(member, f"read {context}", lambda node: node.read_index(context, can_wait=context % 3 == 0)):
+        if not self._call(member, f"read {context}", lambda node: node.read_index(context, can_wait=context % 3 == 0)):
             del member.reads[context]
 
     def _checkpoints(self) -> None:
@@ -466,7 +466,7 @@ class Simulation:
             if step.member not in self.members:
                 self._add(step.member, Configuration())
         change = ConfChange.of(*steps)
-        self._asked(leader, f"change {steps}", lambda node: node.propose_change(change))
+        self._call(leader, f"change {steps}", lambda node: node.propose_change(change))
 
     def _drawn_step(self, configuration: Configuration) -> Step:
         kind = self.chance.choice((StepKind.ADD_VOTER, StepKind.ADD_LEARNER, StepKind.REMOVE))
@@ -479,7 +479,7 @@ class Simulation:
         leader = self._leader()
         if leader is not None:
             target = self.chance.choice(sorted(leader.alive.configuration.members))
-            self._asked(leader, f"transfer to {target}", lambda node: node.transfer_leader(target))
+            self._call(leader, f"transfer to {target}", lambda node: node.transfer_leader(target))
 
     def _campaigns(self) -> None:
         running = self._running()
@@ -487,8 +487,8 @@ class Simulation:
             return
         if self.chance.random() < 0.5:
             for member in running:
-                self._asked(member, "forgets its leader", lambda node: node.forget_leader())
-        self._asked(self.chance.choice(running), "campaigns", lambda node: node.campaign())
+                self._call(member, "forgets its leader", lambda node: node.forget_leader())
+        self._call(self.chance.choice(running), "campaigns", lambda node: node.campaign())
 
     def _reports(self) -> None:
         leader = self._leader()
@@ -497,14 +497,14 @@ class Simulation:
         peer = self.chance.choice(sorted(self.members))
         report = self.chance.randrange(5)
         if report == 0:
-            self._asked(leader, f"{peer} is unreachable", lambda node: node.unreachable(peer))
+            self._call(leader, f"{peer} is unreachable", lambda node: node.unreachable(peer))
         elif report == 1:
-            self._asked(leader, f"snapshot to {peer} goes on", lambda node: node.snapshot_progressed(peer))
+            self._call(leader, f"snapshot to {peer} goes on", lambda node: node.snapshot_progressed(peer))
         elif report == 4:
-            self._asked(leader, f"notices to {peer} are delayed", lambda node: node.delay_commit_notices({peer}))
+            self._call(leader, f"notices to {peer} are delayed", lambda node: node.delay_commit_notices({peer}))
         else:
             delivered = report == 2
-            self._asked(leader, f"snapshot to {peer} {delivered}", lambda node: node.snapshot_finished(peer, delivered))
+            self._call(leader, f"snapshot to {peer} {delivered}", lambda node: node.snapshot_finished(peer, delivered))
 
     # Its end
 

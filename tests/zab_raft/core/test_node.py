@@ -99,8 +99,8 @@ def test_a_candidate_that_has_found_a_leader_requests_no_votes() -> None:
     node.campaign()
     node.step(VoteResponse(1, 2, 3, True, True, 1, 2))
     standing = take(node)
-    asked = [message.to for message in standing.messages_after_sync]
-    assert (node.role, node.term, asked) == (Role.CANDIDATE, 3, [1, 3])
+    recipients = [message.to for message in standing.messages_after_sync]
+    assert (node.role, node.term, recipients) == (Role.CANDIDATE, 3, [1, 3])
     assert node.after_sync(standing) == standing.messages_after_sync
     node.step(append(1, 3, (1, 2), command(2, 3)))
     take(node)

@@ -16,8 +16,8 @@ def new_progress(next_index: int = 1, batches: int = 3) -> Progress:
 
 
 @given(st.integers(1, 5), st.integers(1, 100), st.lists(st.tuples(st.integers(1, 3), st.integers(0, 60)), max_size=20))
-def test_a_window_is_full_by_count_or_by_bytes(batches: int, most_bytes: int, added: list[tuple[int, int]]) -> None:
-    window = Inflights(batches, most_bytes)
+def test_a_window_is_full_by_count_or_by_bytes(batches: int, max_bytes: int, added: list[tuple[int, int]]) -> None:
+    window = Inflights(batches, max_bytes)
     model: list[tuple[int, int]] = []
     last_index = 0
     for step, size_bytes in added:
@@ -29,7 +29,7 @@ def test_a_window_is_full_by_count_or_by_bytes(batches: int, most_bytes: int, ad
             model = [batch for batch in model if batch[0] > last_index - 2]
         assert len(window) == len(model)
         assert window.bytes == sum(size for _, size in model)
-        assert window.full == (len(model) >= batches or window.bytes >= most_bytes)
+        assert window.full == (len(model) >= batches or window.bytes >= max_bytes)
 
 
 def test_what_goes_into_a_window_grows() -> None:

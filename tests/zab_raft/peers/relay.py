@@ -36,16 +36,16 @@ class Way(StringTransport):
         self.relay.clock.callLater(0, self.relay.lose, self.sender)
 
     def carry(self):
-        room = self.relay.step_bytes
-        while self.pieces and room and not self.is_dead and self.pieces[0][0] <= self.relay.clock.seconds():
+        budget_bytes = self.relay.step_bytes
+        while self.pieces and budget_bytes and not self.is_dead and self.pieces[0][0] <= self.relay.clock.seconds():
             due_s, data = self.pieces.popleft()
             if data is None:
                 self.relay.lose(self.receiver)
             elif not self.receiver.closing:
-                if data[room:]:
-                    self.pieces.appendleft((due_s, data[room:]))
-                self.receiver.dataReceived(data[:room])
-                room -= len(data[:room])
+                if data[budget_bytes:]:
+                    self.pieces.appendleft((due_s, data[budget_bytes:]))
+                self.receiver.dataReceived(data[:budget_bytes])
+                budget_bytes -= len(data[:budget_bytes])
 
 
 class Relay:

@@ -89,10 +89,10 @@ def second_process(relay, path, cell=CELL):
 def test_a_holder_that_answers_is_not_displaced_and_its_cluster_is_not_given_up(tmp_path, cell):
     relay = Relay(tmp_path, CURRENT)
     relay.run(2)
-    copy, told = second_process(relay, tmp_path, cell)
+    copy, handler = second_process(relay, tmp_path, cell)
     relay.run(20)
     assert not copy.connected(1)
-    assert set(told.causes) == {Cause.HELD_ELSEWHERE}
+    assert set(handler.causes) == {Cause.HELD_ELSEWHERE}
     assert (relay.handlers[1].events, relay.handlers[2].events) == ([("opened", 2)], [("opened", 1)])
 
 
@@ -113,11 +113,11 @@ def test_a_restart_behind_half_open_connections_is_accepted_once_they_are_silent
 def test_a_restarted_member_learns_that_a_caller_which_it_does_not_know_refuses_it(tmp_path):
     relay = Relay(tmp_path, CURRENT)
     relay.run(2)
-    relay.peers[2], told = second_process(relay, tmp_path)
+    relay.peers[2], handler = second_process(relay, tmp_path)
     relay.peers[2].set_members({}, 2)
     relay.peers[1]._links[2].break_off()
     relay.run(1)
-    assert set(told.causes) == {None}
+    assert set(handler.causes) == {None}
 
 
 def test_a_member_of_a_recovered_copy_does_not_give_up_the_original_at_the_old_address(loop, member, tmp_path):

@@ -54,13 +54,13 @@ class HandDialler:
 
 class Events:
     def __init__(self) -> None:
-        self.told: list[tuple[Any, ...]] = []
+        self.received: list[tuple[Any, ...]] = []
 
     def link_opened(self, raft_id: int) -> None:
-        self.told.append(("opened", raft_id))
+        self.received.append(("opened", raft_id))
 
     def link_lost(self, raft_id: int, by_other: bool) -> None:
-        self.told.append(("lost", raft_id, by_other))
+        self.received.append(("lost", raft_id, by_other))
 
 
 class Bench:
@@ -152,7 +152,7 @@ def test_a_connection_that_lasts_makes_the_next_pause_short_again(lasted_s: floa
     connection.on_ended(True, "reset")
     assert not bench.link.connected
     assert bench.pause_s() == pause_s
-    assert bench.events.told == [("opened", 7), ("lost", 7, True)]
+    assert bench.events.received == [("opened", 7), ("lost", 7, True)]
 
 
 def test_a_member_that_shows_up_is_dialled_at_once() -> None:
@@ -189,7 +189,7 @@ def test_a_link_that_is_broken_off_is_not_connected() -> None:
     assert connection.closing
     assert not bench.link.connected
     connection.on_ended(False, "aborted")
-    assert bench.events.told[-1] == ("lost", 7, False)
+    assert bench.events.received[-1] == ("lost", 7, False)
     assert bench.pause_s() == 0.05
 
 
@@ -201,7 +201,7 @@ def test_a_stopped_link_does_nothing_more(state: str) -> None:
         bench.fail()
     elif state == "open":
         connection = bench.answer()
-    bench.events.told.clear()
+    bench.events.received.clear()
     bench.link.stop()
     if connection:
         assert connection.closing
@@ -209,5 +209,5 @@ def test_a_stopped_link_does_nothing_more(state: str) -> None:
     assert bench.dialler.cancelled == (state == "dialling")
     assert not bench.dialler.reactor.getDelayedCalls()
     assert len(bench.dialler.dials) == 1
-    assert not bench.events.told
+    assert not bench.events.received
     assert not bench.link.connected

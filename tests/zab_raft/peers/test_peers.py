@@ -193,8 +193,8 @@ def test_who_does_not_belong_is_refused_with_one_line_a_side(
         for _ in range(3):
             first.peers._links[2].retry_now()
             loop.settle()
-    told = [line for line in lines(events) if f"member 2 at {second.address}" in line and reason in line]
-    assert len(told) == 1
+    matching = [line for line in lines(events) if f"member 2 at {second.address}" in line and reason in line]
+    assert len(matching) == 1
     assert not first.peers.connected(2)
     assert first.peers.send(3, FrameKind.TELL, b"still there")
     loop.run_until(lambda: third.handler.frames)
@@ -359,7 +359,7 @@ def test_a_wiped_member_is_told_what_to_do(loop: Loop, member: Make) -> None:
     wiped = member(2, "2 anew", cell=NO_CLUSTER)
     with capturedLogs() as events:
         decided = wiped.enter(table_of(first, wiped))
-        loop.run_until(lambda: len(told(events, "have lost their data, see `znoded recover`")) == 2)
+        loop.run_until(lambda: len(lines_with(events, "have lost their data, see `znoded recover`")) == 2)
     assert not decided.called
 
 
@@ -368,7 +368,7 @@ def test_a_wiped_member_whose_file_lists_only_itself_joins_the_cluster_that_dial
     with capturedLogs() as events:
         (decided,) = enter(loop, wiped)
         second.peers.set_members({1: (1, wiped.address), 2: (2, second.address)}, 2)
-        loop.run_until(lambda: decided or told(events, "member 2 says"))
+        loop.run_until(lambda: decided or lines_with(events, "member 2 says"))
     assert not decided
     second.handler.membership = {1: Welcome(CELL, 3, False, b"", {})}
     loop.run_until(lambda: decided)
@@ -383,7 +383,7 @@ def test_a_member_never_joins_the_cluster_that_was_given_up(loop: Loop, member: 
         decided = asking.enter(
             table_of(old, asking)._replace(was_member=True, given_up=CELL if is_given_up else NO_CLUSTER)
         )
-        loop.run_until(lambda: decided.called or told(events, "a cluster was known to member 2"))
+        loop.run_until(lambda: decided.called or lines_with(events, "a cluster was known to member 2"))
     assert decided.called != is_given_up
 
 
@@ -395,7 +395,7 @@ def test_an_empty_member_that_has_met_a_cluster_keeps_all_from_bootstrapping(loo
     first.stop()
     with capturedLogs() as events:
         decided = member(1, "1 anew", cell=NO_CLUSTER, port=first.port).enter(table)
-        loop.run_until(lambda: decided.called or len(told(events, "a cluster was known to member 2")) == 2)
+        loop.run_until(lambda: decided.called or len(lines_with(events, "a cluster was known to member 2")) == 2)
     assert (decided.called, met) == (False, [True])
 
 
@@ -405,7 +405,7 @@ def test_meeting_an_unused_cluster_of_one_prevents_no_bootstrap(loop: Loop, memb
     table = table_of(first, second)
     with capturedLogs() as events:
         second.enter(table)
-        loop.run_until(lambda: told(events, "member 1 says"))
+        loop.run_until(lambda: lines_with(events, "member 1 says"))
     first.stop()
     assert isinstance(loop.result_of(member(1, "1 anew", cell=NO_CLUSTER, port=first.port).enter(table)), Bootstrap)
 
@@ -437,12 +437,12 @@ def test_empty_voters_wait_a_while_for_a_learner(
     with capturedLogs() as events:
         second.enter(table)
         decided = first.enter(table)
-        loop.run_until(lambda: decided.called or told(events, "learner 3 did not answer"))
+        loop.run_until(lambda: decided.called or lines_with(events, "learner 3 did not answer"))
         assert not decided.called
         if comes:
             learner = member(3, cell=NO_CLUSTER, port=learner.port)
             learner.enter(table._replace(seed=SeedMark(b"h" * 16, 9)))
-            loop.run_until(lambda: told(events, "the newest seed is at member 3"))
+            loop.run_until(lambda: lines_with(events, "the newest seed is at member 3"))
         loop.run_until(lambda: decided.called != comes)
 
 
@@ -451,19 +451,19 @@ def test_a_member_that_is_not_in_the_cell_waits_to_be_added(loop: Loop, member: 
     with capturedLogs() as events:
         decided: list[Any] = []
         fourth.enter(table_of(first, fourth, voters={1})).addCallback(decided.append)
-        loop.run_until(lambda: told(events, "member 4 is not in the cluster; add it with reconfig"))
+        loop.run_until(lambda: lines_with(events, "member 4 is not in the cluster; add it with reconfig"))
     welcome = Welcome(CELL, 9, False, b"", {1: (1, first.address), 9: (4, fourth.address)})
     first.handler.membership = {4: welcome}
     loop.run_until(lambda: decided)
     assert decided == [Join(welcome)]
 
 
-@pytest.mark.parametrize("asked", [False, True])
-def test_a_member_that_waits_to_come_in_can_be_stopped(loop: Loop, member: Make, asked: bool) -> None:
+@pytest.mark.parametrize("has_waited", [False, True])
+def test_a_member_that_waits_to_come_in_can_be_stopped(loop: Loop, member: Make, has_waited: bool) -> None:
     second = member(2, cell=NO_CLUSTER)
     failures: list[Failure] = []
     second.peers.enter_cluster(table_of(member(1, cell=NO_CLUSTER), second)).addErrback(failures.append)
-    if asked:
+    if has_waited:
         loop.run_until(lambda: second.peers.why_waiting)
     second.stop()
     assert [failure.check(CancelledError) for failure in failures] == [CancelledError]
@@ -490,7 +490,7 @@ def test_why_a_member_does_not_answer_who_wants_to_come_in_is_told_once(
         with capturedLogs() as events:
             blank.enter(table_of(blank, voters={1, 2})._replace(addresses=addresses))
             loop.run_until(lambda: dialled.count(refuses) > 2)
-    found = sorted(told(events, "no answer from member"))
+    found = sorted(lines_with(events, "no answer from member"))
     assert len(found) == 4
     whys = ("Connection refused", "nowhere", "timed out", "it closed the connection")
     for line, number, why in zip(found, (2, 3, 4, 5), whys, strict=True):
@@ -503,10 +503,10 @@ def test_two_members_with_one_number_do_not_make_a_cell(loop: Loop, member: Make
     blank = member(2, cell=NO_CLUSTER), member(2, "other", cell=NO_CLUSTER)
     with capturedLogs() as events:
         blank[0].enter(table_of(blank[0])._replace(addresses={2: "", 3: blank[1].address}))
-        loop.run_until(lambda: told(events, "it is member 2, not member 3"))
+        loop.run_until(lambda: lines_with(events, "it is member 2, not member 3"))
 
 
-def told(events: Sequence[LogEvent], what: str) -> list[str]:
+def lines_with(events: Sequence[LogEvent], what: str) -> list[str]:
     return [text for text in map(formatEvent, events) if text is not None and what in text]
 
 

@@ -11,11 +11,11 @@ from znoded.zab_raft.membership.server_lines import Role
 
 def change(cell: Cell, at: int, *numbers: str) -> bytes:
     """Ask for these members at the member `at`; returns what was applied for it."""
-    asked = change_command(at, cell.next_sequence(at), *numbers)
+    command = change_command(at, cell.next_sequence(at), *numbers)
     journal = cell[at].journal
-    assert cell[at].replica.propose_change(asked)
-    cell.run_until(lambda: any(original(each) == asked for each in journal.effects))
-    return next(each for each in journal.effects if original(each) == asked)
+    assert cell[at].replica.propose_change(command)
+    cell.run_until(lambda: any(original(each) == command for each in journal.effects))
+    return next(each for each in journal.effects if original(each) == command)
 
 
 def voters(cell: Cell, at: int = 1) -> set[int]:

@@ -156,7 +156,7 @@ class TestMember:
             application = application._replace(restart=self._restart, membership_command=membership_command)
         environment = Environment(Files(), self._make_log_thread, cast(Any, Pool), cell.random_below(self.number))
         self.replica = Replica(cell.reactor, options, self._make_peers, environment)
-        self.replica.bus.on(FrameKind.TELL, lambda _raft_id, payload: self.journal.told(payload))
+        self.replica.bus.on(FrameKind.TELL, lambda _raft_id, payload: self.journal.on_tell(payload))
         _members.append(self)
         self.started = self.replica.start(application)
         self.started.addErrback(self._failed)

@@ -47,7 +47,7 @@ class CellJournal:
         self.applied: list[tuple[int, bytes]] = []
         self.leaders: list[tuple[int, int]] = []
         self.led: list[int] = []
-        self.was_told: list[bytes] = []
+        self.received: list[bytes] = []
         self.loads = 0
         self.reached = 0
         self.worked_ahead = 0
@@ -155,8 +155,8 @@ class CellJournal:
     def work_ahead(self) -> None:
         self.worked_ahead += 1
 
-    def told(self, payload: bytes) -> None:
-        self.was_told.append(payload)
+    def on_tell(self, payload: bytes) -> None:
+        self.received.append(payload)
 
     def plan_change(self, command: bytes) -> Plan | bytes:
         client, sequence, _, *numbers = command.split(b" ")

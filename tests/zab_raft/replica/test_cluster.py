@@ -237,8 +237,8 @@ def test_what_is_told_to_the_leader_arrives_there_alone(quick_path: Path) -> Non
     cell[1].replica.send_to_leader(b"own")
     cell[2].replica.send_to_leader(b"touched")
     cell.run(0.01)
-    assert cell[1].journal.was_told == [b"own", b"touched"]
-    assert cell[2].journal.was_told == []
+    assert cell[1].journal.received == [b"own", b"touched"]
+    assert cell[2].journal.received == []
 
 
 # ---- reads

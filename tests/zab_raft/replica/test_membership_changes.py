@@ -42,12 +42,12 @@ def test_learner_serves_and_is_an_observer(quick_path: Path) -> None:
 def test_change_that_a_follower_asks_for_is_in_order_with_its_writes(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     before = cell.propose(2, 3)
-    asked = change_command(2, cell.next_sequence(2), "1", "2", "3", "4L")
-    assert cell[2].replica.propose_change(asked)
+    command = change_command(2, cell.next_sequence(2), "1", "2", "3", "4L")
+    assert cell[2].replica.propose_change(command)
     after = cell.propose(2, 3)
     cell.run_until(lambda: set(after) <= set(cell[2].journal.effects))
     effects = [original(each) for each in cell[2].journal.effects]
-    assert effects[1:] == [*before, asked, *after]
+    assert effects[1:] == [*before, command, *after]
     cell.check()
 
 
@@ -114,11 +114,11 @@ def test_change_that_would_lose_the_quorum_is_refused(quick_path: Path) -> None:
 
 def test_change_that_is_asked_for_twice_is_made_once(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
-    asked = change_command(2, cell.next_sequence(2), "1", "2", "3", "4L")
-    cell[2].replica.propose_change(asked)
+    command = change_command(2, cell.next_sequence(2), "1", "2", "3", "4L")
+    cell[2].replica.propose_change(command)
     cell.run(0.0025)
     cell[1].kill()
-    cell.run_until(lambda: asked in map(original, cell[2].journal.effects))
+    cell.run_until(lambda: command in map(original, cell[2].journal.effects))
     cell.write(2)
     cell.check()
     assert sorted(cell[2].replica.configuration.learners) == [4]
@@ -144,8 +144,8 @@ def test_joining_member_survives_a_restart_before_its_first_snapshot(quick_path:
 def test_restart_in_the_middle_of_a_joint_change_finishes_it(quick_path: Path) -> None:
     cell = Cell(quick_path, members=5).start()
     cell.settle()
-    asked = change_command(1, cell.next_sequence(1), "1", "2", "3")
-    cell[1].replica.propose_change(asked)
+    command = change_command(1, cell.next_sequence(1), "1", "2", "3")
+    cell[1].replica.propose_change(command)
     cell.run_until(lambda: cell[1].replica.configuration.joint)
     cell.checkpoint(1)
     for number in (1, 2, 3, 4, 5):

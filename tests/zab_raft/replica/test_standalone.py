@@ -24,7 +24,7 @@ from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.increment import Changes
 
 
-def no_room(*_: object) -> None:
+def disk_full(*_: object) -> None:
     raise CheckpointFailed("no room")
 
 
@@ -243,7 +243,7 @@ def test_a_checkpoint_that_became_due_meanwhile_follows_without_another_write(
 def test_failed_checkpoint_is_tried_again_with_its_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     member = JournalMember(tmp_path, checkpoint_bytes=100).start()
     with monkeypatch.context() as patch:
-        patch.setattr(member.replica._startup.store, "write", no_room)
+        patch.setattr(member.replica._startup.store, "write", disk_full)
         member.write(bytes(100))
         member.reactor.result_of(member.replica._running.checkpointer.idle)
         assert member.journal.dirty_bytes == 100
@@ -370,7 +370,7 @@ def test_backup_that_failed_can_be_made_again(tmp_path: Path, monkeypatch: pytes
     member = JournalMember(tmp_path / "data").start()
     member.write(b"a")
     with monkeypatch.context() as patch:
-        patch.setattr(Checkpoint, "backup", no_room)
+        patch.setattr(Checkpoint, "backup", disk_full)
         with pytest.raises(CheckpointFailed):
             member.reactor.result_of(member.replica.backup(str(tmp_path / "backup")))
     member.reactor.result_of(member.replica.backup(str(tmp_path / "backup")))
@@ -382,7 +382,7 @@ def test_backup_fails_when_the_checkpoint_cannot_be_stored(tmp_path: Path, monke
     member = JournalMember(tmp_path / "data").start()
     member.write(b"a")
     with monkeypatch.context() as patch:
-        patch.setattr(member.replica._startup.store, "write", no_room)
+        patch.setattr(member.replica._startup.store, "write", disk_full)
         with pytest.raises(CheckpointFailed, match="no backup was made: the checkpoint cannot be stored"):
             member.reactor.result_of(member.replica.backup(str(tmp_path / "backup")))
     assert not (tmp_path / "backup").exists()

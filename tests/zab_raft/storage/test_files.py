@@ -45,7 +45,7 @@ def test_allocated_space_reads_as_zeros(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
+def io_log(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     """The writes, syncs and renames that are asked for, each with its file's name: no reader could tell their order."""
     calls: list[tuple[str, str]] = []
 
@@ -64,9 +64,9 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     return calls
 
 
-def test_replace_syncs_the_content_before_its_name(tmp_path: Path, asked: list[tuple[str, str]]) -> None:
+def test_replace_syncs_the_content_before_its_name(tmp_path: Path, io_log: list[tuple[str, str]]) -> None:
     Files().replace(str(tmp_path / "file"), b"content")
-    assert asked == [("write", "file.new"), ("fdatasync", "file.new"), ("rename", "file"), ("fsync", tmp_path.name)]
+    assert io_log == [("write", "file.new"), ("fdatasync", "file.new"), ("rename", "file"), ("fsync", tmp_path.name)]
 
 
 @pytest.mark.parametrize(
@@ -77,23 +77,23 @@ def test_replace_syncs_the_content_before_its_name(tmp_path: Path, asked: list[t
     ],
 )
 def test_synced_write_has_all_of_it_synced(
-    tmp_path: Path, asked: list[tuple[str, str]], content: bytes, expected: list[tuple[str, str]]
+    tmp_path: Path, io_log: list[tuple[str, str]], content: bytes, expected: list[tuple[str, str]]
 ) -> None:
     files = Files()
     descriptor = files.create(str(tmp_path / "file"))
     files.write_synced(descriptor, 0, [content])
     files.close(descriptor)
-    assert asked == expected
+    assert io_log == expected
     assert (tmp_path / "file").read_bytes() == content
 
 
 def test_synced_write_takes_two_calls_where_python_lacks_the_flag(
-    tmp_path: Path, asked: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, io_log: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delattr(os, "RWF_DSYNC")
     files = Files()
     descriptor = files.create(str(tmp_path / "file"))
     files.write_synced(descriptor, 0, [b"whole"])
     files.close(descriptor)
-    assert asked == [("write", "file"), ("fdatasync", "file")]
+    assert io_log == [("write", "file"), ("fdatasync", "file")]
     assert (tmp_path / "file").read_bytes() == b"whole"

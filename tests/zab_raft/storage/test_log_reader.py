@@ -30,10 +30,10 @@ def write(log, first_index, end_index, term=1, per_record=3):
         log.append(Batch(index, batch[-1].index, state, encode_entries(index, state, batch)))
 
 
-def read(reader, end_index, most_bytes=500, term_runs=ONE_TERM):
+def read(reader, end_index, max_bytes=500, term_runs=ONE_TERM):
     found = []
     while reader.next_index < end_index:
-        found += reader.read(end_index, most_bytes, term_runs)
+        found += reader.read(end_index, max_bytes, term_runs)
     return found
 
 
@@ -45,10 +45,10 @@ def log(quick_path):
         yield log
 
 
-@pytest.mark.parametrize("most_bytes", [1, 500, 1 << 20])
-def test_any_range_is_read_in_portions(log, quick_path, most_bytes):
+@pytest.mark.parametrize("max_bytes", [1, 500, 1 << 20])
+def test_any_range_is_read_in_portions(log, quick_path, max_bytes):
     for first_index in range(1, 190, 7):
-        assert read(LogReader(str(quick_path), first_index), 190, most_bytes) == entries(first_index, 190)
+        assert read(LogReader(str(quick_path), first_index), 190, max_bytes) == entries(first_index, 190)
     assert len(LogReader(str(quick_path), 1).read(190, 500, ONE_TERM)) < 5
 
 

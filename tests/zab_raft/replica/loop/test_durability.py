@@ -275,7 +275,7 @@ def test_member_whose_disk_is_full_starts_with_the_room_its_log_has(
     before, segments = log_entries(cell[2]), len(cell[2].log_thread.log._sealed)
     assert segments > 1
     with monkeypatch.context() as patch:
-        patch.setattr(Files, "allocate", _no_room_for_a_segment(Files.allocate))
+        patch.setattr(Files, "allocate", _disk_full_for_a_segment(Files.allocate))
         cell[2].cut_power()
         cell[2].start()
         cell.run_until(lambda: cell[2].started.called)
@@ -289,7 +289,7 @@ def test_member_whose_disk_is_full_starts_with_the_room_its_log_has(
     cell.check()
 
 
-def _no_room_for_a_segment(allocate: Callable[..., None]) -> Callable[..., None]:
+def _disk_full_for_a_segment(allocate: Callable[..., None]) -> Callable[..., None]:
     def allocate_little(files: Files, descriptor: int, size_bytes: int) -> None:
         if size_bytes > 1.5 * (1 << 12):
             raise OSError(errno.ENOSPC, "No space left on device")
@@ -445,7 +445,7 @@ def test_failed_checkpoint_is_tried_again(quick_path: Path, monkeypatch: pytest.
     cell = Cell(quick_path).start()
     cell.write(1, 3)
     with monkeypatch.context() as patch:
-        patch.setattr("znoded.zab_raft.storage.checkpoint.Checkpoint.write", _no_room)
+        patch.setattr("znoded.zab_raft.storage.checkpoint.Checkpoint.write", _disk_full)
         cell.checkpoint(1)
         assert cell[1].replica._running.checkpointer.is_stuck
         with pytest.raises(CheckpointFailed):
@@ -456,7 +456,7 @@ def test_failed_checkpoint_is_tried_again(quick_path: Path, monkeypatch: pytest.
     cell.check()
 
 
-def _no_room(*_arguments: object) -> None:
+def _disk_full(*_arguments: object) -> None:
     raise CheckpointFailed("no room")
 
 

@@ -166,7 +166,7 @@ def test_a_member_crashes_with_a_checkpoint_in_the_unread_part(cell, monkeypatch
     for _ in range(4):
         cell.write(1, 50, 500)
     read_some = LogReader.read
-    monkeypatch.setattr(LogReader, "read", lambda reader, end, _most, runs: read_some(reader, end, 1_000, runs))
+    monkeypatch.setattr(LogReader, "read", lambda reader, end, _max_bytes, runs: read_some(reader, end, 1_000, runs))
     for index in 50, 150:
         cell[3].kill()
         cell[3].start()
