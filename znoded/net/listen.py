@@ -56,7 +56,7 @@ class Listener:
         self.endpoint = endpoint
 
     def getHost(self) -> IAddress:
-        """Return the address of the first port."""
+        """Return the address of the first of this listener's listening ports."""
         return self.ports[0].getHost()
 
     def url(self, *, has_tls: bool) -> str:

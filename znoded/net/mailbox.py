@@ -70,7 +70,7 @@ class Mailbox:
         return float(time.monotonic() - json.loads(text)[0])
 
     def start_reading(self, reactor: Reactor, on_receive: Receiver) -> None:
-        """Register with the reactor, and call `on_receive(label, sockets)` for each datagram."""
+        """Start reading, and call `on_receive(label, sockets)` for each batch that the other end passed to `send`."""
         self._reactor, self._on_receive = reactor, on_receive
         reactor.addReader(self)
 

@@ -21,7 +21,7 @@ FULL_SHARE = 1 / 8
 def silent_ms(transport: Any) -> int | None:
     """Return the time since data last arrived from the peer, or None if the system does not report it.
 
-    If the receive window is full, the peer cannot send. Acknowledging sent data then counts as activity.
+    A full receive window keeps the peer from sending. The peer's ACKs of this side's data then count as activity too.
     """
     if sys.platform == "linux" and (tcp := tcp_socket_of(transport)) is not None:
         import fcntl

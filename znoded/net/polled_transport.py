@@ -23,14 +23,14 @@ DONE = Failure(ConnectionDone())
 def filter_input(transport: Any, consume: Callable[[bytes], bytes], served: Any = None) -> None:
     """Make a transport pass its input through `consume`, such as TLS decryption, and on to the protocol `served`.
 
-    This affects only a transport that a `SocketPoller` reads. Any other keeps calling its protocol's `dataReceived`.
+    This affects only a `PolledServer`. A transport that the reactor reads keeps calling its protocol's `dataReceived`.
     """
     if isinstance(transport, PolledServer) and transport.connected:
         transport.consume, transport.receive, transport.served = consume, transport.receive_filtered, served
 
 
 def hand_over(transport: Any, protocol: Any) -> None:
-    """Replace the transport's protocol with `protocol`, and remove the old protocol's input filter."""
+    """Give a connection to a new `protocol`, which gets the raw input: any filter set by `filter_input` is removed."""
     transport.protocol = protocol
     if isinstance(transport, PolledServer):
         transport.consume, transport.receive, transport.served = None, transport.socket.recv, protocol
@@ -42,7 +42,7 @@ def _nothing(_size_bytes: int) -> bytes:
 
 
 class PolledServer(Server):
-    """The transport of an accepted connection that a poller reads."""
+    """The transport of an accepted connection that `SocketPoller` reads in batches, in place of the reactor."""
 
     protocol: Any
     consume: Callable[[bytes], bytes] | None = None
@@ -67,7 +67,7 @@ class PolledServer(Server):
         protocol.makeConnection(self)
 
     def receive_filtered(self, size_bytes: int) -> bytes:
-        """Read like `socket.recv`, and pass the data through the input filter `consume`."""
+        """Read like `socket.recv`, and pass the data through the function set by `filter_input`, such as decryption."""
         data: bytes = self.socket.recv(size_bytes)
         if not data:
             return data

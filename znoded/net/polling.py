@@ -41,7 +41,7 @@ _LOST = Failure(ConnectionLost())
 
 @implementer(IReadDescriptor)
 class SocketPoller:
-    """Accepts and reads many connections for a reactor."""
+    """Accepts and reads client connections in batches with its own epoll, which is faster than Twisted's reactor."""
 
     def __init__(self, reactor: Reactor, serve: Callable[[Sequence[tuple[Any, bytes]]], None]) -> None:
         """Create a poller that calls `serve` with each batch of input, as one (protocol, data) pair per connection."""
@@ -86,8 +86,8 @@ class SocketPoller:
     def _accept_batch(self, port: Port, accept_by_twisted: Callable[[], None]) -> bool:
         """Accept a batch of connections and read them immediately, since most clients send a request right away.
 
-        Return whether to accept another batch: this one was full, and file descriptors are left. Descriptors can run
-        out despite the connection limit, because a rejected connection keeps its own until the reactor closes it.
+        Return whether to accept another batch: this one was full, and file descriptors are left. They can run out
+        despite the connection limit, because a rejected connection stays open until the reactor closes it.
         """
         if not port.connected or port.disconnecting:
             return False

@@ -74,7 +74,7 @@ class DirectSender(Sender):
     __slots__ = ("_arming", "_encrypt", "_socket_send", "_tls")
 
     def __init__(self, transport: Any, resumed: Callable[[], None], tls: TlsTransport | None = None) -> None:
-        """Create a sender for the TCP `transport`. `tls` is the TLS layer on top of it, if any."""
+        """Write directly to the socket of the TCP `transport`. `tls` is the TLS layer on top of it, if any."""
         super().__init__(transport, resumed)
         self._socket_send = transport.getHandle().send
         self._arming = False
@@ -193,7 +193,7 @@ def _nothing() -> None:
 
 
 def sender_for(transport: Any, resumed: Callable[[], None]) -> Sender:
-    """Create the fastest kind of sender that `transport` supports."""
+    """Return the fastest `Sender` (output writer) for `transport`. It calls `resumed` when blocked output drains."""
     if isinstance(transport, TcpConnection) and not transport.TLS:
         return DirectSender(transport, resumed)
     if isinstance(transport, TlsTransport) and isinstance(transport.transport, TcpConnection):

@@ -49,7 +49,7 @@ class GarbageCollection:
         self._loop = Periodic(clock, self._check)
 
     def start(self) -> None:
-        """Switch the automatic collector off: from here on nothing is collected until `freeze`."""
+        """Switch automatic garbage collection off. Timed collections begin when `freeze` is called after startup."""
         gc.disable()
 
     def freeze(self) -> None:

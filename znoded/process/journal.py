@@ -30,7 +30,7 @@ def _is_journal(descriptor: int) -> bool:
 
 @contextmanager
 def exit_message_as_error() -> Iterator[None]:
-    """Give the message of a `sys.exit` in the block the priority of an error."""
+    """If the block calls `sys.exit` with a message, mark the message so that systemd's journal logs it as an error."""
     try:
         yield
     except SystemExit as ending:

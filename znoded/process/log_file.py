@@ -54,7 +54,7 @@ class LogFile:
             log.error("{fault}", fault=fault)
 
     def why_no_new_file(self, error: OSError) -> str:
-        """Describe an error of `reopen` or `rotate`."""
+        """Return a message for the operator that says why the log file could not be reopened or rotated."""
         advice = f"check that uid {os.geteuid()} can write the file and its directory"
         return f"cannot start a new {self._path}: {error.strerror}; lines still go to the old file; {advice}"
 

@@ -29,9 +29,9 @@ def process_limit(
 ) -> MemoryLimit:
     """Return the memory limit for each process of a server that runs `processes` of them.
 
-    They share the lower of the machine's RAM and the cgroup's limit, or else the configured `stated_bytes`. `map_bytes`
-    is the size of a file that is or will be memory-mapped, which leaves that much less under `ulimit -v`. Raises
-    OSError if a file is temporarily unreadable, for example when no descriptor is free.
+    They share `stated_bytes` if it is configured, and otherwise the lower of the machine's RAM and the cgroup's limit.
+    `map_bytes` is the size of a file that is or will be memory-mapped, which leaves that much less under `ulimit -v`.
+    Raises OSError if a file is temporarily unreadable, for example when no descriptor is free.
     """
     if stated_bytes:
         shared = [MemoryLimit(stated_bytes, "limits.memory_bytes")]

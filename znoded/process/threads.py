@@ -28,9 +28,9 @@ def in_background(work: Callable[[], T]) -> Future[T]:
 
 
 def query_disk(query: Callable[..., T], *paths: str) -> T:
-    """Run `query(*paths)` in a thread and return its result. If it times out, return the previous call's result.
+    """Run `query(*paths)` in a thread. Return its result or, after a timeout, that of the last identical call.
 
-    Raises TimeoutError if it times out without a previous result, or at once if the previous call still hangs.
+    Raises TimeoutError if there is no earlier result to fall back on, or at once if that last call still hangs.
     """
     last: Future[T] | None = _last_results.get((query, paths))
     if last and not last.done():

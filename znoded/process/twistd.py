@@ -60,7 +60,7 @@ class ProcessService(MultiService):
         logging: LoggingConfig,
         reread: Callable[[], Config] | None,
     ) -> None:
-        """Create the service. `reread` reloads the configuration file; it is None if no file sets the log level."""
+        """Create the service. On SIGHUP, `reread` (if given) reloads the configuration file to get a new log level."""
         super().__init__()  # type: ignore[no-untyped-call]
         self._options = twistd_options
         self._reactor = reactor

@@ -42,7 +42,7 @@ class CopyDigest:
         self._large: dict[bytes, int] = {}
 
     def change(self, table: bytes, changes: Mapping[bytes, bytes | None]) -> None:
-        """Apply `changes` to a table and adjust the checksum sum. A value of None deletes its key."""
+        """Apply row `changes` to the digest and to its record of `table`. A value of None deletes its row."""
         rows, large = self.tables[table], self._large
         self._sum -= digest_as_stored([(key, rows[key]) for key in changes if key in rows])
         added = [(key, value) for key, value in changes.items() if value is not None]
@@ -79,7 +79,7 @@ log = Logger()
 
 
 class CopyListener(Protocol):
-    """The front end that serves the copy."""
+    """The part of a proxy that serves clients. It is given the upstream's commands and snapshots to apply."""
 
     @property
     def feed(self) -> Feed: ...
@@ -89,7 +89,7 @@ class CopyListener(Protocol):
     def load(self, read_table: ReadTable) -> None: ...
 
     def diverged(self, index: int) -> None:
-        """Called when the copy is found to differ from the cluster's state at log index `index`."""
+        """Called when the proxy's copy of the tree is found to differ from the cluster's state at log index `index`."""
 
 
 class StoredHistory:
@@ -162,7 +162,7 @@ class Copy:
             raise JuteError(f"more than {MAX_HELD_BYTES} bytes were written while the snapshot came in")
 
     def compute_digest(self, index: int) -> None:
-        """Compute the digest of the copy, which is now at log index `index`. Downstream proxies do the same."""
+        """Store the digest of the proxy's tree, now at log index `index`, and ask downstream proxies for the same."""
         self.latest_digest = index, self._digest.value(self._tree)
         self._listener.feed.digest_begun(index)
 
@@ -176,7 +176,7 @@ class Copy:
             )
 
     def mark_diverged(self, index: int, finding: str) -> None:
-        """Mark the copy as diverged, so that it is no longer served. Always raises JuteError, to close the link."""
+        """Stop serving the proxy's tree, which differs from the cluster's. Raises JuteError to drop the upstream."""
         self.has_diverged = True
         log.error("the copy of the tree has diverged: {finding}; a snapshot replaces it", finding=finding)
         self._listener.diverged(index)
@@ -186,7 +186,7 @@ class Copy:
         self._arriving = _IncomingSnapshot(cluster, checksum)
 
     def add_rows(self, items: list[bytes]) -> None:
-        """Add rows to the incoming snapshot. Unchanged znodes share memory with the old copy. Raises JuteError."""
+        """Add flattened (table, key, value) triples to the incoming snapshot. Raises JuteError."""
         if self._arriving is None or len(items) % 3:
             raise JuteError("invalid rows of a snapshot")
         tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
@@ -203,7 +203,7 @@ class Copy:
         self._arriving = None
 
     def load_snapshot(self) -> None:
-        """Replace the tree with the received snapshot, then apply the buffered commands. Raises UpgradeNeeded."""
+        """Replace the tree with the received snapshot, and apply the commands committed since. Raises UpgradeNeeded."""
         arriving, self._arriving = self._arriving, None
         assert arriving is not None
         tables: Any = arriving.tables

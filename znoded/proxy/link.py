@@ -43,7 +43,7 @@ class Route(NamedTuple):
 
 
 def route_of(config: Config, reactor: Reactor) -> Route:
-    """Return a TCP `Route` with the configured TLS settings and secret. Raises TlsFilesError."""
+    """Return how a proxy connects to its upstream: by TCP, with its TLS settings and secret. Raises TlsFilesError."""
     tls = config.cell.tls
     connect = connector(reactor, peer_tls(tls).client if tls else None)
     return Route(connect, proxy_secret(config), Pinning({}, tls.verify_hosts if tls else False))
@@ -58,7 +58,7 @@ class LinkEvents(Protocol):
 
 
 class Link(PeerConnection):
-    """A connection to an upstream. Frames after the WELCOME are passed to `on_frame`, which may raise JuteError."""
+    """A proxy's connection to a server. Frames after the server's greeting go to `on_frame` (may raise JuteError)."""
 
     sends_bulk = True
 
@@ -78,7 +78,7 @@ class Link(PeerConnection):
 
     @property
     def level(self) -> int:
-        """The feature level that the upstream supports, once the handshake is done."""
+        """The highest protocol version (feature level) that the upstream supports, once the handshake is done."""
         return self._handshake.versions.supported
 
     def is_receiving_frame(self) -> bool:

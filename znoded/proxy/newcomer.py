@@ -43,7 +43,7 @@ def _others(config: Config) -> tuple[str, ...]:
 class UnlistedMonitor:
     """Detects that this server is missing from the cluster's membership, and then calls `then()`.
 
-    While `is_waiting()` is true, it connects to the other members as a proxy and reads their member lists.
+    While `is_waiting()` says that this server has yet to join, it asks the other members for their member lists.
     """
 
     def __init__(
@@ -88,9 +88,10 @@ class UnlistedMonitor:
 
 
 class RejoinMonitor:
-    """Calls `then(why)` when a server that is a proxy while it waits to join the cluster should restart as a member.
+    """Tells a new member that runs as a proxy until it is added when to switch to member mode, by `then(why)`.
 
-    That is when the membership lists it, or when it has long been unable to reach a member that has a leader.
+    It switches once the membership lists it. It also switches if it has long reached no member with a leader, because
+    the others may need this server to bootstrap the cluster.
     """
 
     def __init__(

@@ -1,6 +1,6 @@
-"""Tracks a proxy's proposals until they are applied, and resends them in order to each new upstream.
+"""Tracks the writes that a proxy has forwarded until they are applied, and resends them in order after a failover.
 
-Resending is safe: the tree rejects a duplicate by its sequence number or its attach (session ownership token).
+Resending is safe: a duplicate has no effect, since its sequence number or session ownership token gives it away.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ _NO_SESSION = bytes(24)
 
 
 def _key(command: bytes) -> bytes:
-    """Return a key that identifies a command even after a member changes its time or the leader rewrites a reconfig.
+    """Return a key by which a proxy recognizes its proposal once committed, although servers may have edited it.
 
-    The key is the session id, ownership token and sequence number. Without a session, it is everything but the time.
+    Members replace the timestamp, and the leader rewrites reconfigs. So the key is the session id, the connection's
+    token and the sequence number. For a command without a session, it is everything but the timestamp.
     """
     key = command[_SESSION_KEY]
     return command[TIME_BYTES:] if key == _NO_SESSION else key
@@ -75,16 +76,16 @@ class Proposals:
         return self._in_flight_bytes < self._window_bytes and bool(self._waiting or self._overflow)
 
     def widen_window(self) -> None:
-        """Grow the flow control window by half if proposals are queued. Called while reads are confirmed promptly."""
+        """Allow 50 % more bytes of proposals in flight, if any are queued. Called while the upstream replies fast."""
         if self._waiting or self._overflow:
             self._window_bytes = min(self._window_bytes * 3 // 2, WINDOW_BYTES)
 
     def narrow_window(self) -> None:
-        """Halve the flow control window. Called while reads are confirmed late."""
+        """Halve the bytes of proposals that may be in flight. Called while the upstream is slow to answer reads."""
         self._window_bytes = min(max(self._window_bytes // 2, MIN_WINDOW_BYTES), WINDOW_BYTES)
 
     def add(self, kind: Kind, commands: list[bytes]) -> None:
-        """Queue commands for sending. An attach (session resume) goes first, as its session may be about to expire."""
+        """Queue commands for the upstream. One that resumes a session goes first, as the session may soon expire."""
         self.size_bytes += sum(map(len, commands))
         if kind is Kind.ATTACH or (self.size_bytes <= self._window_bytes and not self._overflow):
             (self._attaches if kind is Kind.ATTACH else self._waiting).extend([(kind, each) for each in commands])
@@ -93,13 +94,13 @@ class Proposals:
                 self._overflow.add(command[FLOW_KEY], (kind, command), assumed_cost(command))
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> None:
-        """Queue a request for a new session. `assigned` is called with the session id; see `OpenSession`."""
+        """Queue a request for a new session, owned by the token `attach`. `assigned` gets its id, or 0 if rejected."""
         self._request_count += 1
         self._openings[self._request_count] = _Opening(attach, timeout_ms, assigned)
         self._unsent_opens.append(self._request_count)
 
     def take(self) -> Iterator[bytes]:
-        """Yield frames for the unsent proposals and session requests, as far as the window allows."""
+        """Yield frames for the unsent proposals and session requests, up to the limit on bytes in flight."""
         taken = []
         while self._attaches or self._may_send_write:
             in_order = self._attaches or self._waiting
@@ -119,7 +120,7 @@ class Proposals:
             yield wire.encode(Kind.OPEN, wire.OPEN.pack(request, attach, timeout_ms))
 
     def assigned(self, request: int, session_id: int) -> None:
-        """Handle the response to an OPEN frame. A `session_id` of 0 means that the session was rejected."""
+        """Pass the id that the upstream assigned to a new session to the callback of `request`. 0 means rejected."""
         opening = self._openings.get(request)
         if opening is None:
             return
@@ -141,7 +142,7 @@ class Proposals:
                     self._openings.pop(assigned.pop(key), None)
 
     def resend(self) -> None:
-        """Requeue everything in flight for a new upstream. Call this once the copy has caught up with it."""
+        """Requeue all unapplied proposals after a failover. Call this once caught up with the new upstream."""
         for proposal in reversed(self._in_flight.values()):
             (self._attaches if proposal[0] is Kind.ATTACH else self._waiting).appendleft(proposal)
         self._in_flight.clear()
@@ -150,7 +151,7 @@ class Proposals:
         self._unsent_opens = list(self._openings)
 
     def drop_session_proposals(self) -> None:
-        """Drop all proposals that belong to a session, because loading a snapshot closes the clients' connections."""
+        """Drop the proposals of all client sessions. Called before loading a snapshot, which disconnects clients."""
         proposals = *self._in_flight.values(), *self._waiting, *self._overflow
         kept = [each for each in proposals if each[1][_SESSION_KEY] == _NO_SESSION]
         self._overflow = FairQueue(self._cost_of)

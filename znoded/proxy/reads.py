@@ -1,7 +1,7 @@
-"""Tracks the read confirmations that a proxy requests from its upstream. They also serve as its heartbeat.
+"""Tracks the read-index requests that a proxy sends upstream for linearizable reads. They double as heartbeats.
 
-If a read that was sent at time T is confirmed, there was a leader after T, and everything committed before T is applied
-here.
+If a request that was sent at time T is answered, there was a leader after T, and everything committed before T is
+applied here.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class _Round(NamedTuple):
 
 
 class Reads:
-    """Batches read callbacks into numbered rounds, one per READ frame. Times are seconds on the reactor's clock."""
+    """Batches a proxy's linearizable reads into numbered read-index requests ("rounds"). Times are reactor seconds."""
 
     def __init__(self, now_s: float) -> None:
         #: The callbacks that wait for the next round.
@@ -37,7 +37,7 @@ class Reads:
         self.unanswered_since_s: float | None = now_s
 
     def start_round(self, now_s: float, *, with_collected: bool) -> int:
-        """Record that a READ frame is being sent, and return its number. `with_collected` adds the waiting reads."""
+        """Record a new read-index request, and return its number. With `with_collected`, it covers the queued reads."""
         waiting: list[ReadCallback] = []
         if with_collected:
             waiting, self.collected = self.collected, waiting
@@ -49,7 +49,7 @@ class Reads:
         return self._count
 
     def confirmed(self, number: int, now_s: float) -> list[ReadCallback] | None:
-        """Complete all rounds up to `number` and return their callbacks; None if that round is not in flight."""
+        """Complete the read-index requests up to `number`, and return their callbacks; None if none is in flight."""
         rounds = self._rounds
         if not rounds or number < rounds[0].number:
             return None
@@ -62,12 +62,12 @@ class Reads:
         return waiting
 
     def withdraw(self) -> None:
-        """Cancel the rounds in flight, and move their callbacks to the next round."""
+        """Forget the read-index requests in flight, and queue the reads that waited on them for the next request."""
         self.collected[:0] = [then for each in self._rounds for then in each.waiting]
         self._rounds.clear()
 
     def fail_all(self) -> None:
-        """Call every pending callback with False, meaning no leader. The rounds stay in flight, as heartbeats."""
+        """Fail all waiting reads, for lack of a leader. A late answer from the upstream still counts as a heartbeat."""
         waiting = [then for each in self._rounds for then in each.waiting] + self.collected
         self.collected = []
         for each in self._rounds:

@@ -1,8 +1,8 @@
-"""A second connection to the upstream, so that large frames do not delay session reports and their confirmations.
+"""A proxy's second connection to its upstream, which keeps sessions alive while large frames delay the main one.
 
-It is open only while the main stream is delayed. It does not subscribe, so its confirmations prove that the leader has
-the reports, not that the copy is current. That is enough to extend a lease that has not lapsed: the leader cannot have
-expired a session that was reported in time.
+It carries only the reports of which sessions are active, and the leader's acknowledgements. An acknowledgement does not
+prove that the proxy's tree is current. But it suffices to keep serving a session that has not timed out, since the
+leader cannot have expired a session that was reported in time.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ DIAL_TIMEOUTS = 3
 
 
 class ReportLink:
-    """The extra connection for session reports. It calls `report_again()` on opening and when reports may be lost."""
+    """A proxy's second connection to its upstream, for reporting active sessions. `report_again()` resends them."""
 
     def __init__(self, reactor: Reactor, route: Route, report_again: Callable[[], None]) -> None:
         self._reactor = reactor
@@ -42,7 +42,10 @@ class ReportLink:
         self.is_open = self.confirms = False
 
     def tick(self, stream: Link | None, is_delayed: bool, timeout_s: float) -> None:
-        """Connect if the main `stream` is delayed. Disconnect when no longer needed, or after a response timeout."""
+        """Open this second connection while the proxy's main one, `stream`, is slow. Call this periodically.
+
+        It is closed `LINGER_S` after the main one was last slow, or if the upstream does not answer within `timeout_s`.
+        """
         now_s = self._reactor.seconds()
         if is_delayed:
             self._needed_s = now_s
@@ -61,16 +64,16 @@ class ReportLink:
             dialling.addCallbacks(lambda _link: None, lambda _failure: self.lost(link, ""))
 
     def stream_started(self, stream: Link) -> None:
-        """Close this connection if the main stream has switched to another upstream.
+        """Close this second connection if the proxy's main one, `stream`, now leads to a different upstream.
 
-        The former upstream may start to follow this proxy, and reports would then travel in a loop.
+        The former upstream may become a downstream of this proxy, and messages sent to it would then travel in a loop.
         """
         assert stream.welcome is not None
         if self._link is not None and (self._link.address, self._proxy_id) != (stream.address, stream.welcome.proxy_id):
             self.close()
 
     def close(self) -> None:
-        """Close the connection, and fail the pending confirmations."""
+        """Close the connection, and call the callbacks that still wait in `confirm` with False."""
         link, self._link = self._link, None
         self.is_open = self.confirms = False
         if link is not None and link.transport is not None:
@@ -85,16 +88,19 @@ class ReportLink:
             self.close()
 
     def confirm(self, then: ReadCallback) -> None:
-        """Call `then(True)` once a quorum-backed leader has all reports sent so far. The connection must be open."""
+        """Call `then(True)` once the leader has all reports of active sessions sent so far, and still has a quorum.
+
+        The connection must be open. If it closes first, `then(False)` is called.
+        """
         self._reads.collected.append(then)
         number = self._reads.start_round(self._reactor.seconds(), with_collected=True)
         self.send(wire.encode(Kind.READ, LONG.pack(number)))
 
     def welcomed(self, link: Link) -> None:
-        """Handle the WELCOME frame: start using the connection, or close it if it reached an unsuitable server.
+        """Start using this second connection once the server has greeted it, or close it if the server is unsuitable.
 
-        Behind a load balancer, the server may differ from the main stream's upstream. Any member of the cluster will
-        do, but no other proxy, since that could be this proxy or one of its downstreams.
+        A load balancer may have picked another server than for the main connection. A member of the same cluster is
+        fine. A different proxy is not, since it could be this proxy itself or one of its downstreams.
         """
         welcome = link.welcome
         assert welcome is not None
@@ -106,7 +112,7 @@ class ReportLink:
         self._report_again()
 
     def lost(self, link: Link, why: str) -> None:
-        """Handle the loss of the connection. Nothing is logged, since the main stream logs upstream failures."""
+        """Clean up after this second connection is lost. Upstream failures are logged by the main connection only."""
         if link is self._link:
             self.close()
 

@@ -1,8 +1,8 @@
-"""Finds an upstream by dialling addresses in turn, without waiting for attempts that hang.
+"""Finds a server for a proxy to use as its upstream, by dialling addresses in turn without waiting for any that hang.
 
-It tries the configured addresses and the members' addresses from the proxy's copy of the tree.
-A proxy that reaches the members indirectly, as through a tunnel or load balancer, uses only the configured addresses
-until the membership changes. A proxy that follows only other proxies never dials the members.
+It tries the configured addresses, and the members' addresses from the proxy's copy of the tree. If no member's address
+is among the configured ones, as behind a tunnel or load balancer, the members are dialled only after a membership
+change, and never by a proxy that has only had other proxies as its upstream.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Addresses:
 
     @property
     def all(self) -> list[str]:
-        """All addresses to try. The configured ones are always included, since a restored cluster may start there."""
+        """The upstream addresses to try. The configured ones always stay, since a restored cluster may start there."""
         return list(dict.fromkeys([*self.configured, *(self._members if self._follows_members else ())]))
 
     @property
@@ -55,11 +55,11 @@ class Addresses:
         return "; ".join(findings)
 
     def met_member(self) -> None:
-        """Record that this proxy has followed a member, rather than only proxies."""
+        """Record that this proxy has had a member as its upstream, rather than only other proxies."""
         self._has_met_member = True
 
     def avoid(self, left_behind: Iterable[str]) -> None:
-        """Set member addresses not to dial: if this cluster was copied from another, that one may still run there."""
+        """Stop dialling the member addresses `left_behind`, where the cluster that this one was copied from may run."""
         if self.left_behind != (addresses := frozenset(left_behind)):
             self.left_behind, self._membership = addresses, b""
 
@@ -91,9 +91,9 @@ LOG_AGAIN_S = 60.0
 
 
 class Search:
-    """Dials possible upstreams, and owns their links until one is chosen with `take`.
+    """Dials the servers that a proxy could use as its upstream, and holds the connections until one is chosen.
 
-    `on_welcome()` is called for each new link in `candidates`, and `on_lost(link, why)` when the chosen link closes.
+    `on_welcome()` is called when a connection becomes usable, and `on_lost(link, why)` when the chosen one closes.
     """
 
     def __init__(
@@ -106,7 +106,7 @@ class Search:
         *,
         is_quiet: bool = False,
     ) -> None:
-        """Create a search that tries `addresses` in order. Failures are logged unless `is_quiet` is true."""
+        """Prepare to look for an upstream server among `addresses`, in order. Failures are logged unless `is_quiet`."""
         self._is_quiet = is_quiet
         self._reactor = reactor
         self._route = route
@@ -123,13 +123,13 @@ class Search:
 
     @property
     def candidates(self) -> list[Link]:
-        """The open connections whose upstream has reported that it has a leader."""
+        """The open connections that the proxy can choose from: those whose server has reported that it has a leader."""
         return [link for link in self._links.values() if link.welcome is not None and not link.closing]
 
     def dial_next(self) -> None:
-        """Close connections that stayed unused or unanswered too long, and dial the next address that is due.
+        """Close connections that stayed unused or unanswered too long, and dial the next address not in backoff.
 
-        The address in use is tried too, but last: it may lead to another server by now.
+        The current upstream's address is tried too, but last: DNS or a load balancer may now lead to a better server.
         """
         now_s = self._reactor.seconds()
         for link in self.candidates:
@@ -163,17 +163,17 @@ class Search:
         self.stop()
 
     def succeeded(self, address: str) -> None:
-        """Reset the retry backoff of `address`, whose upstream has confirmed a read after the subscription."""
+        """Reset the delay before `address` is dialled again, because its server has proved to be a working upstream."""
         self._retry.pop(address, None)
 
     def reject(self, link: Link, why: str = "") -> None:
-        """Close an unsuitable link and back off from its address. Log `why` unless it is empty."""
+        """Close the connection to a server that was not chosen as upstream, and back off from it. Log `why`, if any."""
         del self._links[link.address]
         link.close()
         self.failed(link.address, why)
 
     def failed(self, address: str, why: str) -> None:
-        """Delay the next attempt at `address`, and log `why`, if any, at a limited rate."""
+        """Back off from dialling `address` after a failure, and log `why`, if any, at a limited rate."""
         now_s = self._reactor.seconds()
         backoff = self._retry[address][1] if address in self._retry else Backoff(MIN_RETRY_S, MAX_RETRY_S)
         self._retry[address] = now_s + backoff.next(), backoff
@@ -186,7 +186,7 @@ class Search:
             log.warn("cannot follow upstream {address}: {why}", address=address, why=why)
 
     def stop(self) -> None:
-        """Close all links that are not in use."""
+        """Stop looking for an upstream: cancel the dials, and close all connections except the one already chosen."""
         links, self._links = self._links, {}
         for link in links.values():
             if link in self._dialling:

@@ -22,7 +22,7 @@ _WHO_IS_SUPER = attrgetter("skip_acl", "super_digest", "superusers")
 
 
 class InheritedSettings:
-    """Merges the upstream's settings into the proxy's configuration, except for the keys in `own_keys`."""
+    """Applies the cluster's settings to a proxy's configuration. Keys set by its operator (`own_keys`) are kept."""
 
     def __init__(
         self,
@@ -32,7 +32,7 @@ class InheritedSettings:
         on_inherited: Callable[[Config], None],
         on_changed: Callable[[], None],
     ) -> None:
-        """Set the callbacks: `on_inherited` runs on every `inherit`, `on_changed` if settings change while serving."""
+        """`on_inherited` runs whenever settings arrive from upstream, `on_changed` if they change while serving."""
         self._state = state
         self._availability = availability
         self._own_config, self._own_keys = state.config, own_keys

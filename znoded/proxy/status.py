@@ -28,7 +28,7 @@ log = Logger()
 
 
 class ProxyHealth:
-    """Reports whether the proxy, or one of its cells, is ready, and if not, why."""
+    """Reports whether the proxy is ready to serve the clients of one cluster, and if not, why."""
 
     def __init__(self, state: ServerState, availability: Availability, upstream: Upstream, reactor: Reactor) -> None:
         self._state = state
@@ -38,7 +38,7 @@ class ProxyHealth:
         self._failure = ""
 
     def cell_failed(self, error: BaseException) -> None:
-        """Stop serving this cell, whose copy cannot be trusted. The process keeps serving the other cells."""
+        """Stop serving this cluster after a fatal error in the proxy's copy of its tree. Other clusters stay served."""
         self._availability.serving = False
         self._failure = f"{str(error) or repr(error)}; restart the proxy to serve this cell again"
         log.error("the copy of cell {cell} has failed: {failure}", cell=self._state.cell_name, failure=self._failure)
@@ -165,7 +165,7 @@ class UpstreamStatus:
         yield from map(zookeeper_only, self._observer_metrics())
 
     def _observer_metrics(self) -> Iterator[Metric]:
-        """Yield the metrics that ZooKeeper's tools expect of every server. Upstream searches count as elections."""
+        """Yield the metrics that ZooKeeper's tools expect. A period without an upstream counts as an election."""
         upstream = self._upstream
         yield counter("commit_count", index_of(self._state.tree), "entries", "Log entries applied", PARENT)
         yield counter("looking_count", upstream.outage_count, "times", "No upstream confirmed reads", PARENT)
@@ -189,11 +189,11 @@ class UpstreamStatus:
         }
 
     def cells(self) -> list[dict[str, object]]:
-        """Return a summary of each cell; empty unless the proxy is configured with cells."""
+        """Return the name, health and size of each cluster behind the proxy; empty unless `proxy.cells` is set."""
         return [{"name": name, **status.summary()} for name, status in self._cells().items()]
 
     def summary(self) -> dict[str, object]:
-        """Return this cell's row for the list of cells."""
+        """Return this cluster's id, fault, upstream, lag and size, as one row of the proxy's list of clusters."""
         upstream, tree = self._upstream, self._state.tree
         return {
             "cluster": upstream.cluster_id,

@@ -1,8 +1,8 @@
 """The back end of a proxy: receives committed commands from a member or another proxy, and forwards requests to it.
 
-An upstream that confirms no read for an election timeout is "late". It is replaced once another upstream has confirmed
-a read. The new upstream resumes the stream and is resent all pending proposals and reads, so clients notice nothing. In
-the same way a proxy moves to a member that is healthier, or in its own zone.
+An upstream that answers no read-index request for an election timeout is "late". It is replaced once another server
+proves to have a leader. The new upstream resumes the stream and is resent all pending proposals and reads, so clients
+notice nothing. In the same way a proxy moves to a member that is healthier, or in its own zone.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ STORE_BYTES = 4 << 20
 
 
 class UpstreamListener(CopyListener, Protocol):
-    """The callbacks from an `Upstream` to the proxy that it serves."""
+    """The callbacks by which a proxy's connection to the cluster delivers commands, settings and failures to it."""
 
     @property
     def has_storm(self) -> bool: ...
@@ -70,11 +70,11 @@ class UpstreamListener(CopyListener, Protocol):
         """Return the status of this proxy and of its downstream proxies."""
 
     def failed(self, error: BaseException) -> None:
-        """Called after a fatal error. The copy cannot be trusted and must no longer be served."""
+        """Called after a fatal error. The proxy's copy of the tree cannot be trusted and must no longer be served."""
 
 
 class Upstream:
-    """A proxy's `Backend`: follows one upstream at a time, with failover. `history` stores the tree's history."""
+    """A proxy's `Backend`: gets commits from one server at a time, forwards requests to it, and handles failover."""
 
     standalone = False
     leads = False
@@ -124,7 +124,7 @@ class Upstream:
 
     @property
     def config(self) -> Config:
-        """The proxy's configuration, including the inherited settings."""
+        """The proxy's configuration, including the settings that it inherits from the cluster."""
         return self._state.config
 
     @property
@@ -146,7 +146,7 @@ class Upstream:
 
     @property
     def leader_silent_ms(self) -> int:
-        """The age of the copy: everything that was committed more than this many ms ago is applied."""
+        """The ms since a leader was last known to be reachable. The proxy has applied all commits older than that."""
         return int((self._reactor.seconds() - self._reads.fresh_s) * 1000)
 
     @property
@@ -155,14 +155,14 @@ class Upstream:
 
     @property
     def lag_ms(self) -> int:
-        """The estimated lag behind the cluster: the last read's round-trip time, or more if the next is overdue."""
+        """The estimated lag behind the cluster: the last read-index round trip, growing while answers are overdue."""
         if self._is_late:
             return self.leader_silent_ms
         return max(int(self._reads.took_s * 1000), self.leader_silent_ms - 2 * int(self._probe_s * 1000))
 
     @property
     def latest_digest(self) -> tuple[int, int]:
-        """The copy's latest state digest, as (log index, value)."""
+        """The latest checksum of the proxy's copy of the tree, as (log index, value)."""
         return self._copy.latest_digest
 
     @property
@@ -207,7 +207,7 @@ class Upstream:
     # ---- lifecycle
 
     def start(self, listener: UpstreamListener) -> Deferred[None]:
-        """Start connecting. The cancellable Deferred fires when the copy is first current; there is no timeout."""
+        """Start connecting. The cancellable Deferred fires when the proxy has first caught up; there is no timeout."""
         self._listener = listener
         self._copy.start(listener)
         self._tick()
@@ -240,10 +240,10 @@ class Upstream:
         return self._propose(Kind.PROPOSE, commands)
 
     def propose_attach(self, command: bytes) -> bool:
-        """Propose the command that moves a session to a new connection. Return False if it is rejected.
+        """Propose the command that moves a session to a new connection. Return False if this proxy refuses it.
 
-        If the upstream's disk is full, it is rejected so that the client tries another server. A standalone upstream
-        has no alternative and may still accept the command, so it is sent there anyway.
+        The proxy refuses while its upstream's disk is full, so that the client tries another server. But if the
+        upstream is a standalone server, there is no other, so the command is forwarded anyway.
         """
         return (self.writable or not self._state.tree.membership) and self._propose(Kind.ATTACH, [command])
 
@@ -251,11 +251,14 @@ class Upstream:
         return self.writable and self._propose(Kind.CHANGE, [command])
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
-        """Return False, since only a leader can order proposals ahead of reads."""
+        """Propose nothing and return False: only a leader can make later linearizable reads wait for a proposal."""
         return False
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """Request a new session from the upstream. Return False if it accepts no writes. See `OpenSession`."""
+        """Ask the upstream to create a session. Return False, doing nothing, if the upstream accepts no writes now.
+
+        `attach` is the token by which the connection will own the session. `assigned` gets the id, or 0 if rejected.
+        """
         if self.writable:
             self._proposals.open_session(attach, timeout_ms, assigned)
             self._schedule_flush()
@@ -272,10 +275,10 @@ class Upstream:
         self._schedule_flush()
 
     def confirm_reports(self, then: ReadCallback) -> None:
-        """Call `then(True)` once the leader has all session reports sent so far, or `then(False)` on failure.
+        """Call `then(True)` once the leader has all reports of active sessions sent so far; `then(False)` on failure.
 
-        It asks on the main connection and, if open, on the extra one for reports. The extra one is skipped while the
-        proxy lags by more than `proxy.max_lag_ms`, so that a stale proxy's leases lapse and its clients leave.
+        If a second connection to the upstream is open, the faster of the two answers. That shortcut is not used while
+        the proxy lags by more than `proxy.max_lag_ms`, so that a stale proxy stops answering and its clients leave.
         """
         if self._reports.is_open and not self._is_too_old:
             then = first_success(then)
@@ -291,7 +294,7 @@ class Upstream:
         self._send(wire.encode(Kind.USAGE, payload))
 
     def neighbour(self) -> Neighbour:
-        """Return the upstream as a target of cluster-wide queries. After a reconnect, messages to it are dropped."""
+        """Return the current upstream connection as a recipient of cluster-wide queries, valid until a reconnect."""
         link = self._link
 
         def send(message: bytes) -> None:
@@ -314,10 +317,10 @@ class Upstream:
             self._call_soon(self._flush)
 
     def _flush(self) -> None:
-        """Send the frames of this reactor iteration in one write.
+        """Send the upstream, in one write, the queued frames, a read-index request if reads wait, and new proposals.
 
-        Session reports precede the read, because a client that gets a reply relies on a full session timeout.
-        While the upstream is overdue with its confirmations, clients' reads wait until the reports have been resent.
+        The leader must learn that a session is active before its read is answered, since the client then relies on a
+        full session timeout. So reports of sessions go first, and reads are held back while the upstream is silent.
         """
         self._flush_is_due = False
         link = self._link
@@ -377,7 +380,7 @@ class Upstream:
             self._copy.store_history()
 
     def _follow_membership(self) -> None:
-        """Update the addresses to search from the cluster's membership. A worker follows only its parent."""
+        """Update the possible upstream addresses from the membership. A worker process uses only its parent."""
         if not self._state.is_worker and self.addresses.learn(self._state.tree.membership):
             self._search.set_addresses(self._shuffled_addresses())
             if warning := self.addresses.warning:
@@ -390,9 +393,9 @@ class Upstream:
         return order
 
     def _avoid_delays(self, unanswered_s: float) -> None:
-        """React to slow read confirmations: allow fewer proposals in flight, and open a second connection for reports.
+        """If the upstream answers slowly, allow fewer proposals in flight, and keep sessions alive on a second link.
 
-        The limit on proposals grows again once reads are fast. `unanswered_s` is how long a read has been waiting.
+        The limit grows again once answers are fast. `unanswered_s` is how long a read-index request has been waiting.
         """
         delay_s = max(self._reads.took_s, unanswered_s)
         is_delayed = delay_s > 1.5 * self._probe_s
@@ -418,12 +421,12 @@ class Upstream:
 
     @property
     def _drawbacks(self) -> tuple[bool, ...]:
-        """The current upstream's sort key for finding a better one (lower is better); empty if it confirms no reads."""
+        """Whether the current upstream is (unhealthy, in another zone, far from a quorum); empty if it is silent."""
         welcome = None if self._is_late or self._link is None else self._link.welcome
         return self._drawbacks_of(self.grade, welcome.zone) if welcome else ()
 
     def _drawbacks_of(self, grade: int, zone: str) -> tuple[bool, ...]:
-        """Return an upstream's sort key: (is unhealthy, is in another zone, is far from a quorum). Lower is better."""
+        """Return whether a server is (unhealthy, in another zone, slow to reach a quorum), to rank it as upstream."""
         return grade >= UNFIT, self.config.zone not in ("", zone), grade == FAR
 
     def _extend_grace(self) -> None:
@@ -439,10 +442,10 @@ class Upstream:
         self._grace_until_s = self._reactor.seconds() + elections * self._election_s
 
     def _frame_advanced(self, link: Link) -> None:
-        """Handle progress on a large incoming frame: postpone switching upstreams, which would discard the frame.
+        """Keep the current upstream for longer while a large frame is in transit, since a switch would discard it.
 
-        One switch is still allowed, since another upstream may be faster. That exception does not apply while a
-        snapshot is awaited, or if only one address is known.
+        The exception is the first switch, which is worth trying because another server may be faster, provided that
+        another address is known and no snapshot is loading.
         """
         if self._failed_switches or self._copy.awaits_snapshot or len(self.addresses.all) == 1:
             self._extend_grace()
@@ -450,7 +453,7 @@ class Upstream:
             link.send(wire.encode(Kind.TELL))
 
     def _choose(self) -> None:
-        """Subscribe to the first suitable candidate. If it would require a snapshot, wait briefly for a better one."""
+        """Switch to the first dialled server that is a suitable upstream, preferring one that needs no snapshot."""
         now_s, index = self._reactor.seconds(), self._copy.position.log_index
         is_alone = len(self.addresses.all) == 1
         for link in self._search.candidates:
@@ -472,7 +475,7 @@ class Upstream:
                 return
 
     def _is_as_busy(self, candidate: Link, now_s: float) -> bool:
-        """Return whether `candidate` is about as slow as the current upstream, so a switch would only add delay."""
+        """Return whether `candidate` answered about as slowly as the current upstream, so failover would not help."""
         is_streaming = self._is_started and self.writable and now_s - self._committed_s < self._election_s
         assert candidate.opened_s is not None
         return is_streaming and 3 * (candidate.welcomed_s - candidate.opened_s) > now_s - self._reads.fresh_s
@@ -480,8 +483,8 @@ class Upstream:
     def _why_not_cluster(self, welcome: Welcome) -> str:
         """Return why an upstream from a different cluster is rejected, or "" if its cluster is acceptable.
 
-        Alternating between two clusters would grant each lock twice. So a change of cluster needs a majority of the
-        configured addresses, which only one cluster can have.
+        Alternating between two clusters would grant each lock twice. So the proxy changes clusters only if a majority
+        of its configured addresses lead to the new one, which can hold for only one cluster.
         """
         own, configured = self._copy.cluster, self.addresses.configured
         count = sum(self._search.clusters.get(address) == welcome.cluster for address in configured)
@@ -609,9 +612,9 @@ class Upstream:
         self._probe()
 
     def _set_grade(self, grade: int) -> None:
-        """Record the upstream's health. FAILING is stored as UNFIT: the proxy switches upstreams but keeps its clients.
+        """Record the health grade that the upstream reports. A proxy caps it at UNFIT, which makes it look for another.
 
-        A worker cannot leave its parent, so it stores FAILING, which disconnects its clients.
+        The worst grade, FAILING, also sends clients away. Only a worker process takes it on: it has no other upstream.
         """
         if self.grade < UNFIT <= grade:
             self._search_backoff.reset()

@@ -185,7 +185,7 @@ class Attempt:
         return self._create.session
 
     def _leave(self) -> Event | None:
-        """Start deleting this contender's znodes. Return a completion event, or None if this process created none."""
+        """Start deleting this attempt's znodes. Return an event for the end of that, or None if it has no znodes."""
         create, nodes = self._create, self._nodes()
         self._create, self._znodes = None, []
         if create is None or self._recipe_connection.origin.is_inherited:
@@ -230,7 +230,7 @@ class Attempt:
                 self._dispatcher.withdraw(latest)
 
     def _await_handover(self) -> None:
-        """Wait `handover_s`, so that a previous holder whose znodes were deleted by force has time to stop."""
+        """Wait `handover_s`, so that the lock's last holder has time to stop if an operator deleted its znodes."""
         clock = self._spec.clock
         ends_s = clock.now_s() + self._spec.handover_s
         while (left_s := ends_s - clock.now_s()) > 0:

@@ -133,7 +133,7 @@ class CachedConfig(Generic[T]):
         self.close()
 
     def _new_follower(self) -> _Follower[T]:
-        """Create the background refresher of the value. In a forked child, it starts with the parent's value."""
+        """Create the object that rereads the subtree in the background. After a fork it keeps the parent's value."""
         accepted = self._follower.accepted if self._follower and self in _started else None
         validate = self._validate or cast("Callable[[Znodes], T]", lambda znodes: znodes)
         connection = Connection(self._client, replace_inherited=True)
@@ -154,10 +154,10 @@ class CachedConfig(Generic[T]):
             threading.Thread(target=self._follow_in_child, daemon=True).start()
 
     def _follow_after_delay(self) -> None:
-        """In a forked child, resume refreshing the value after AFTER_FORK_S, unless reading it has already done that.
+        """In a forked child, resume watching the subtree after AFTER_FORK_S, unless an access has resumed it sooner.
 
-        The refresh runs on this thread, not a new one. If gevent monkey-patches the process in the meantime, Kazoo's
-        greenlets belong to this thread and would stop if it exited.
+        The work stays on the calling thread. If gevent monkey-patches the process in the meantime, Kazoo's greenlets
+        belong to that thread and would stop if it exited.
         """
         time.sleep(AFTER_FORK_S)
         if self._is_first_use_in_child():
@@ -286,7 +286,7 @@ class _Follower(Generic[T]):
             self._client.remove_listener(self._connection_changed)
 
     def _wait_for_connection(self) -> None:
-        """Wait until the client is connected, and set `error` if that takes longer than OUTAGE_S."""
+        """Wait until the client is connected. After OUTAGE_S, set `error` to ConfigUnavailable and keep waiting."""
         reason = f"no answer from the cluster at {hosts_of(self._client)}"
         if self._cluster.is_own:
             # A server that lost its data rejects clients that have seen a later zxid. Resetting the zxid cannot cause
@@ -304,7 +304,7 @@ class _Follower(Generic[T]):
         self.error = error
 
     def _refresh(self) -> bool:
-        """Read, validate, save and publish the value. Return False if a step failed and must be retried."""
+        """Read and validate the subtree, write the cache file, and update the value. Return False to be retried."""
         if not self._has_watches:
             self._has_watches = True
             self._subtree.forget()

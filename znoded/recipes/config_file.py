@@ -19,7 +19,7 @@ MAX_FILE_BYTES = 4 * MAX_BYTES
 
 
 def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
-    """Write the znodes of `path` to `file`, atomically, durably and readable only by its owner. Raises OSError."""
+    """Save `znodes`, the subtree at `path`, to `file`: atomically, durably and for its owner only. Raises OSError."""
     encoded = {name: base64.b64encode(data).decode() for name, data in znodes.items()}
     content = {"format": FORMAT, "path": path, "znodes": encoded, "sha256": _checksum(encoded)}
     file.parent.mkdir(0o700, parents=True, exist_ok=True)

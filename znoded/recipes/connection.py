@@ -1,4 +1,4 @@
-"""The client of a recipe: the application's KazooClient, or one that the recipe opens from `"host:port"`."""
+"""Provides a recipe with a KazooClient: the application's own, or one that it opens from `"host:port"` and closes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 def check_client(client: KazooLike | str) -> None:
-    """Validate a recipe's `client` argument, raising ValueError or TypeError. Register a client for fork handling."""
+    """Raise ValueError or TypeError for a malformed host list. Note a KazooClient's use, to detect a later fork."""
     if isinstance(client, list | tuple | bytes):
         raise TypeError(f'expected a KazooClient or "HOST:PORT,...", not {type(client).__name__}')
     if not isinstance(client, str):
@@ -127,7 +127,7 @@ class Connection:
         self._is_closed = self.client.handler.event_object()
 
     def wait(self, check: Callable[[], None] = lambda: None) -> None:
-        """Wait for an owned client to connect, or raise ConnectionError. `check` is polled, and may raise to abort."""
+        """Wait for the client to connect, if this object opened it, or raise ConnectionError. `check` may raise too."""
         deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
         while self.is_own and not self.client.connected:
             check()
@@ -136,7 +136,7 @@ class Connection:
                 raise ConnectionError(f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s")
 
     def close(self, waits: bool = True) -> None:
-        """Close the client, if opened here, once its lock znodes are deleted. Blocks only if `waits` and connected."""
+        """Close a client that this object opened, once its lock znodes are deleted. Without `waits`, do not block."""
         if not self.is_own or self.origin.is_inherited:
             return
         timeout_s = CLOSE_TIMEOUT_S if waits and self.client.connected else 0.0

@@ -74,7 +74,7 @@ class Reply:
             self._call_back()
 
     def result(self) -> Any:
-        """Return the result or raise the error. For requests sent together, that is the last result or first error."""
+        """Return the result of the last request in this batch, or raise the first error if any of them failed."""
         if self.error is not None:
             raise self.error
         return self.values[-1]
@@ -155,7 +155,7 @@ class Dispatcher:
                 del self._after_loss[callback]
 
     def _connection_changed(self, state: Any) -> None:
-        """Wake the dispatcher, and count a lost connection in `epoch`. Runs on Kazoo's connection thread."""
+        """Wake the sending thread, and increment `epoch` if the connection was lost. Runs on Kazoo's thread."""
         if state != KazooState.CONNECTED:
             self.epoch += 1
         self._wake.set()

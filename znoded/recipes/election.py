@@ -92,9 +92,9 @@ class FencedElection:
         return None
 
     def cancel(self) -> None:
-        """Cancel current and future campaigns. An elected leader keeps its lease, except with `observe_only`.
+        """Cancel current and future campaigns. An elected leader stays elected, unless it is only a dry run.
 
-        `lead` is never called after this. To campaign again, create a new FencedElection.
+        `run` does not call its `lead` function after this. To campaign again, create a new FencedElection.
         """
         self._is_cancelled = True
         self._lock.close()

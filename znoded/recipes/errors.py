@@ -12,7 +12,7 @@ class AcquireCancelled(Exception):
 
 
 class LeaseLost(Exception):
-    """The lock is not held any more, so nothing may be done under its token."""
+    """The lock is not held any more, so its former holder must stop its work and not use its fencing token."""
 
 
 class SessionTimeoutUnknown(Exception):

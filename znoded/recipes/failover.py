@@ -1,4 +1,4 @@
-"""Moves a Kazoo client from an unresponsive server to another server before its leases expire.
+"""Moves a Kazoo client from an unresponsive server to another server in time to keep the locks that it holds.
 
 Kazoo notices silence only when the session has nearly expired, and may then spend a whole timeout on the same server.
 """
@@ -30,7 +30,7 @@ Address = tuple[str, int]
 
 
 class FailoverHandler:
-    """Wraps the handler of Kazoo's connection to shorten connect timeouts and skip unresponsive servers."""
+    """Wraps Kazoo's threading or gevent handler, to shorten connect timeouts and skip unresponsive servers."""
 
     def __init__(self, client: KazooLike) -> None:
         self.dialer = Dialer()
@@ -49,7 +49,7 @@ class FailoverHandler:
         self._skips = Counter({address: times})
 
     def forget(self) -> None:
-        """Forget which addresses have timed out or should be skipped."""
+        """Forget which servers were unresponsive, so that each gets a normal connection attempt again."""
         self.dialer.timeouts, self._skips = Counter(), Counter()
 
     def create_connection(self, address: Address, timeout: float, **options: Any) -> Any:
@@ -67,11 +67,11 @@ class FailoverHandler:
 
 
 class Failover:
-    """Drops the connection to a server that has stopped replying, provided that another server answers promptly.
+    """Drops a Kazoo client's connection to a server that has stopped replying, if another server answers promptly.
 
-    A busy server that still sends some replies is kept, as is any server when the whole network is slow. The time
-    allowed without a reply doubles after each drop, until a lease renewal succeeds. It is also at least twice the
-    longest gap between replies during the last renewal.
+    A busy server that still sends some replies is kept, as is any server when the whole network is slow. The tolerated
+    silence is at least twice what was recently normal. It doubles after each drop, until the client has renewed its
+    locks.
     """
 
     def __init__(self, client: KazooLike) -> None:
@@ -87,13 +87,13 @@ class Failover:
         self._alternatives: list[Address] = []
 
     def on_confirmed(self) -> None:
-        """Reset the backoff after a successful lease renewal, and record the longest gap between replies during it."""
+        """Note that the client has renewed its locks: reset the backoff, and take the recent reply delays as normal."""
         self._usual_silence_s, self._longest_silence_s = self._longest_silence_s, 0.0
         self._drops.clear()
         self._handler.forget()
 
     def reset(self) -> None:
-        """Restore Kazoo's normal connect behaviour. Call this when the client has no leases left."""
+        """Stop shortening Kazoo's connect timeouts and skipping servers. Call this when the client holds no locks."""
         self._dialer.first_timeout_s, self._position = math.inf, None
         self._drops.clear()
         self._handler.forget()

@@ -1,7 +1,7 @@
 """Tracks the state of one held lock: how long it is certain to be held, and whether its znodes still exist.
 
-A confirmation (an answered `sync`) proves only that the session was alive. The znodes are known to exist if their
-watches had not fired before the confirmation's reply, or if a later read finds them.
+A reply to a `sync` proves only that the session was alive. The lock's znodes are known to exist as well if no watch on
+them fired before that reply, or if a later read finds them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from znoded.recipes.session import ENDED, UNANSWERED
 
 
 class Confirmation(NamedTuple):
-    """An answered `sync`, which proves the session alive at `sent_s`. `epoch` says which connection carried it."""
+    """Proof that the session was alive at `sent_s`, when an answered `sync` was sent on connection number `epoch`."""
 
     sent_s: float
     epoch: int
@@ -62,11 +62,14 @@ class Holding:
 
     @property
     def timeout_s(self) -> float:
-        """The session timeout that applied when the lock was last confirmed."""
+        """The negotiated session timeout, as of the last time that the server showed the session to be alive."""
         return self._tenure.session_timeout_s
 
     def status(self) -> tuple[Standing, float, float]:
-        """Return the lock's state, the seconds until its next deadline, and the seconds for which it is surely held."""
+        """Return the lock's state (SAFE, JEOPARDY or LOST) and two durations in seconds.
+
+        They are the time until the state worsens without a renewal, and the time in which nobody else can get the lock.
+        """
         with self._guard:
             now_s = self._clock.now_s()
             standing = self._standing(now_s)
@@ -74,13 +77,16 @@ class Holding:
             return standing, self._tenure.changes_in_s(now_s), remaining_s
 
     def end(self) -> None:
-        """Mark the lock as lost, because it was released or is known to be gone."""
+        """Record that the lock is not held any more, because it was released or its znodes or session are gone."""
         with self._guard:
             self._tenure.end()
         self._on_change(self)
 
     def confirm(self, confirmation: Confirmation) -> None:
-        """Extend the lease after a successful `sync`. If the znodes' watches are no longer set, re-read the znodes."""
+        """Extend the time for which the lock is surely held, given a `confirmation` that its session was alive.
+
+        If a watch on the lock's znodes has fired or was lost in a reconnect, the znodes must first be read again.
+        """
         self._confirmation = confirmation
         # Check Kazoo's watch table directly. A slow callback of the application may delay our watch callback.
         watchers = self._client._data_watchers
@@ -92,7 +98,7 @@ class Holding:
     def read(self) -> None:
         """Check that all of the lock's znodes still exist, and watch them. The lock is lost if any is missing.
 
-        A lock has several znodes because Kazoo's and Curator's locks each wait only for znodes named in their own way.
+        One holder has several znodes, so that both Kazoo's and Curator's locks find a name that they recognize.
         """
         with self._guard:
             if self._is_reading or self._standing(self._clock.now_s()) is Standing.LOST:
@@ -135,7 +141,7 @@ class Holding:
                 (self._tenure.confirm if has_nodes else self._tenure.confirm_session)(confirmation.sent_s, now_s)
 
     def _standing(self, now_s: float) -> Standing:
-        """Return the lock's state. Checks the client's connection directly, so as not to rely on another thread."""
+        """Return SAFE, JEOPARDY or LOST. Checks the client's connection itself, since Kazoo's callbacks may lag."""
         epoch, session = self._dispatcher.epoch, session_id(self._client)
         if session not in (self.session, None) or self._client.state == KazooState.LOST:
             self._tenure.end()

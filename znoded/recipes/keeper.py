@@ -31,7 +31,7 @@ log = logging.getLogger("znoded.recipes")
 
 
 class Keeper:
-    """Confirms a client's leases periodically, and reports changes of their state.
+    """Periodically checks with the server that a client's locks are still held, and reports changes of their state.
 
     Its thread runs while there are leases. That thread never blocks, because other threads send the requests and run
     the application's callbacks.
@@ -57,7 +57,7 @@ class Keeper:
         client.add_listener(self._wake_up)
 
     def add(self, holding: Holding, report: Callable[[Standing], object], confirm_in_s: float) -> None:
-        """Renew a lock's lease until it is lost. `report` gets the lock's state at each check, and must not block."""
+        """Renew a held lock until it is lost, first within `confirm_in_s`. `report(state)` must not block."""
         is_safe = holding.status()[0] is Standing.SAFE
         with self._guard:
             self._holdings[holding] = report
@@ -76,7 +76,7 @@ class Keeper:
         self._wake.set()
 
     def review(self, holding: Holding) -> None:
-        """Report a lock's current state to its callback, and schedule a check at its next deadline."""
+        """Report a held lock's state to its callback, and schedule a check for when that state would time out."""
         standing, changes_in_s, _ = holding.status()
         changes_s = self._clock.now_s() + changes_in_s
         with self._guard:
@@ -91,7 +91,7 @@ class Keeper:
             report(standing)
 
     def _wake_up(self, *_cause: object) -> None:
-        """Wake the keeper's thread. Any thread may call this, including Kazoo's connection thread."""
+        """Wake the thread that renews the locks. Any thread may call this, including Kazoo's connection thread."""
         self._wake.set()
 
     def _run(self) -> None:
@@ -147,9 +147,9 @@ class Keeper:
         reply.then(self._wake_up)
 
     def _confirm(self, granted: Reply) -> None:
-        """Renew all leases with one sync and one znode read. `granted` is the reply with the session timeout.
+        """Renew all of the client's locks with one sync, and check that one of them, in turn, still has its znode.
 
-        The sync is needed because a partitioned member may still answer reads.
+        `granted` holds the negotiated session timeout. Without the sync, a partitioned member could answer the read.
         """
         if isinstance(granted.error, SessionTimeoutUnknown):
             log.warning("leases are not confirmed: %s", granted.error)

@@ -86,12 +86,12 @@ class Lease:
 
     @property
     def standing(self) -> Standing:
-        """The lock's state as known now: SAFE, JEOPARDY (unconfirmed) or LOST. It is LOST after a release."""
+        """The lock's state: SAFE (held), JEOPARDY (no contact with the cluster, so uncertain), or LOST or released."""
         return Standing.LOST if self._origin.is_inherited else self._holding.status()[0]
 
     @property
     def remaining_s(self) -> float:
-        """The seconds for which the lock is guaranteed to be held, whatever happens; 0 unless the lease is SAFE."""
+        """The seconds for which the lock is guaranteed to be held, whatever happens; 0 if it is in doubt or lost."""
         if self._origin.is_inherited:
             return 0.0
         remaining_s = self._holding.status()[2]
@@ -112,7 +112,7 @@ class Lease:
         return GuardedTransaction(self._client, self.node, self.token)
 
     def wait_until_safe(self, timeout_s: float | None = None) -> bool:
-        """Block while the lease is in jeopardy, for at most `timeout_s`. Return whether the lease is safe."""
+        """Block while lost contact leaves the lock in doubt, for at most `timeout_s`. Return whether it is held."""
         ends_s = None if timeout_s is None else self._clock.now_s() + timeout_s
         changed: Event = self._client.handler.event_object()
         self._paused.add(changed)
@@ -167,7 +167,7 @@ class Lease:
     # ---- notifying the application
 
     def _report(self, standing: Standing) -> None:
-        """Handle a possible state change: wake the waiters and schedule `on_standing`. May run on any thread."""
+        """Wake the waiters and, if the lock's state `standing` is new, schedule the user's callback. Thread-safe."""
         for changed in self._paused.copy():
             changed.set()
         if self._origin.is_inherited:  # greenlets survive a fork
@@ -181,9 +181,9 @@ class Lease:
         per_client(self._client, Workers).run(self._notify_all)
 
     def _notify_all(self) -> None:
-        """Pass each pending state change to `on_standing`.
+        """Call the application's `on_standing` callback for each change of the lock's state not yet reported.
 
-        A lost lease's znodes are deleted only after the callback returns, so they block other contenders until then.
+        A lost lock's znodes are deleted only after the callback returns, so that the holder can stop its work first.
         """
         try:
             while (standing := self._next_to_notify()) is not None:
@@ -236,7 +236,7 @@ class Lease:
             return self._removal
 
     def _await_removal(self) -> None:
-        """Wait for the znodes' deletion, and close an owned client. Never waits for a reconnect or a lock-delay."""
+        """Wait until the lock's znodes are deleted, unless disconnected or delayed. Close a client opened for it."""
         is_gone, timeout_s = self._remove(), RELEASE_TIMEOUT_S if self._client.connected else 0.0
         self._clock.wait(self._delay.is_decided, timeout_s)
         if self._delay.has_ended:

@@ -1,4 +1,4 @@
-"""Lists the queues of locks. Waiters for one lock share a listing, which can have thousands of names."""
+"""Fetches the children of lock znodes. There can be thousands, so a client's waiters for one lock share a request."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CACHED_QUEUES, LONG_QUEUE = 8, 100
 
 @lru_cache(CACHED_QUEUES)
 def _cache_slot(_path: str) -> list[Queue]:
-    """Return a one-item list that caches the lock queue last parsed for a path. A race only costs extra parsing."""
+    """Return a one-item list in which the caller keeps the last parsed queue of a lock. A race only costs parsing."""
     return [Queue(())]
 
 

@@ -28,10 +28,10 @@ class FencedLock:
 
     `client` is a started KazooClient, or "HOST:PORT,...". With a string, each acquire opens its own session, which ends
     with the lease. `identifier` names this contender in `contenders` and in Kazoo's locks.
-    `on_standing(lease, standing)` is called when the lease is in jeopardy (unconfirmed), safe again, or lost. `grace_s`
+    `on_standing(lease, standing)` is called when the lease is in jeopardy (no contact), safe again, or lost. `grace_s`
     is how long jeopardy may last. The session timeout also limits that time, unless `survive_outage` is set, in which
     case the holder must pause its work during jeopardy.
-    `curator_read_write` also excludes Curator's InterProcessReadWriteLock, at the cost of a third znode.
+    `curator_read_write` also excludes Curator's InterProcessReadWriteLock, at the cost of one more znode.
     If the lock was not free at once, acquiring it takes `handover_s` longer. That gives the previous holder time to
     stop if its znodes were deleted by hand.
 

@@ -1,7 +1,7 @@
-"""Keeps a lost lock blocked for its lock-delay, a configured waiting time, if the holder's session is still alive.
+"""Keeps others from taking a lock for a configured time (its lock-delay) after its holder had to give it up.
 
-A lease can be lost during an outage that its session survives. The server applies the delay only when a session
-expires, so here the client does the same: it renames the znodes, which then block the queue without holding the lock.
+The server does this when a session expires. But a holder may also give up during an outage that its session survives.
+The client then replaces its lock znodes with placeholders, which keep the waiters waiting until the delay is over.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _PREFIX = f"{KEPT.decode()}lost-"
 
 
 class LockDelay:
-    """Keeps the znodes of one lost lease in the lock's queue until the lock-delay has passed."""
+    """Keeps others from taking a lost lock for a configured time (the lock-delay), so that its holder can stop."""
 
     def __init__(self, client: KazooLike, path: str, nodes: Sequence[str], clock: Clock) -> None:
         #: Set once the delay has begun, or is known not to apply.
@@ -47,12 +47,15 @@ class LockDelay:
         return self._ended.is_done
 
     def end(self) -> None:
-        """End the delay now. Any thread may call it."""
+        """Cut the lock-delay short, so that the lost lock's znodes can be deleted now. Any thread may call this."""
         self._ended.finish([None])
         self.is_decided.set()
 
     def wait(self) -> Steps:
-        """Rename the lease's remaining znodes, and wait out the delay. If renaming fails, they keep their names."""
+        """Keep a lost lock blocked for its configured lock-delay. This coroutine yields the requests to send.
+
+        It replaces the holder's znodes with placeholders that only block waiters. If that fails, the originals stay.
+        """
         if self.has_ended:
             return
         delay_ms = _delay_ms((yield self._read_delay))
@@ -86,7 +89,7 @@ class LockDelay:
             per_client(self._client, Dispatcher).retry_later(partial(self._end_at, ends_s))
 
     def _read_delay(self) -> list[Any]:
-        """Request the znode that configures this lock's delay. It lies outside the client's chroot."""
+        """Send a read of the znode, outside the chroot, that sets this lock's lock-delay. Return its async result."""
         request = GetData(DELAY_ROOT.decode() + _prefix_root(self._client.chroot, self._path), None)
         return [send_request(self._client, request.type, request.serialize(), request.deserialize)]
 
@@ -102,7 +105,7 @@ class LockDelay:
 
 
 def _delay_ms(setting: Reply) -> int:
-    """Return the lock-delay from a getData reply: 0 if none is configured, or the maximum if the read failed."""
+    """Return how long a lost lock stays blocked, from a getData reply: 0 if unset, MAX_DELAY_MS if the read failed."""
     if setting.error:
         return 0 if isinstance(setting.error, NoNodeError) else MAX_DELAY_MS
     return parse_delay_ms(setting.result()[0] or b"")

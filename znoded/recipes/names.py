@@ -27,7 +27,7 @@ CURATOR_WRITE, CURATOR_READ = "__WRIT__", "__READ__"
 
 
 def prefixes(own_id: str, is_shared: bool, curator_read_write: bool = False) -> tuple[str, ...]:
-    """Return the names of a contender's znodes, without the sequence numbers that the server appends."""
+    """Return the name prefixes of the znodes that one lock attempt creates: one for Kazoo, the rest for Curator."""
     first = f"fenced-{own_id}{SHARED if is_shared else EXCLUSIVE}"
     second = first + FOR_CURATOR
     third = second + (CURATOR_READ if is_shared else CURATOR_WRITE)
@@ -35,12 +35,12 @@ def prefixes(own_id: str, is_shared: bool, curator_read_write: bool = False) -> 
 
 
 def queue(children: Iterable[str]) -> list[Contender]:
-    """Return a lock's contenders in queue order, leaving out the extra znodes that we create for Curator."""
+    """Return a lock's holders and waiters in queue order, each once, even if it has several znodes among `children`."""
     return [each for each in Queue(children) if not each.is_extra]
 
 
 def holder(children: Iterable[str]) -> Contender | None:
-    """Return the first contender that holds the lock, or None if there is no holder."""
+    """Given a lock znode's `children`, return its holder (the first, if readers share it), or None if there is none."""
     return next(Queue(children).holders(), None)
 
 
@@ -64,6 +64,6 @@ class Queue(LockQueue):
         super().__init__(sorted(contenders))
 
     def predecessor(self, mine: Contender) -> str | None:
-        """Return the name of the nearest znode that blocks `mine`, or None if `mine` holds the lock."""
+        """Return the name of the nearest earlier znode in the queue that `mine` must wait for, or None if none."""
         blocker = self.blocker_of(mine)
         return None if blocker is None else blocker.name

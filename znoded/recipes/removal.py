@@ -81,7 +81,7 @@ def _find_and_delete(client: KazooLike, path: str, own_id: str) -> Steps:
 
 
 def _delete(client: KazooLike, nodes: Sequence[str]) -> Steps:
-    """Delete the znodes in one transaction, or one by one if any of them is missing or was modified."""
+    """Yield the requests that delete the znodes: one transaction, then unconditional single deletes if that fails."""
 
     def together() -> list[Any]:
         transaction = client.transaction()

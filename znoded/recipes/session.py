@@ -68,7 +68,7 @@ class SessionTimeout:
         return reply
 
     def _query(self, reply: Reply) -> None:
-        """Query the timeout on a separate connection, and complete `reply`. May block as long as a session timeout."""
+        """Ask the server which session timeout it grants, and put it in `reply`. May block for a session timeout."""
 
         def is_outdated() -> bool:
             if reply.epoch != self._dispatcher.epoch or not self._client.connected:

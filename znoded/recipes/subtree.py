@@ -25,7 +25,7 @@ class _Znode(NamedTuple):
 
 
 class Subtree:
-    """Reads and caches a subtree, setting `watch` on each znode. `result` is a function that awaits a Kazoo request."""
+    """Reads a consistent snapshot of a subtree, caches it, and sets a watch on each of its znodes."""
 
     def __init__(
         self, client: KazooLike, root: str, watch: Callable[[Any], None], result: Callable[[Any], Any]

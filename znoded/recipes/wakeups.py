@@ -17,7 +17,7 @@ MAX_WAKING = 4
 
 
 class Wakeups:
-    """Limits how many waiting threads wake at once. Each thread that has woken lets the next thread wake."""
+    """Wakes the threads that wait for locks at most MAX_WAKING at a time, so that they do not all fight for the GIL."""
 
     def __init__(self, _client: KazooLike) -> None:
         self._guard = threading.Lock()
@@ -27,9 +27,9 @@ class Wakeups:
 
     @contextmanager
     def registered(self, event: Event) -> Iterator[None]:
-        """Make a waiter's `event` eligible for `wake` during the `with` block. The waiter calls `woke` after each wait.
+        """Let `wake` set a waiting thread's `event` during the `with` block.
 
-        It must do so before it checks for changes, because `woke` clears the event.
+        After each wait, the thread must call `woke`, which clears the event, and only then check what has changed.
         """
         self._present.add(event)
         try:
@@ -40,14 +40,14 @@ class Wakeups:
             self.woke(event)
 
     def wake(self, event: Event) -> None:
-        """Set a waiter's event as soon as fewer than MAX_WAKING other waiters are waking."""
+        """Set a waiting thread's `event`, once fewer than MAX_WAKING threads are signalled but have not yet run."""
         with self._guard:
             if event in self._present and event not in self._waking:
                 self._due[event] = None
         self._wake_next()
 
     def woke(self, event: Event) -> None:
-        """Acknowledge a wake-up: clear the event, and wake the next queued waiter."""
+        """Record that the thread waiting on `event` has run: clear the event, and let the next thread be woken."""
         event.clear()
         with self._guard:
             self._waking.discard(event)

@@ -23,7 +23,7 @@ class Watching:
 
     @contextmanager
     def listening(self, listener: Callable[[Any], None], name: str | None = None) -> Iterator[None]:
-        """During the block, call `listener` on a Kazoo thread with all events, or those of znodes named `name`."""
+        """During the block, pass `listener` all watch events, or those of znodes named `name`, on a Kazoo thread."""
         with self._guard:
             self._listeners.setdefault(name, set()).add(listener)
         try:
@@ -35,7 +35,7 @@ class Watching:
                     del self._listeners[name]
 
     def on_event(self, event: Any) -> None:
-        """Pass a znode or connection event to the matching listeners."""
+        """Pass a watch event to the listeners for its znode's name, and to those that listen to all events."""
         names = {None, event.path and event.path.rpartition("/")[2]}
         with self._guard:
             listeners = [listener for name in names for listener in self._listeners.get(name, ())]

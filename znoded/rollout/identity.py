@@ -1,4 +1,4 @@
-"""Decides which cluster a roll-out is for, which machines belong to it, and where an empty member's tree comes from."""
+"""Decides which cluster a deployment is for, which machines belong to it, and how members without data get theirs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def find_cluster(state: State) -> str:
 
 
 def check_servers_without_data(state: State, cluster_id: str) -> None:
-    """Raise InstallError if a proxy or an empty member in cluster.toml belongs to another running cluster."""
+    """Raise InstallError if a listed proxy, or member without data, is already installed for another live cluster."""
     for server in state.listed:
         if _is_used_elsewhere(server, state, cluster_id):
             if not cluster_id and not any(each.machine for each in state.members):
@@ -34,7 +34,7 @@ def check_servers_without_data(state: State, cluster_id: str) -> None:
 
 
 def is_in_cluster(server: Server, state: State, cluster_id: str) -> bool:
-    """Return whether an installed server belongs to this cluster: by its cluster id, or else by its CA and peers."""
+    """Return whether an installed server belongs to this cluster. If it has no cluster id, its CA and peers decide."""
     machine = server.machine
     if machine is None or machine.installed is None or machine.has_other_server:
         return False
@@ -48,9 +48,9 @@ def is_in_cluster(server: Server, state: State, cluster_id: str) -> bool:
 
 
 def start_options(state: State, cluster_id: str) -> Options:
-    """Return the installer options that make members without data join, restore a backup or bootstrap.
+    """Return the installer options that say how members without data start: join, restore a backup or bootstrap.
 
-    Raises InstallError if a cluster that has run before would start empty without the operator asking for that.
+    They join if the cluster exists. Raises InstallError if a cluster that has run before would start empty unasked.
     """
     machines = [each.machine for each in state.members if each.machine]
     with_tree = [each for each in machines if each.data.has_tree]
@@ -80,21 +80,21 @@ def _cluster_of(server: Server) -> str:
 
 
 def _present_peers(state: State, cluster_id: str) -> set[str]:
-    """Return the cluster's current peer addresses, from its live membership and its installed configurations."""
+    """Return the cluster's peer addresses: those that it reports, and those in its servers' configuration files."""
     own = [each for each in state.servers if cluster_id and _cluster_of(each) == cluster_id]
     peers = {line.peer for each in own for line in each.installed.members}
     return peers | {each.line.peer for each in state.clusters.get(cluster_id, {}).values()}
 
 
 def _former_peers(state: State, cluster_id: str) -> set[str]:
-    """Return every peer address that the members ever had. A server's installed configuration may list an old one."""
+    """Return every peer address that the members ever had, to recognize a server whose configuration is outdated."""
     own = [each.machine for each in state.members if cluster_id and each.machine and each.machine.cluster_id]
     lines = [line for each in own for text in each.record.member_lists for line in text.split(",")]
     return {line.partition("=")[2].partition("/")[0] for line in lines}
 
 
 def _is_used_elsewhere(server: Server, state: State, cluster_id: str) -> bool:
-    """Return whether a proxy or an empty member is installed for another cluster that still has a running member."""
+    """Return whether `server`, which has no data, is installed for another cluster that still has a running member."""
     machine = server.machine
     if machine is None or machine.installed is None or machine.has_other_server:
         return False

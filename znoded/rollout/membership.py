@@ -20,15 +20,15 @@ def matches_line(member: LiveMember | None, line: Member) -> bool:
 def is_other_machine(server: Server, member: LiveMember) -> bool:
     """Return whether `server` is a different machine that replaces `member`, not the same one at a new address.
 
-    Its peer address must differ from the member's, and normally it has no data. It may have data if it held this member
-    number earlier, was replaced by the machine that is now up, and no longer serves.
+    Its peer address must differ from the member's, and its data, if any, must be obsolete. Data is obsolete if `server`
+    does not serve while the member is up at another address than the one that `server` was installed with.
     """
     was_replaced = member.is_up and not server.serves and member.line.peer != server.installed.peer
     return member.line.peer != server.wanted.peer and (was_replaced or not server.has_tree)
 
 
 def forecast(state: State) -> Membership:
-    """Return the membership that the configuration files imply, for a cluster that does not respond."""
+    """Guess the cluster's membership from its configuration files. Used when no leader can be asked for it."""
     installed = [each.installed.members for each in state.members if each.machine and each.machine.cluster_id]
     lines = next(filter(None, installed), [each.line for each in state.members if each.line])
     unretired = {each.number for each in state.servers if each.is_member}
@@ -55,7 +55,7 @@ def check_manual_changes(state: State, live: Membership) -> None:
 
 
 def _was_deleted(number: int, state: State) -> bool:
-    """Return whether member `number` was missing from cluster.toml in an earlier roll-out that did not finish."""
+    """Return whether an earlier, unfinished roll-out had deleted member `number` from cluster.toml."""
     for server in state.members:
         if server.machine and any(each.number == number for each in server.installed.members):
             installed = server.machine.installed.history[:-1] if server.machine.installed else ()
@@ -68,17 +68,17 @@ def _was_deleted(number: int, state: State) -> bool:
 def change_members(
     state: State, live: Membership, started: Collection[str], moving: Collection[str]
 ) -> tuple[list[Step], set[int]]:
-    """Return the steps that change the membership, and the voters after them.
+    """Return the steps that take the `live` membership to that of cluster.toml, and the voters after them.
 
-    `started` are the servers that this plan starts first. `moving` servers change address later, when they restart.
-    Raises InstallError if a step would leave no quorum.
+    `started` names the servers that earlier steps start. `moving` names those whose address changes only later, at
+    their restart. Raises InstallError if a step would leave no quorum.
     """
     voters = voters_of(live)
     up = {number for number, each in live.items() if each.is_up}
     steps: list[Step] = []
 
     def order(change: tuple[Server, Action]) -> tuple[bool, bool, bool]:
-        """Return a sort key: changes that remove no voter first, then those of down members, then replacements."""
+        """Sort changes that remove a vote last. Within each group: down members first, and then replacements first."""
         server, action = change
         return _removes_vote(server, action), server.number in up, action is not Action.REPLACE
 

@@ -96,7 +96,7 @@ class _Planner:
         return not is_up and is_quorum(sum(each.is_up for each in voters), len(voters))
 
     def _is_stranded(self, server: Server) -> bool:
-        """Return whether a proxy or an empty member is stuck on an outdated member list. Only a restart rereads it."""
+        """Return whether a proxy or a member without data needs a restart, since its member list is out of date."""
         machine, old = self._machines[server.name], set(server.installed.other_peers)
         if machine.cluster_id or server.serves or not (machine.is_running and old):
             return False
@@ -108,8 +108,8 @@ class _Planner:
     def _plan_machine(self, name: str, machine: Machine) -> None:
         """Compute the installer's options and changes for one machine, as the installer itself will.
 
-        The installer normally refuses to install an older configuration. It is forced to if this is the only server
-        that goes back, the server is not serving, and only the settings of its last update are reverted.
+        The installer refuses a configuration older than the installed one. That check is overridden to undo a bad
+        change of settings: if only this server is rolled back, only by its last update, and it is not serving.
         """
         options = self._start
         is_only_revert = [each for each, other in self._machines.items() if reverts_settings(other)] == [name]
@@ -153,7 +153,7 @@ class _Planner:
             rounds.check_trust(with_data, self._live)
 
     def _operator(self, steps: list[Step]) -> str:
-        """Choose the operator account for admin commands: the first that is not waiting to be made a superuser."""
+        """Return the account for admin commands: the first listed operator, skipping those not yet made superusers."""
         wanted = {name for each in self._servers.values() for name in each.wanted.superusers}
         coming: set[str] = set()
         for server in (*self._serving_members, *self._leaving):
@@ -182,8 +182,8 @@ class _Planner:
         """Yield `steps`, with CLAIM steps added that reserve the machines for this roll-out.
 
         One machine is claimed before the rest, so that of two concurrent roll-outs, one fails there and the other gets
-        all machines. The installer verifies the claim in each step that it runs. It does not run membership changes, so
-        the claim is repeated before each of those.
+        all machines. A step that runs on a machine verifies the claim itself. A membership change runs on the
+        operator's machine, so the claim is repeated before it.
         """
         servers = [*self._servers.values(), *self._uninstalled]
         unclaimed = [each.name for each in servers if each.machine and each.machine.claim.run != self._state.run]
@@ -194,7 +194,7 @@ class _Planner:
             yield step
 
     def _prepare(self) -> Iterator[Step]:
-        """Yield the steps that change no server, such as building the program. A build is slow, so a REPLAN follows."""
+        """Yield the steps that change no server, such as building znoded. That is slow, so the plan is then redone."""
         state = self._state
         programs = {name: machine.program for name, machine in self._machines.items()}
         build = step_for(Action.BUILD, (name for name, each in programs.items() if each.changes and not each.is_built))
@@ -206,7 +206,7 @@ class _Planner:
             yield Step(Action.RECORD)
 
     def _install_keys_and_start(self, started: list[str]) -> Iterator[Step]:
-        """Yield the steps that install keys, back up before an upgrade, and start the servers that are down.
+        """Yield the steps that install TLS keys, back up before an upgrade, and start the servers named in `started`.
 
         Keys are installed without waiting for a leader: expired or revoked keys may be why there is none.
         """
@@ -226,9 +226,9 @@ class _Planner:
     def _restart_order(self, server: Server) -> tuple[int, ...]:
         """Return a server's sort key for the rolling restart.
 
-        Members that are unhealthy or partway through an address change go first, then proxies, then the other members.
-        In the last group, members that have yet to open the client port used by admin commands come first. Then come
-        members that change address: those that become voters first, and those that stop voting last.
+        Members that are unhealthy or partway through an address change go first, then proxies, then healthy members. Of
+        those, the ones that must open a new client port go first, since admin commands use that port. Members that
+        change address come next. Within each of these groups, new voters go first and non-voters last.
         """
         if not server.is_member:
             return 1, bool(server.serves)
@@ -239,10 +239,10 @@ class _Planner:
         return 2, has_port, not self._moves(server), not server.is_voter, member.line.role == VOTER
 
     def _update_serving(self, started: list[str], moving: list[str]) -> Iterator[Step]:
-        """Yield the steps of a rolling restart, one server at a time.
+        """Yield the steps that restart the running servers that need it, one at a time, while the members are healthy.
 
-        Before each restart, all other members must be healthy. Before a proxy's restart, so must the proxies that need
-        no restart.
+        `started` names the servers that earlier steps start, which are awaited here. `moving` names the members whose
+        peer address changes at their restart.
         """
         pending = [each for each in self._serving if self._changes[each.name].restart or each.name in moving]
         # Proxies come first, unless all members move: then no address in a proxy's new configuration works yet.

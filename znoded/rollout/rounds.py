@@ -26,9 +26,9 @@ def can_reload_keys(server: Server) -> bool:
 
 
 def check_without_leader(running: Sequence[Server], with_data: Sequence[Server], live: Membership) -> None:
-    """Reject a change of a member's address or secret that would keep a leaderless cluster from electing a leader.
+    """Raise InstallError if the cluster has no leader, and a member's new address or secret would prevent an election.
 
-    Peers that keep running with their old configuration would refuse the changed member.
+    The `running` members keep their old configuration, and would refuse the changed member.
     """
     known = {line for each in running for line in each.installed.members}
     voters = voters_of(live)
@@ -46,7 +46,7 @@ def check_without_leader(running: Sequence[Server], with_data: Sequence[Server],
 def check_joins(members: Sequence[Server], serving: Sequence[Server]) -> None:
     """Raise InstallError if a member is to join while all existing members change their peer addresses.
 
-    It would join before they move, and it is configured with only their new addresses.
+    The new member would know only the new addresses, but has to join while the others still have their old ones.
     """
     joining = [each for each in members if each.machine and not each.has_tree]
     moving = list(filter(_moves_at_restart, serving))
@@ -58,7 +58,7 @@ def check_joins(members: Sequence[Server], serving: Sequence[Server]) -> None:
 
 
 def _moves_at_restart(server: Server) -> bool:
-    """Return whether a member's new address works only after its restart."""
+    """Return whether a member gets a new peer address that needs a restart, for a new port or a new certificate."""
     old, new = server.installed.peer, server.wanted.peer
     lacks_keys = bool(server.machine and server.machine.has_new_keys) and not can_reload_keys(server)
     return old != new and (lacks_keys or old.rpartition(":")[2] != new.rpartition(":")[2])
@@ -67,7 +67,7 @@ def _moves_at_restart(server: Server) -> bool:
 def check_names(members: Sequence[Server], voters: set[int]) -> None:
     """Raise InstallError if changing the voters' addresses would lose the quorum or cut off clients.
 
-    That is so with two voters, or if too few of the new certificates keep the host names that are in use.
+    Two voters have no quorum while one of them moves. Also, a moved voter's certificate may drop its old host name.
     """
     moved = [each for each in members if each.number in voters and each.line and each.line.peer != each.installed.peer]
     if moved and len(voters) == 2:
@@ -85,7 +85,7 @@ def check_names(members: Sequence[Server], voters: set[int]) -> None:
 
 
 def check_ports(serving: Sequence[Server]) -> None:
-    """Raise InstallError if a member would keep none of its current client ports."""
+    """Raise InstallError if the new configuration of a running member would close all of its current client ports."""
     for server in serving:
         old, new = server.installed.client_ports, server.wanted.client_ports
         if old and set(old).isdisjoint(new):

@@ -1,4 +1,4 @@
-"""The input of a plan: what the operator asks for, and what is known of each server and cluster."""
+"""The input for planning a deployment: what the operator asks for, and what is known of each server and cluster."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class Server:
 
     @property
     def wanted(self) -> Configuration:
-        """The configuration to install; an empty one if the machine has not reported."""
+        """The new configuration, as the machine read it from the files sent to it; empty if it has not answered."""
         return self.machine.bundle.configuration if self.machine else Configuration()
 
 
@@ -69,7 +69,7 @@ Membership = Mapping[int, LiveMember]
 
 @dataclass(frozen=True)
 class State:
-    """The planner's input. `clusters` has the membership of each cluster that answered and has a leader, by its id."""
+    """The facts from which a deployment is planned. `clusters` has each working cluster's members, by cluster id."""
 
     servers: tuple[Server, ...]
     clusters: Mapping[str, Membership]

@@ -41,7 +41,7 @@ class Action(Enum):
 
 @dataclass(frozen=True)
 class Step:
-    """A roll-out action and the servers it applies to. WAIT_HEALTHY also checks that the operator can reach them."""
+    """One step of a deployment: an action, and the names of the servers that it applies to or checks."""
 
     action: Action
     servers: tuple[str, ...] = ()
@@ -51,14 +51,14 @@ class Step:
 
 
 def step_for(action: Action, names: Iterable[str]) -> list[Step]:
-    """Return a list with one step for these servers, or an empty list if `names` is empty."""
+    """Return a list with one deployment step that runs `action` on the named servers; empty if there are none."""
     servers = tuple(names)
     return [Step(action, servers)] if servers else []
 
 
 @dataclass(frozen=True)
 class Plan:
-    """The steps of a roll-out, and what they need. The roll-out ends at the first step that fails."""
+    """The ordered steps that deploy or update a cluster, with their options. The first step that fails ends the run."""
 
     steps: tuple[Step, ...]
     #: The only cluster that commands may go to. Empty if the cluster has yet to bootstrap.

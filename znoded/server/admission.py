@@ -1,4 +1,4 @@
-"""Admission control: enforces the connection limits, and tracks handshake timeouts and revocable logins."""
+"""Admission control: enforces connection limits and handshake timeouts, and finds clients whose login was revoked."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Admission:
     """
 
     def __init__(self, limits: Limits, occupancy: Occupancy | None = None) -> None:
-        """Create an empty set. The cells of a proxy pass the same `occupancy`, and so share the limits."""
+        """Start with no connections. A proxy's clusters all pass the same `occupancy` counts, to share the limits."""
         self._limits = limits
         self._occupancy = occupancy or Occupancy(limits.connections)
         self._connections: dict[ClientConnection, None] = {}
@@ -146,7 +146,7 @@ class Admission:
         ]
 
     def overstayed(self, now_ms: int) -> list[ClientConnection]:
-        """Return and count the connections that have taken longer than the handshake timeout to start or to close."""
+        """Return the connections that took too long to request a session or to close. Adds to `overstayed_count`."""
         waiting: list[ClientConnection] = []
         for connection in self._pending:
             if now_ms - connection.accepted_ms < self._limits.handshake_timeout_ms:

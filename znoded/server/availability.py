@@ -11,7 +11,7 @@ DRAINING = "the process is draining its connections before it stops"
 
 
 class Availability:
-    """Decides whether to serve clients, from status flags, the back end's state and the phase of a migration."""
+    """Decides whether to serve clients, given startup and shutdown, contact with a leader, and any migration."""
 
     def __init__(self, tree: Tree, backend: Backend, wants_migration: bool = False) -> None:
         """Start as not serving. `wants_migration` is true for a member with `[migrate]` in its configuration."""
@@ -45,9 +45,9 @@ class Availability:
 
     @property
     def missed_migration(self) -> bool:
-        """Whether this member is configured to follow ZooKeeper, but is in an empty cluster that never followed it.
+        """Whether this member is configured to migrate from ZooKeeper, but is in an empty cluster that never did.
 
-        Serving clients from there would grant ZooKeeper's locks a second time.
+        It must not serve clients, which could then take locks that others still hold in ZooKeeper.
         """
         tree = self._tree
         return self._wants_migration and tree.migration is None and not tree.base and len(tree.children[b"/"]) == 1

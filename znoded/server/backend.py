@@ -23,7 +23,7 @@ OpenSession = Callable[[int, int, Callable[[int], None]], bool]
 
 @dataclass(frozen=True)
 class Uplink:
-    """Cluster operations, in addition to those of `Backend`, that members and proxies implement differently."""
+    """Opens sessions, confirms that the leader knows of them, and finds neighbours, for either a member or a proxy."""
 
     open_session: OpenSession
     #: Calls back with True once a quorum-backed leader has all session reports sent so far; False without a leader.
@@ -44,9 +44,9 @@ class Uplink:
 
 
 class Backend(Protocol):
-    """Commits a front end's commands and confirms its reads. All calls are made in the reactor's thread.
+    """What the code that serves clients uses to commit commands and make reads linearizable, at a member or proxy.
 
-    Each `propose` method returns False, and has no effect, if the back end rejects the commands.
+    Each `propose` method returns False, and has no effect, if it rejects the commands. Use only the reactor's thread.
     """
 
     #: True if there is no other member, so the local state is always current and the leader cannot be lost.
@@ -88,7 +88,7 @@ class Backend(Protocol):
 
     @property
     def applied_count(self) -> int:
-        """How many of the commands proposed here were applied since the start."""
+        """How many of the commands that this process proposed have been applied since the process started."""
 
     def stop(self) -> Deferred[None]:
         """Stop accepting commands, finish the accepted ones if possible, and close."""
@@ -97,28 +97,29 @@ class Backend(Protocol):
         """Return a Deferred that fires when all commands proposed here are applied, or can make no progress for now."""
 
     def propose(self, commands: list[bytes]) -> bool:
-        """Submit commands to be committed and applied, in the order of the calls."""
+        """Submit commands to be committed and applied, in the order of the calls. Return False if they are refused."""
 
     def propose_accepted(self, commands: list[bytes]) -> bool:
-        """Propose commands that a proxy has already accepted, possibly before it learned that the disk is full."""
+        """Propose writes that a proxy already took from clients, even if the disk is now full. False means refused."""
 
     def propose_attach(self, command: bytes) -> bool:
-        """Propose the command that moves a session to a new connection. It may be accepted while writes are not."""
+        """Propose moving a session to a new connection; False if refused. This may work even when the disk is full."""
 
     def propose_change(self, command: bytes) -> bool:
-        """Propose a reconfig request (a membership change), whose outcome the leader decides."""
+        """Propose a membership change, which the leader may still reject. Return False if it cannot be proposed."""
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
-        """Propose commands at the leader, so that every later linearizable read sees their effect."""
+        """Propose commands so that every later linearizable read sees them. Return False unless this is the leader."""
 
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
         """Call `then(True)` once every command committed so far is applied here, or `then(False)` without a leader."""
 
     def send_to_leader(self, payload: bytes) -> None:
-        """Send the leader a report about this process's sessions.
+        """Send the leader a report of which sessions are active at this process.
 
-        Either the report arrives before any read that is requested later, or `FrontEnd.leader_reached` is called first.
+        A later `confirm_reads` succeeds only after the report has arrived. If the report may have been lost instead,
+        the `leader_reached` callback runs first, so that the caller can send it again.
         """
 
     def send_to_members(self, payload: bytes) -> None:
-        """Send a report of local tenant usage to all other members, or to a proxy's upstream. It may be lost."""
+        """Send local tenant usage to all other members or, if this is a proxy, to its upstream. It may be lost."""

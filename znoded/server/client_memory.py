@@ -26,7 +26,7 @@ def login_bytes(identities: Identities) -> int:
 class ClientMemory:
     """Tracks the memory of clients' watches and logins.
 
-    At the limit, only connections within their guaranteed share get more, and the largest may be evicted.
+    At the limit, only connections that use little get more. Far above it, the connections that use most are evicted.
     """
 
     def __init__(self, state: ServerState) -> None:
@@ -44,7 +44,7 @@ class ClientMemory:
     def limit_bytes(self) -> int:
         """The memory limit for all watches and logins.
 
-        The default is the memory reserved for clients, plus half of the tree's unused memory capacity.
+        The default is an eighth of the process's memory, plus half of the memory that the tree may use but does not.
         """
         state = self._state
         return state.limits.client_memory_bytes or self._reserved_bytes + memory.spare_bytes(state.tree) // 2
@@ -56,7 +56,7 @@ class ClientMemory:
         return total_bytes <= guaranteed_bytes or total_bytes <= self.limit_bytes
 
     def is_within_share(self, connection: ClientConnection, added_bytes: int) -> bool:
-        """Return whether a connection, with `added_bytes` more, stays within its guaranteed share of the memory."""
+        """Return whether a connection's watches and logins, plus `added_bytes`, fit in what every client may have."""
         share_bytes = self.limit_bytes // (2 * len(self._state.admission) or 1)
         return self._bytes_of(connection) + added_bytes <= max(share_bytes, MIN_SHARE_BYTES)
 
@@ -65,14 +65,14 @@ class ClientMemory:
         self._logins_bytes += added_bytes
 
     def release(self, connection: ClientConnection) -> None:
-        """Forget the watches and logins of a connection that ends."""
+        """Remove the watches of a connection that ends, and stop counting the memory of its authentication data."""
         self._watches.drop(connection)
         self._logins_bytes -= self._logins.pop(connection, 0)
 
     def evict(self) -> Iterator[ClientConnection]:
-        """If memory use is far over the limit, free the largest connections' watches and logins until it fits.
+        """If usage exceeds `MAX_EXCESS` times the limit, free the biggest users' watches and logins down to the limit.
 
-        Yields each of those connections, which the caller must close.
+        Yields the connection of each such user, which the caller must close.
         """
         if self.used_bytes <= self.limit_bytes * MAX_EXCESS:
             return

@@ -251,7 +251,7 @@ class ClientConnection(Protocol):
         self.add_identities(certificate_identities(self.transport, self.server.config.auth))
 
     def move_to(self, server: Host) -> None:
-        """Hand this connection, before its first request, to another cluster's `server` in the same proxy process."""
+        """Reassign this new connection to `server`, the object that serves another cluster in the same proxy."""
         self.server.admission.leave(self)
         self.server = server
         auth = server.config.auth
@@ -301,7 +301,7 @@ class ClientConnection(Protocol):
         return getattr(self.transport, "peer_has_closed", False)
 
     def close_when_answered(self) -> None:
-        """Drain the connection: stop receiving, and close it if every complete request has been answered."""
+        """Stop receiving, and close now if every complete request is answered. If not, the caller must call again."""
         if self.state is ENDED:
             return
         if self.state is OPEN and (self.pending or self.is_held or not self.is_reading):
@@ -341,7 +341,7 @@ class ClientConnection(Protocol):
         self.server.serve_read([(self, data)])
 
     def reassemble(self, data: bytes) -> bytes:
-        """Join `data` to the buffered input, and return the bytes to serve; empty if they have to wait."""
+        """Join `data` to the buffered input, and return the bytes to serve; empty if they are incomplete or on hold."""
         if self._skip_bytes:
             skipped_bytes = min(self._skip_bytes, len(data))
             self._skip_bytes -= skipped_bytes
@@ -356,7 +356,7 @@ class ClientConnection(Protocol):
         return self.take_buffered() if len(self.buffered) >= self._need_bytes else b""
 
     def buffer(self, data: bytes, need_bytes: int = 0) -> None:
-        """Store `data` as the unserved input, to be parsed again once the buffer has grown to `need_bytes`."""
+        """Replace the input buffer with `data`, to be parsed again once the buffer has grown to `need_bytes`."""
         self.buffered = bytearray(data)
         self._need_bytes = need_bytes
 
@@ -367,7 +367,7 @@ class ClientConnection(Protocol):
 
     @property
     def is_held(self) -> bool:
-        """Whether the buffered requests are held by the read gate, a tenant's rate limit or the request queue."""
+        """Whether the buffered requests wait for a read-index round, a tenant's rate limit or their turn in a queue."""
         return self.buffered is not None and self._need_bytes == UNTIL_CONFIRMED
 
     def skip(self, size_bytes: int, xid: int) -> None:
@@ -383,7 +383,7 @@ class ClientConnection(Protocol):
         return buffered
 
     def serve_rest(self, data: bytes) -> None:
-        """Serve or buffer `data`, which arrived while earlier requests were waiting, and then resume reading."""
+        """Serve `data`, which came behind requests that had to wait, or buffer it if blocked. Then resume reading."""
         if data and self.buffered is not None and self.is_held:  # held again, as after a skipped oversized frame
             self.buffered += data
         elif data and self.is_stalled() and not self._skip_bytes:  # bytes to be skipped are never buffered
@@ -406,8 +406,8 @@ class ClientConnection(Protocol):
     def stop_reading(self) -> None:
         """Stop serving this client's requests until `resume_reading`.
 
-        New input normally stays in the socket. If the client is slow to read its replies, the input is buffered
-        instead, so that the server still notices its pings.
+        New input normally stays in the socket. But if the pause is because the client reads its replies slowly, input
+        is still received into a buffer, so that its pings keep the session alive.
         """
         if self.state is ENDED:
             return
@@ -469,9 +469,9 @@ class ClientConnection(Protocol):
     # ---- output
 
     def flush(self) -> bool:
-        """Send the frames in `out`, a slice at a time, and return whether the socket accepted them all.
+        """Send the queued output, and return whether the socket accepted all of it.
 
-        While the socket is full, the frames stay queued, up to a limit.
+        The rest stays queued. A client that lets too much pile up is disconnected.
         """
         out = self.out
         sender = self._sender
@@ -527,7 +527,7 @@ class ClientConnection(Protocol):
         return data
 
     def forget_waiting_bytes(self) -> None:
-        """Reset the count of pending bytes, if every request is answered and the socket is not blocked."""
+        """Reset the size estimate of unanswered requests and their replies, once all are answered and sent."""
         if not self.pending and not self._sender.blocked:
             self.waiting_bytes = self.largest_write_bytes = 0
 
@@ -573,9 +573,9 @@ class ClientConnection(Protocol):
         return others
 
     def _check_output_limit(self) -> None:
-        """Disconnect a client that is not reading if its queued output, apart from replies, exceeds the limit.
+        """Disconnect the client if more watch events are queued for it than `limits.queued_bytes_per_connection`.
 
-        A higher limit applies after a burst of events too fast for any client, and to a client that has read recently.
+        Up to `BURST_FACTOR` times that is tolerated if the excess came in one burst, or the client has read recently.
         """
         limit_bytes = self.server.limits.queued_bytes_per_connection
         queued_bytes = self.out_bytes - self.waiting_bytes

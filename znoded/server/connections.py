@@ -1,4 +1,4 @@
-"""Admits new client connections to a front end, and cleans up after closed ones."""
+"""Admits a server's new client connections, and cleans up after closed ones."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from znoded.server.state import ServerState
 
 
 class Connections:
-    """Admits new client connections, cleans up after closed ones, and gives each access to the server's parts."""
+    """Admits new client connections and cleans up after closed ones. Each connection uses it as its `server`."""
 
     def __init__(
         self,
@@ -32,7 +32,7 @@ class Connections:
         serve_read: Callable[[Received], None],
         serve_polled: Callable[[Received], None],
     ) -> None:
-        """Create the host. `serve_read` handles input read by a transport, `serve_polled` input read by the poller."""
+        """`serve_read` handles client input that Twisted has read, `serve_polled` batches from `SocketPoller`."""
         self._state = state
         self._availability = availability
         self._expiry_log = expiry_log

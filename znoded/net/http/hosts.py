@@ -20,8 +20,8 @@ PRIVATE_SUFFIXES = (*CLUSTER_SUFFIXES, ".local", ".localdomain", ".internal", ".
 def is_known(hosts: Sequence[bytes], names: Collection[str], local_address: object) -> bool:
     """Return whether every Host header is an IP address, localhost or one of the listener's `names`.
 
-    If `names` is empty, the names that remote clients use are unknown. Then only connections whose `local_address` is
-    loopback are checked, and Kubernetes service names pass too.
+    If no `names` are configured, any name passes unless the connection's `local_address` is loopback, since the names
+    that remote clients use are unknown. On loopback, Kubernetes service names then pass too.
     """
     if not names and not is_loopback(str(getattr(local_address, "host", ""))):
         return True

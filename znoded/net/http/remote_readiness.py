@@ -27,8 +27,8 @@ class State(Enum):
 class Readiness(NamedTuple):
     """The result of probing another member's `/readyz`.
 
-    `revision` identifies the version of the member's Kubernetes pod, as given in the URL of its readiness probe. It is
-    empty unless the member is not ready and has had no leader since it started.
+    `revision` identifies the version of the member's Kubernetes pod. A member reports it only while it is not ready and
+    has not had a leader since it started; otherwise it is empty.
     """
 
     state: State

@@ -71,7 +71,7 @@ class Scheduler:
         self._scheduled_s = 0.0
 
     def run(self, call: Callable[[], object], lane: Hashable = "") -> None:
-        """Run `call` now if there is budget left and the queue `lane` is empty. Otherwise queue it."""
+        """Run `call` now, or queue it in `lane` if that queue has calls or this reactor iteration's time is used up."""
         if self.left_s <= 0 or lane in self._lanes:
             self.defer(call, lane)
             return
@@ -90,7 +90,7 @@ class Scheduler:
         self._schedule()
 
     def repeat(self, step: Callable[[], bool], lane: Hashable) -> None:
-        """Run `step` now, ignoring the time budget. While it returns True, rerun it from `lane`, a queue of its own."""
+        """Run `step` now, however busy the reactor is. While it returns True, queue it in `lane` to run again."""
         if step() and lane not in self._lanes:
             self.defer(partial(self.repeat, step, lane), lane)
 
@@ -99,9 +99,9 @@ class Scheduler:
         return lane in self._lanes
 
     def spent(self, ends_s: float) -> None:
-        """Subtract from this iteration's time budget the duration of work that the caller ran itself.
+        """Charge work that the caller ran itself to the time that this reactor iteration allows for client work.
 
-        `ends_s` is when the budget would run out: `clock() + left_s`, computed before the work began.
+        Before the work, the caller computes `ends_s = clock() + left_s`. The time left is what remains until `ends_s`.
         """
         self.left_s = ends_s - self.clock()
         # Resetting the budget costs an extra iteration, so a small charge is carried over to the next one instead.
@@ -129,7 +129,7 @@ class Scheduler:
             self._used_s.clear()
 
     def _run_next(self, began_s: float) -> float:
-        """Run the next call from the queue that has used the least time. Return the clock time afterwards."""
+        """Run the next call from the queue that has used the least time. `began_s` is now; return the end time."""
         lane = min(self._lanes, key=self._used_s.__getitem__)
         queue = self._lanes.pop(lane)  # reinserted last, so that ties are served round-robin
         call = queue.popleft()

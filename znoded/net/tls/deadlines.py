@@ -44,14 +44,14 @@ def deadline(what: str, issuer: Name, since: datetime, until: datetime) -> Deadl
 
 
 class ClientChains:
-    """Records the earliest expiry and the CAs of each client's certificate chain."""
+    """Records, for each TLS client, the CAs in its certificate chain and when that chain first expires."""
 
     def __init__(self) -> None:
         self.open: dict[object, tuple[Deadline, frozenset[Certificate]]] = {}
         self._recent: dict[str, tuple[float, tuple[Deadline, frozenset[Certificate]]]] = {}
 
     def add(self, connection: object, host: str, verified: Sequence[X509], now_s: float) -> None:
-        """Record the expiry and CAs of a client's verified chain, both for `connection` and as a recent handshake."""
+        """Record the expiry and CAs of a client's verified chain. They count while it is connected, or `RECENT_S`."""
         with suppress(Exception):  # OpenSSL accepts certificates on which `cryptography` raises various errors
             own, *cas = (each.to_cryptography() for each in verified)
             first = min([own, *cas[:-1]], key=lambda each: each.not_valid_after_utc)
@@ -67,5 +67,5 @@ class ClientChains:
                 del self._recent[next(iter(self._recent))]
 
     def in_use(self, now_s: float) -> set[tuple[Deadline, frozenset[Certificate]]]:
-        """Return the (earliest expiry, CAs) pairs of all open connections and recent handshakes."""
+        """Return (expiry, CAs) for the certificate chain of each client that is connected or recently connected."""
         return {*self.open.values(), *(entry for at_s, entry in self._recent.values() if now_s - at_s < RECENT_S)}

@@ -60,7 +60,7 @@ def is_printed_as(subject: bytes, text: str) -> bool:
 
 
 def decode_name(der: bytes) -> Name:
-    """Decode a distinguished name from DER. A value that is not valid text will match only its hex form."""
+    """Decode a distinguished name from DER. A value that is not valid text is represented by its hex encoding."""
     parts = next(elements(der)).parts
     return tuple(frozenset((each.parts[0].oid, _text(each.parts[1])) for each in part.parts) for part in parts)
 
@@ -72,7 +72,7 @@ def attributes_of(name: Name) -> list[tuple[str, str]]:
 
 @lru_cache(maxsize=1024)
 def parse_names(text: str) -> tuple[Name, ...]:
-    """Parse a printed distinguished name. Return no result if it is invalid, and two if its order is ambiguous."""
+    """Parse a distinguished name from text. Return one name, none if invalid, or two if its parts may be reversed."""
     label = _LABEL.match(text)
     assert label is not None
     rest = text[label.end() :]

@@ -55,7 +55,7 @@ class Records:
         self.held: list[bytes] | None = []
 
     def open(self) -> bytes:
-        """Start encrypting. Return the bytes to send: the end of the handshake, then the buffered data, encrypted."""
+        """Call this when the handshake is done. Return its last bytes to send, then the data written meanwhile."""
         held, self.held, self.is_open = self.held, None, True
         return self.encrypt(b"".join(held or ()))
 
@@ -68,7 +68,7 @@ class Records:
         return self.take_output()
 
     def release(self) -> None:
-        """Stop encrypting and drop the `stopped` callback, so that its owner is freed without a garbage collection."""
+        """Stop encrypting, and drop the callback to the transport, to break the reference cycle between the two."""
         self.held, self.is_open = None, False
         self._stopped = lambda _error: None
 

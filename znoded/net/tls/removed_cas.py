@@ -16,7 +16,7 @@ log = Logger()
 
 
 class RemovedCas:
-    """Watches a CA file for removed CAs. `current()` returns the TLS context, or None if its files are unusable."""
+    """Watches a file of trusted CAs, and tells which open connections to close because their CA was removed."""
 
     def __init__(self, path: str, current: Callable[[], SSL.Context | None], clock: Callable[[], float]) -> None:
         self._path = path

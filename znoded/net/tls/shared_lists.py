@@ -26,11 +26,11 @@ class OpenConnection(Protocol):
         """Close the connection if the peer's certificate has been revoked."""
 
     def check_ca_soon(self, changed: Container[object]) -> None:
-        """If the connection's CA file is in `changed`, schedule a check that closes it if the peer's CA is gone."""
+        """If this connection's CA file is among the `changed`, verify the peer again soon, and close if untrusted."""
 
 
 class CaFile(Protocol):
-    """A watched file of trusted CAs, which tells whether an open connection's CA was removed. See `RemovedCas`."""
+    """A watched file of trusted CAs. It tells whether the CA that signed a connected peer has been taken out."""
 
     def poll(self) -> bool: ...
 
@@ -78,7 +78,7 @@ class Revocations:
         self._enforced: set[bytes] = set()
 
     def follow(self, files: Mapping[str, list[RevocationList]], downloads: bool, clock: Callable[[], float]) -> None:
-        """Watch `files`, a map from path to initial CRLs. With `downloads`, also fetch certificates' CRL URLs."""
+        """Watch `files`, which maps paths to their current CRLs. With `downloads`, also fetch peers' CRLs by URL."""
         self._files = {path: _ListFile(path, lists, clock) for path, lists in files.items()}
         self._points = DistributionPoints() if downloads else None
 
@@ -94,7 +94,7 @@ class Revocations:
         return [each for file in self._files.values() for each in file.stored]
 
     def unstored(self) -> list[RevocationList]:
-        """Return the CRLs in force that a restart would lose, for example because another CA's CRL overwrote them."""
+        """Return the CRLs that are still enforced but have vanished from their files, so a restart would lose them."""
         return [old for old in self._in_files() if not any(new.supersedes(old) for new in self.stored())]
 
     def revoked_in(self, chain: Sequence[crypto.X509]) -> crypto.X509 | None:

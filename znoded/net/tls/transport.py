@@ -72,7 +72,7 @@ class TlsTransport(ProtocolWrapper):
     def send_through(self, send: Callable[[bytes], None]) -> Callable[[bytes], bytes]:
         """Route handshake messages and alerts through `send`, and return the function that encrypts application data.
 
-        A sender that writes directly to the socket calls this, so that all records stay in order.
+        `DirectSender` calls this, since it bypasses the transport's buffer and must keep all TLS records in order.
         """
         self._send = send
         return self._records.encrypt
@@ -331,7 +331,7 @@ class TlsFactory(WrappingFactory):
     ) -> None:
         """Create a factory that adds TLS from `context` to the protocols of `wrapped`.
 
-        `dials`: act as the TLS client. `peers`: the other ends are servers, which report their own certificates.
+        `dials`: act as the TLS client. `peers`: the other ends are servers, so their expiry is not tracked here.
         `framed`: the wrapped protocol writes length-prefixed frames, and each must start a new record.
         `accepts_plain`: a connection that does not begin with a TLS handshake is served without TLS.
         `answer_plain`: called with a connection's first bytes. A non-empty result is sent, and the connection closed.

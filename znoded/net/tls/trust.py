@@ -59,7 +59,7 @@ class TlsConnection(SSL.Connection):
 class Trust:
     """Verifies certificates against the CAs and revocation lists of one TLS context.
 
-    `store` is OpenSSL's store of the `trusted` certificates. `file_digest` is None if the CA file is truncated.
+    `store` holds the `trusted` CAs. `file_digest` is the CA file's SHA-256, or None if the file may be half-written.
     """
 
     def __init__(
@@ -127,8 +127,8 @@ class Trust:
     def _has_list_for(self, chain: Sequence[crypto.X509]) -> bool:
         """Return whether the configured CRLs apply to this certificate chain, so that it must pass a revocation check.
 
-        A CRL applies if its issuer has the name of a CA in the chain, unless another trusted CA of that name signed it.
-        If no trusted CA signed any of the CRLs, the file is wrong; return True, so that no peer passes unchecked.
+        A CRL applies if its issuer has the name of a CA in the chain, unless it belongs to a different trusted CA with
+        the same name. If no CRL is signed by a trusted CA, the CRLs are misconfigured, and all chains must be checked.
         """
         if self._lists and not any(each.is_signed_by(ca) for each in self._lists for ca in self._trusted):
             return True

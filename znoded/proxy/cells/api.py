@@ -51,7 +51,7 @@ class SharedSite(ApiSite):
         router.on_change.append(self._end_stray_streams)
 
     def add(self, cell: Cell) -> None:
-        """Create and start the site of a cell that has begun to serve."""
+        """Start answering HTTP API requests for `cell`, one of the clusters behind this proxy, once it is serving."""
         site = self.sites[cell] = ApiSite(self._make_backend(cell), self.unread, self.large_calls)
         site.start()
         self.body_limit_bytes = max(each.body_limit_bytes for each in self.sites.values())
@@ -64,18 +64,18 @@ class SharedSite(ApiSite):
             await site.stop()
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the API metrics that are not specific to a cell."""
+        """Yield the API metrics of the shared port, which do not belong to any one cluster behind the proxy."""
         yield from self.request_metrics()
         yield from self.connection_metrics()
 
     def metrics_of(self, cell: Cell) -> Iterator[Metric]:
-        """Yield the request and stream metrics of one cell."""
+        """Yield the API request and watch stream metrics of one of the clusters behind the proxy."""
         if site := self.sites.get(cell):
             yield from site.request_metrics()
             yield from site.stream_metrics()
 
     def _end_stray_streams(self) -> None:
-        """End the watch streams on tenants that now live in another cell, since they would never get an event."""
+        """End the watch streams on tenants that have moved to another cluster, since they would never get an event."""
         for cell, site in self.sites.items():
             for path in site.feed.paths():
                 if self._is_elsewhere(cell, tenant_of(path)):
@@ -86,7 +86,7 @@ class SharedSite(ApiSite):
 
 
 class _RoutingApi(Api):
-    """The resource that picks a cell for each request and delegates to that cell's API."""
+    """The HTTP resource that passes each request to the API of the right cluster, at a proxy for several clusters."""
 
     def __init__(self, site: SharedSite) -> None:
         super().__init__(
@@ -124,7 +124,7 @@ class _RoutingApi(Api):
             await api.answer(request, operation, fields, identities)
 
     async def _cell(self, request: Call, operation: str, fields: Fields) -> Cell:
-        """Return the cell that should handle the request. Raises ApiError if the request cannot be routed."""
+        """Return which of the proxy's clusters should handle the request. Raises ApiError if it cannot be routed."""
         router = self._shared.router
         try:
             return await _CellChooser(router, self._shared.reactor, request).cell(operation, fields)
@@ -138,7 +138,7 @@ class _RoutingApi(Api):
         raise error
 
     def _require_any_login(self, request: Call) -> None:
-        """Raise ApiError if every cell rejects the request's credentials, so that tenant locations are not leaked."""
+        """Raise ApiError unless some cluster accepts the credentials, so strangers cannot learn where tenants are."""
         refusals = []
         for cell in self._shared.sites:
             config = cell.state.config
@@ -153,7 +153,7 @@ class _RoutingApi(Api):
 
 
 async def require_cell(router: Router, name: str, request: Call, fields: Fields) -> None:
-    """Raise ApiError unless a transaction, submitted on the web page of cell `name`, routes to that same cell."""
+    """Raise ApiError if a transaction submitted on the web page of the cluster `name` belongs in another cluster."""
     chooser = _CellChooser(router, request.channel.site.reactor, request)
     chooser._target = Target(cell=name)
     try:
@@ -171,7 +171,7 @@ def _api_error(unrouted: RoutingError) -> errors.ApiError:
 
 
 class _CellChooser:
-    """Chooses the cell for one API request. Its methods raise RoutingError and ApiError."""
+    """Chooses which of the clusters behind a proxy handles one API request. Raises RoutingError and ApiError."""
 
     def __init__(self, router: Router, reactor: Reactor, request: Call) -> None:
         self._router = router
@@ -208,11 +208,11 @@ class _CellChooser:
         raise errors.cross_cell(places, text_of(key))
 
     async def _by_cell(self, keys: list[bytes]) -> dict[Cell, bytes]:
-        """Map each cell that holds some of `keys` to the first key that it holds."""
+        """Find the cluster that each key belongs to. Return those clusters, each with the first of its keys."""
         return await self._with_catch_up(lambda: {self._cell_of_key(key): key for key in reversed(keys)})
 
     async def _with_catch_up(self, look_up: Callable[[], Result]) -> Result:
-        """Return `look_up()`. If it raises RoutingError, wait for the local copies to catch up and retry once."""
+        """Return `look_up()`. On a RoutingError, retry once after the proxy has caught up with all its clusters."""
         if self._unconfirmed is None:
             with suppress(RoutingError):
                 return look_up()
@@ -227,10 +227,10 @@ class _CellChooser:
         return self._router.cell_of(self._target)
 
     def _cell_of_key(self, key: bytes) -> Cell:
-        """Return the cell (cluster) of the key's tenant, or the connection's own cell if the key has no tenant.
+        """Return the cluster of the key's tenant, or the one that the connection is routed to if there is no tenant.
 
-        An unknown top-level name may be a tenant that another cell has just created. So this raises RoutingError until
-        the proxy's copies of the other cells' trees are confirmed to be current.
+        An unknown top-level name may be a tenant that another cluster has just created. For such a name, this raises
+        RoutingError unless the proxy has caught up with the other clusters during this request.
         """
         name = tenant_of(key)
         home = self._router.placements.home(name) if name else None

@@ -1,4 +1,4 @@
-"""The `Cell` record of a multi-cluster proxy, and a function that waits until the cells' local copies are current."""
+"""Defines `Cell`, one of several clusters behind a proxy, and a way to wait until the proxy has caught up with them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _ABSENT = TenantStatus(TenantState.ABSENT, 0)
 
 @dataclass(frozen=True, eq=False)
 class Cell:
-    """One cluster behind the proxy: its configured name, and the parts of its server that routing needs."""
+    """One of several clusters behind a proxy: its configured name, and the proxy's objects that serve its clients."""
 
     name: str
     state: ServerState
@@ -37,23 +37,23 @@ class Cell:
 
     @property
     def is_reachable(self) -> bool:
-        """Whether the local copy of the cell's tree is being kept current."""
+        """Whether the proxy is in contact with this cluster, and so keeps its copy of the cluster's tree current."""
         return self.availability.serving and not self.upstream.fault
 
     @property
     def age_s(self) -> float:
-        """The age of the local copy: it contains everything that was committed more than this many seconds ago."""
+        """How stale the proxy's copy of this cluster's tree may be: it has all commits older than this many seconds."""
         return self.upstream.leader_silent_ms / 1000
 
     def locate(self, tenant: bytes) -> TenantStatus:
-        """Return the tenant's last known state in this cell; ABSENT if the copy was never current or has failed."""
+        """Return the tenant's last known state in this cluster; ABSENT if the proxy is not serving this cluster."""
         return self.state.tree.moves.tenant_status(tenant) if self.availability.serving else _ABSENT
 
 
 def wait_until_current(cells: Collection[Cell], reactor: Reactor) -> Deferred[list[Cell]]:
-    """Wait until the local copy of each cell contains everything that was committed before this call.
+    """Wait until the proxy has applied everything that each of these clusters committed before this call.
 
-    Fires with the cells that did not confirm this in time. Cells known to be unreachable are listed without a wait.
+    Fires with the clusters that did not confirm this in time. Those known to be unreachable are listed without a wait.
     """
     unconfirmed = list(cells)
     waiting = {cell for cell in cells if cell.is_reachable}

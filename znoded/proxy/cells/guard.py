@@ -1,4 +1,4 @@
-"""Rejects requests from one cell's sessions for paths whose tenant lives in another cell.
+"""At a proxy for several clusters, rejects a request for a tenant that lives in another cluster than the session.
 
 Otherwise a read would report the tenant's znodes as missing, and a create would start a second copy of the tenant.
 """
@@ -57,9 +57,9 @@ class Guard:
     def admit(
         self, tenants: Tenants | None, connection: ClientConnection, op: int, data: bytes, start: int, end: int
     ) -> Verdict:
-        """Reject a request for another cell's tenant with an error reply, and pass the others to the rate limiter.
+        """Reject a request whose path belongs to a tenant of another cluster, and pass any other to the rate limiter.
 
-        A create of what may be a tenant's root znode waits until the copies of the other cells' trees are current.
+        A create that might duplicate a tenant's root znode is held until the proxy has caught up with all clusters.
         """
         waited, self._confirmed = self._confirmed, None
         unconfirmed = waited[1] if waited and waited[0] is connection else None

@@ -1,4 +1,4 @@
-"""The admin endpoints of a proxy with several cells: the state, readiness and metrics of every cell."""
+"""The admin endpoints of a proxy for several clusters ("cells"): the state, readiness and metrics of each cluster."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ DIALLING_S = 3.0
 
 
 class ByCell(Collector):
-    """A Prometheus collector that merges per-cell metrics, labelled `cell`, with unlabelled process metrics."""
+    """A Prometheus collector that merges the process's metrics with each cluster's, which get the label `cell`."""
 
     def __init__(self, cells: Mapping[str, Collector], process: Collector | None = None) -> None:
         self._collectors = [({"cell": name}, collector) for name, collector in cells.items()]
@@ -44,7 +44,7 @@ class ByCell(Collector):
 
 
 class CellsOperators(OperatorListeners):
-    """The admin listeners of a multi-cluster proxy. `cell_metrics` yields a cluster's metrics, `sources` the rest."""
+    """The admin listeners of a multi-cluster proxy. Metrics are per cluster (`cell_metrics`) or global (`sources`)."""
 
     def __init__(
         self, router: Router, reactor: Reactor, cell_metrics: Callable[[Cell], Iterator[Metric]], *sources: MetricSource
@@ -70,7 +70,7 @@ class CellsOperators(OperatorListeners):
 
 
 class Cells:
-    """Handles the admin routes that span all cells. `other_fault()` returns any other reason to be unready, or ""."""
+    """Serves the admin routes that cover all of a proxy's clusters. `other_fault()` gives process-wide faults."""
 
     def __init__(self, router: Router, clock: IReactorTime, other_fault: Callable[[], str]) -> None:
         self.by_name = router.cells
@@ -82,12 +82,12 @@ class Cells:
         self._was_ready = False
 
     async def show(self, call: Call) -> Answer:
-        """Return the state of each cell, the name of the default cell, and any tenant conflicts."""
+        """Return each cluster's state, the default cluster's name, and the tenants that exist in several clusters."""
         cells, conflicts = self.default.upstream_status.cells(), sorted(self._router.conflicts)
         return {"default": self.default.name, "cells": cells, "conflicts": conflicts}
 
     async def default_page(self, call: Call) -> Reply:
-        """Redirect to the web page of the default cell."""
+        """Redirect to the web page of the default cluster, which serves the clients that match no routing rule."""
         return redirect(f"cells/{self.default.name}/")
 
     async def page(self, call: Call) -> Reply:
@@ -97,9 +97,9 @@ class Cells:
         return redirect(f"{call.name}/")
 
     async def readiness(self, call: Call) -> Reply:
-        """Answer a readiness probe: 200 if any cell is ready or, with `cell=NAME`, if the named cells are.
+        """Answer a readiness probe: 200 if any cluster behind the proxy is ready or, with `cell=NAME`, all named ones.
 
-        A cell that is down is down at every proxy, and must not take all proxies out of a load balancer.
+        One ready cluster suffices, or the outage of one cluster would take every proxy out of the load balancer.
         """
         names = [name.decode(errors="replace") for name in call.texts("cell")]
         if not self.by_name.keys() >= set(names):
@@ -117,6 +117,6 @@ class Cells:
         return Reply("".join(["ready\n" if is_ready else "not ready\n", *lines]).encode(), status=status)
 
     def _is_loading(self, cell: Cell) -> bool:
-        """Return whether a cell is still loading its first snapshot, which a rolling restart should wait for."""
+        """Return whether the proxy is still loading this cluster's first snapshot. A rolling restart waits for that."""
         waited_s = self._clock.seconds() - self._started_s
         return not cell.availability.serving and waited_s < (LOADING_S if cell.upstream.address else DIALLING_S)

@@ -21,7 +21,7 @@ Claims = dict[Cell, int]
 
 
 class RoutingError(Exception):
-    """A tenant's cell cannot be determined. `reason` is `moving`, `unreachable`, `conflict` or `no_tenant`."""
+    """The proxy cannot tell a tenant's cluster. `reason` is `moving`, `unreachable`, `conflict` or `no_tenant`."""
 
     def __init__(self, reason: str, tenant: bytes, why: str) -> None:
         name = printable(tenant.decode(errors="replace")[:MAX_NAME_CHARACTERS])
@@ -31,14 +31,14 @@ class RoutingError(Exception):
 
 
 def unreachable_error(tenant: bytes, unreachable: Iterable[Cell]) -> RoutingError:
-    """Return the error for a tenant that is in no reachable cell, but may be in one of the `unreachable` cells."""
+    """Return the error for a tenant that is in no reachable cluster, but may be in one of the `unreachable` ones."""
     return RoutingError(
         "unreachable", tenant, f"it may be a tenant of {_describe(unreachable)}, which cannot be reached"
     )
 
 
 class Placements:
-    """Looks up the cell of a tenant in the local copies of all cells' trees. `seconds` is a clock."""
+    """Finds which of the clusters behind a proxy hosts a tenant, using the proxy's copies of their trees."""
 
     def __init__(self, cells: Collection[Cell], seconds: Callable[[], float]) -> None:
         self._cells = cells
@@ -47,7 +47,7 @@ class Placements:
         self._disputed: dict[bytes, tuple[Claims, float]] = {}
 
     def home(self, tenant: bytes) -> Cell | None:
-        """Return the tenant's cell; None if no cell has it. Raises RoutingError if that cannot be determined."""
+        """Return the cluster that hosts the tenant, or None if none does. Raises RoutingError if that is uncertain."""
         claims: Claims = {}
         arriving: list[Cell] = []
         left, left_generation, settled_generation = None, 0, 0
@@ -71,10 +71,10 @@ class Placements:
         return self._decide(tenant, claims) if len(claims) > 1 else next(iter(claims), None)
 
     def _decide(self, tenant: bytes, claims: Claims) -> Cell:
-        """Of several cells that each hold a tenant's policy, return the one that the tenant moved to last.
+        """Of several clusters that each appear to host a tenant, return the one that the tenant moved to last.
 
-        `claims` has each cell's generation, a counter that moves raise. Raises RoutingError on a tie, or if a cell with
-        a lower generation still holds the policy after the proxy's copy of its tree has caught up.
+        `claims` has each cluster's count of the tenant's moves. A lower count is excused only while the proxy's view of
+        that cluster may be stale. After that, or on a tie, this raises RoutingError.
         """
         now_s = self._seconds()
         before, since_s = self._disputed.get(tenant, ({}, now_s))
@@ -87,14 +87,14 @@ class Placements:
         return newest
 
     def reachable_home(self, tenant: bytes) -> Cell | None:
-        """Return the tenant's cell like `home`, but raise RoutingError instead of None if a cell is unreachable."""
+        """Return the tenant's cluster, or None if all clusters are reachable and none hosts it. Raises RoutingError."""
         home = self.home(tenant)
         if home is None and (unreachable := [cell for cell in self._cells if not cell.is_reachable]):
             raise unreachable_error(tenant, unreachable)
         return home
 
     def conflicts(self) -> list[RoutingError]:
-        """Return an error for each tenant that several cells claim."""
+        """Return an error for each tenant that exists in several clusters at once, other than through a recent move."""
         seen: set[bytes] = set()
         shared: set[bytes] = set(self._disputed)
         for cell in self._cells:

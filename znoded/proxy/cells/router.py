@@ -1,7 +1,7 @@
-"""Routes the connections on a proxy's shared client ports to its cells.
+"""Routes each client connection of a proxy to one of the several clusters ("cells") behind that proxy.
 
-The default cell owns the ports and holds each connection until its first bytes arrive. By then the TLS handshake is
-done, and the connection is handed to its cell. Each cell's connection limits count the connections of all cells.
+A connection starts out with the default cluster, and is routed when its first bytes arrive, which is after any TLS
+handshake. Each cluster's connection limits count the connections of all clusters.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ REASONS = ("conflict", "moving", "no_tenant", "other_cell", "unreachable")
 
 
 class Router:
-    """Owns the cells and assigns connections to them. `make_cell` builds each, in the order of `proxy.cells`."""
+    """Assigns a proxy's connections to the clusters behind it. `make_cell` builds each, in `proxy.cells` order."""
 
     def __init__(self, config: Config, reactor: Reactor, make_cell: Callable[[str, Router], Cell]) -> None:
         self._reactor = reactor
@@ -57,13 +57,13 @@ class Router:
         self._check_timer = Periodic(reactor, self._check)
 
     def guard(self, state: ServerState, throttle: Admit) -> Admit:
-        """Return an admission hook that rejects requests for other cells' tenants, and calls `throttle` otherwise."""
+        """Return a request check that rejects paths of tenants in other clusters, and calls `throttle` for the rest."""
         return Guard(state, throttle, self.cells.values(), self.placements, self._reactor, self.record_refusal).admit
 
     # ---- lifecycle
 
     def start(self) -> None:
-        """Start checking for moved tenants. The caller starts the cells' proxies, and need not wait for them."""
+        """Start checking periodically for tenants that changed clusters. The clusters need not be reachable yet."""
         self._check_timer.start(CHECK_S, now=False)
 
     def stop(self) -> None:
@@ -72,7 +72,7 @@ class Router:
     # ---- connections
 
     def serve(self, received: Sequence[tuple[ClientConnection, bytes]]) -> None:
-        """Pass the bytes that the poller has read to the cell of each connection."""
+        """Pass a batch of client input on for serving, grouped by the cluster that each connection is routed to."""
         by_server: dict[Any, list[tuple[ClientConnection, bytes]]] = {}
         for each in received:
             by_server.setdefault(each[0].server, []).append(each)
@@ -80,7 +80,7 @@ class Router:
             server.serve_polled(batch)
 
     def cell_of(self, target: Target) -> Cell:
-        """Return the cell that a route's target currently resolves to. Raises RoutingError."""
+        """Return the cluster that `target` names or that hosts its tenant, else the default. Raises RoutingError."""
         if not target.tenant:
             return self.cells[target.cell] if target.cell else self.default
         home = self.placements.reachable_home(target.tenant)
@@ -89,7 +89,7 @@ class Router:
         return home
 
     def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
-        """Route a new connection. Return True if the connection and its first bytes, `data`, went to another cell."""
+        """Route a new connection to its cluster. Return True if it was handed over, along with its first `data`."""
         if connection.is_own:
             return False
         target = self.routes.target(Caller(connection.transport))
@@ -106,7 +106,10 @@ class Router:
         return True
 
     def admits(self, connection: ClientConnection) -> bool:
-        """Return whether a connection is in the right cell for a session. If not, close it, so the client retries."""
+        """Return whether a connection may have a session in the cluster that it is assigned to; if not, close it.
+
+        It may not if it was routed by a tenant that this cluster is not known to host. The client then retries.
+        """
         try:
             if not connection.tenant or self.cell_of(Target(tenant=connection.tenant)).connections is connection.server:
                 return True
@@ -116,7 +119,7 @@ class Router:
         return False
 
     def record_refusal(self, host: str, reason: str, why: str) -> None:
-        """Count a request or connection that routing refused, and log it at a limited rate."""
+        """Count a request or connection that routing refused under the label `reason`, and log `why`, rate-limited."""
         self._refusals[reason] += 1
         if self.default.state.client_log.allows(reason):
             log.warn("client {host}: {why}", host=host, why="".join(filter(str.isprintable, why[:MAX_LOG_CHARACTERS])))
@@ -124,7 +127,7 @@ class Router:
     # ---- placement changes
 
     def has_left(self, cell: Cell, tenant: bytes) -> bool:
-        """Return whether `cell` is no longer the right cell for the clients of `tenant`."""
+        """Return whether `tenant` is leaving or has left the cluster `cell`, so that its clients must go elsewhere."""
         try:
             return self.placements.home(tenant) not in (cell, None)
         except RoutingError as error:
@@ -144,7 +147,7 @@ class Router:
             self._log_changes()
 
     def _close_strays(self, cell: Cell) -> None:
-        """Close the connections that were routed to `cell` for a tenant that has since moved out of it."""
+        """Close the connections that were routed to the cluster `cell` for a tenant that has since moved out of it."""
         has_left = cache(partial(self.has_left, cell))
         strays = [each for each in cell.state.admission if each.tenant and not each.has_ended and has_left(each.tenant)]
         for connection in strays:
@@ -168,7 +171,7 @@ class Router:
             log.error("{twins}", twins=twins)
 
     def _describe_twins(self) -> Iterator[str]:
-        """Yield an error for each cell with the same session password key as another, so their sessions look alike."""
+        """Yield an error for each two clusters that share a session secret: one could resume the other's sessions."""
         firsts: dict[bytes, Cell] = {}
         for cell in self.cells.values():
             first = firsts.setdefault(cell.state.tree.cell_secret, cell) if cell.availability.serving else cell
@@ -183,7 +186,7 @@ class Router:
                 )
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the metrics on tenant conflicts and routing refusals."""
+        """Yield the number of tenants that exist in several clusters at once, and the counts of routing refusals."""
         yield gauge("proxy_tenant_conflicts", len(self.conflicts), "tenants", "Claimed by several cells", PARENT)
         for reason, count in self._refusals.items():
             text = "Connections and requests refused because of a tenant's cell"

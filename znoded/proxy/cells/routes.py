@@ -1,4 +1,4 @@
-"""Matches a connection to a cell or a tenant by its port, TLS server name and client certificate."""
+"""The rules that route a proxy's client to a cluster or tenant, by its port, TLS server name and certificate."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from znoded.net.tls.printed_names import attributes_of, decode_name, parse_names
 
 
 class Target(NamedTuple):
-    """The destination of a route: a cell or a tenant, never both. If neither is set, the default cell."""
+    """Where a proxy sends a client: to a named cluster (`cell`), to a tenant's cluster, or else to the default one."""
 
     cell: str = ""
     tenant: bytes = b""
@@ -50,13 +50,13 @@ class Caller:
 
 
 class Routes:
-    """The routing table from `proxy.routes`."""
+    """The rules in `proxy.routes`, which assign a client's connection to one of the proxy's clusters or to a tenant."""
 
     def __init__(self, routes: Sequence[RouteConfig]) -> None:
         self._routes = [_Route(route) for route in routes]
 
     def target(self, caller: Caller) -> Target:
-        """Return the target of the first route that matches the connection, or else the default target."""
+        """Return the cluster or tenant named by the first rule that matches the client; else the default cluster."""
         for route in self._routes:
             if target := route.target(caller):
                 return target

@@ -23,7 +23,7 @@ class Backlog:
         self.reset(Position(0, UNKNOWN))
 
     def reset(self, position: Position) -> None:
-        """Empty the backlog and restart it at `position`, after the tree was replaced."""
+        """Discard the buffered commands and continue from the log position `position`, after the tree was replaced."""
         self._batches: deque[tuple[int, list[bytes], int]] = deque()
         self._size_bytes = 0
         self._loaded = position
@@ -36,7 +36,7 @@ class Backlog:
 
     @property
     def newest(self) -> Position:
-        """The position after the last command."""
+        """The log position (index and checksum) of the newest committed command."""
         return _end_of(*self._batches[-1][:2]) if self._batches else self.oldest
 
     def add(self, first_index: int, commands: list[bytes]) -> None:
@@ -51,7 +51,7 @@ class Backlog:
             self._dropped = first_index, commands
 
     def after(self, position: Position) -> list[Batch] | None:
-        """Return the batches after `position`; None if it is out of range or its checksum does not match."""
+        """Return the commands after a proxy's log `position`, in batches; None if this buffer lacks that position."""
         later: list[Batch] = []
         found = self.oldest
         for first_index, commands, _ in reversed(self._batches):

@@ -23,7 +23,7 @@ class ClusterProxies:
     """Exchanges proxy lists with the other members. `own()` returns this member's list, and `send` broadcasts it."""
 
     def __init__(self, own: Callable[[], list[ProxyStatus]], send: Callable[[bytes], None], tick_ms: float) -> None:
-        """Create the exchange. The caller must call `tick` every `tick_ms`."""
+        """Start with no other member's proxy list known. The caller must call `tick` every `tick_ms`."""
         self._own = own
         self._send = send
         self._kept_ms = MISSED_REPORTS * max(REPORT_MS, tick_ms)
@@ -46,11 +46,11 @@ class ClusterProxies:
             self._send(report)
 
     def reported(self, raft_id: int, report: bytes, now_ms: int) -> None:
-        """Store another member's proxy list. It is decoded only on demand."""
+        """Store `report`, another member's encoded list of its proxies, which arrived at `now_ms`."""
         self._reports[raft_id] = report, now_ms
 
     def elsewhere(self, connected: Collection[int]) -> dict[int, list[ProxyStatus]]:
-        """Return the proxies of the other members by raft id, for the members in `connected`."""
+        """Return the proxies that each other member last reported, by raft id. Only the ids in `connected` count."""
         lists = {}
         for raft_id, (report, _) in self._reports.items():
             if raft_id in connected:

@@ -62,7 +62,7 @@ PROGRESS_MS = 100
 
 
 class Downstream:
-    """Serves one proxy's connection at its upstream, after the handshake."""
+    """The server's end of a connection from one proxy: streams commands to the proxy, and handles its requests."""
 
     def __init__(self, feed: Feed, connection: Incoming) -> None:
         self._feed = feed
@@ -107,9 +107,9 @@ class Downstream:
         return [status._replace(lag_ms=status.lag_ms + overdue_ms) for status in self._statuses]
 
     def neighbours(self) -> list[Neighbour]:
-        """Return this proxy as a target of cluster-wide queries.
+        """Return the recipients that a cluster-wide query has on this connection: normally just the connected proxy.
 
-        If it cannot answer, the proxies that follow it are returned too, marked as unreachable.
+        If that proxy cannot relay queries, the proxies behind it are listed too, marked as unreachable.
         """
         own = self._neighbour()
         below = self._statuses[1:] if own.fault else []
@@ -272,7 +272,7 @@ class Downstream:
             raise JuteError(f"the proxy sent a frame of the unknown kind {kind}")
 
     def _handle_statuses(self, statuses: list[ProxyStatus]) -> None:
-        """Store a proxy's status report (its own status first), and warn if its settings are less strict than here.
+        """Store the statuses of a proxy and of the proxies behind it. Warn if its settings are laxer than ours.
 
         Only the first report can cause a warning, since a proxy's settings are fixed for the life of its connection.
         """
@@ -292,9 +292,9 @@ class Downstream:
             self._feed.confirm_reports(partial(self._read_confirmed, reader.long()))
 
     def _handle_subscribe(self, reader: Reader) -> None:
-        """Handle a SUBSCRIBE frame: catch up with the leader, then stream commands from the proxy's log position.
+        """Handle a proxy's SUBSCRIBE: let this server catch up with the leader, then send the proxy what it lacks.
 
-        A proxy may be ahead of a lagging follower. If it is still ahead after the catch-up, its history is different.
+        A proxy may be ahead of a lagging follower. One that is still ahead afterwards has diverged: it gets a snapshot.
         """
         cluster, index, checksum, history_bytes = reader.unpack(wire.SUBSCRIBE)
         self._got_subscribe = True
@@ -340,7 +340,7 @@ class Downstream:
         self._propose_held()
 
     def _propose_held(self) -> None:
-        """Propose the proxy's queued commands until one is rejected. Each gets this server's time, not the proxy's."""
+        """Propose the proxy's queued commands, stamped with this server's clock. Any not accepted yet stay queued."""
         backend = self._feed.backend
         while self._held:
             kind, commands = self._held[0]

@@ -37,7 +37,7 @@ CHECK_S = 5.0
 
 
 def takes_proxies(config: Config) -> bool:
-    """Return whether proxies or workers can follow a process with this configuration."""
+    """Return whether this configuration lets proxies or worker processes connect to receive committed commands."""
     return bool(config.proxy.listen or config.client.workers or (config.cell.members and not config.is_proxy))
 
 
@@ -47,7 +47,7 @@ class UsageListener(Protocol):
 
 
 class Feed(TreeObserver):
-    """Streams commands to the proxies of one front end, and relays cluster-wide queries and tenant usage reports."""
+    """Streams committed commands to a server's proxies, and relays cluster-wide queries and tenant usage reports."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Feed(TreeObserver):
         uplink: Uplink,
         publish_index: Callable[[int], None] | None,
     ) -> None:
-        """Create the feed. If there are workers, `publish_index` gets a batch's last log index before it is sent."""
+        """Start with no proxies. `publish_index` tells worker processes each new log index before it is streamed."""
         self.state = state
         self.availability = availability
         self.backend = backend
@@ -153,9 +153,9 @@ class Feed(TreeObserver):
                     downstream.send_now(frame)
 
     def state_replaced(self) -> None:
-        """Reset the backlog and disconnect the proxies, because loading a checkpoint or snapshot leaves a gap.
+        """Disconnect the proxies and discard the buffered commands, since loading a snapshot leaves a gap in the log.
 
-        The new tree may be another cluster's, so proxies that were welcomed but have not subscribed are dropped too.
+        Proxies that are about to subscribe are dropped too: they were told a cluster id that may have changed.
         """
         self.backlog.reset(Position(wire.index_of(self.state.tree), UNKNOWN))
         for downstream in list(self._downstreams.values()):
@@ -167,7 +167,7 @@ class Feed(TreeObserver):
         self._disconnect_all("its settings have changed")
 
     def digest_begun(self, index: int) -> None:
-        """Ask the proxies to compute their state digests. The stream must be exactly at log index `index`."""
+        """Ask the proxies for a checksum of their trees. `index` must be that of the last command sent to them."""
         self._send_digest_frame(wire.encode(Kind.DIGEST_REQUEST, LONG.pack(index)))
 
     def digest_settled(self, index: int, value: int) -> None:
@@ -184,14 +184,14 @@ class Feed(TreeObserver):
             downstream.close_when_sent(why)
 
     def _send_digest_frame(self, frame: bytes) -> None:
-        """Send a digest frame to each proxy with a complete copy, if the cluster's feature level allows it."""
+        """Send a frame about tree checksums to each proxy that has its whole tree, if the cluster supports them."""
         if self.state.tree.level >= Level.SAFETY:
             for downstream in self._subscribed():
                 if not downstream.is_loading_snapshot:
                     downstream.send_now(frame)
 
     def leader_reached(self) -> None:
-        """Ask the proxies to resend their session reports, which may have been lost with the old leader connection."""
+        """After reconnecting to a leader, ask the proxies to report their active sessions again, in case of loss."""
         for downstream in list(self._downstreams.values()):
             if downstream.is_subscribed or downstream.only_reports:
                 downstream.send_now(wire.encode(Kind.RETELL))
@@ -199,19 +199,19 @@ class Feed(TreeObserver):
     # ---- the tenants' usage, which every member and proxy reports to all others
 
     def share_usage(self, report: bytes) -> None:
-        """Send this process's tenant usage report to the other members (or the upstream) and to the proxies."""
+        """Send this process's tenant usage to its proxies, and to the other members or, at a proxy, its upstream."""
         backend = self.backend
         if not backend.standalone:
             backend.send_to_members(from_sender(self._sender, report) if self.state.config.is_proxy else report)
         self._pass_down(from_sender(self._sender, report))
 
     def usage_from_above(self, sender: int, report: bytes) -> None:
-        """Record a usage report from another member or from the upstream, and forward it to the proxies."""
+        """Record a report of tenant usage from another member or this proxy's upstream, and pass it to the proxies."""
         self._usage.reported(sender, report)
         self._pass_down(from_sender(sender, report))
 
     def usage_from_below(self, source: Downstream, report: bytes) -> None:
-        """Record a usage report from a proxy, and forward it in all other directions. It contains its sender's id."""
+        """Record a report of tenant usage from the proxy `source`, and pass it to all other connected servers."""
         self._usage.reported(0, report)
         if not self.backend.standalone:
             self.backend.send_to_members(report)
@@ -227,7 +227,7 @@ class Feed(TreeObserver):
 
 
 def feed_metrics(feed: Feed) -> Iterator[Metric]:
-    """Yield the metrics on the proxies that follow this process."""
+    """Yield the metrics on the proxies that receive their committed commands from this process."""
     direct = sum(not each.via for each in feed.proxies())
     yield gauge("feed_proxies", direct, "proxies", "Proxies that follow this process", PARENT)
     yield counter("feed_snapshots", feed.snapshot_count, "snapshots", "Snapshots begun for proxies", PARENT)
@@ -235,6 +235,9 @@ def feed_metrics(feed: Feed) -> Iterator[Metric]:
 
 
 def sync_metrics(feed: Feed, from_log: int = 0, from_snapshot: int = 0) -> Iterator[Metric]:
-    """Yield how many servers caught up with and without a snapshot. The arguments count members; proxies are added."""
+    """Yield ZooKeeper's metrics `diff_count` and `snap_count`: the catch-ups served without and with a snapshot.
+
+    Each is the sum of the members' catch-ups (`from_log`, `from_snapshot`) and the proxies', which `feed` counts.
+    """
     yield counter("diff_count", from_log + feed.resumed_count, "syncs", "Servers synced without a snapshot", PARENT)
     yield counter("snap_count", from_snapshot + feed.snapshot_count, "syncs", "Servers synced by a snapshot", PARENT)

@@ -25,7 +25,7 @@ log = Logger()
 
 
 class _OnlyProxies:
-    """A handler for incoming peer connections that passes proxies to the feed and rejects members."""
+    """A handler for incoming peer connections that accepts proxies, to stream commands to them, and rejects members."""
 
     def __init__(self, feed: Proxies) -> None:
         self._feed = feed

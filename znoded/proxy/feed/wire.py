@@ -1,4 +1,4 @@
-"""The frames between a proxy and its upstream, after the peer handshake. Each is a kind and a record.
+"""The protocol between a proxy and its upstream server, after the peer handshake. `Kind` explains the frames.
 
     proxy                                   upstream
                                         <-  WELCOME, once it has confirmed a read
@@ -104,9 +104,9 @@ SURVEY_LEVEL = FRAME_LEVELS[Kind.SURVEY]
 
 
 class Position(NamedTuple):
-    """A position in the stream: the last applied command's log index and CRC (`UNKNOWN` after loading a checkpoint).
+    """A position in the log: the last applied command's index, and its CRC (`UNKNOWN` after loading a checkpoint).
 
-    The checksum distinguishes two histories of one cluster, as when old copies of its data directories were restored.
+    The CRC detects different commands at one index, as after a cluster was restored from old data directories.
     """
 
     log_index: int
@@ -127,9 +127,9 @@ def summary(tree: Tree) -> tuple[int, int, int]:
 
 
 class Welcome(NamedTuple):
-    """The upstream's first frame, which describes the upstream so that a proxy can decide whether to follow it.
+    """The first frame that a server sends to a proxy. It lets the proxy decide whether to use that server.
 
-    A proxy at `oldest_index` or later can resume without a snapshot. The proxy inherits `settings`.
+    A proxy that has applied `oldest_index` needs no snapshot. `settings` is the configuration that proxies inherit.
     """
 
     cluster: str
@@ -148,7 +148,7 @@ class Welcome(NamedTuple):
 
 
 class ProxyStatus(NamedTuple):
-    """A proxy's status report. `via` names the proxy that it follows; empty if it follows the recipient directly."""
+    """A proxy's status report. `via` names the proxy between it and the recipient; empty for a direct connection."""
 
     name: str
     address: str
@@ -185,7 +185,7 @@ def encode_list(kind: Kind, items: Sequence[bytes], head: bytes = b"") -> bytes:
 
 
 def decode_list(reader: Reader) -> list[bytes]:
-    """Decode the list at the end of a frame. Raises JuteError."""
+    """Decode the rest of a frame as a list of byte strings, as `encode_list` wrote it. Raises JuteError."""
     count = reader.int()
     if not 0 <= count <= reader.remaining // INT.size:
         raise JuteError(f"a list of {count} items in {reader.remaining} bytes")

@@ -39,13 +39,13 @@ class ChildEvents(Protocol):
 class Child(ProcessProtocol):
     """Spawns one worker process, passes client sockets to it, and receives its heartbeats and log output.
 
-    Sockets sent to `mailbox` wait in `inbox` until the worker picks them up or the parent takes them back.
+    The parent keeps both ends of the pair that carries the sockets, so it can take back those that the worker ignores.
     """
 
     transport: Any
 
     def __init__(self, reactor: Reactor, number: int, mark: int, memory: int, events: ChildEvents) -> None:
-        """Spawn the process. `memory` is the file descriptor of the shared memory. Raises OSError."""
+        """Spawn worker `number`, with the random id `mark`. It inherits the descriptor `memory`. Raises OSError."""
         self.number, self.mark = number, mark
         self.started_s: float = reactor.seconds()
         #: For each cell, whether the worker is serving it. Empty before the first heartbeat.

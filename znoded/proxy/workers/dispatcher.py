@@ -30,7 +30,7 @@ class Dispatcher(Ports):
     """The client ports of a process with workers. Balances new connections over that process and its workers."""
 
     def __init__(self, reactor: Reactor, workers: Callable[[], list[Child]], may_accept: Callable[[], bool]) -> None:
-        """Create the dispatcher. When `may_accept()` returns False, accepting pauses until `resume` is called."""
+        """`workers()` lists the workers that can take clients. If `may_accept()` is False, pause until `resume`."""
         super().__init__(reactor)
         self._ready_workers = workers
         self._may_accept = may_accept
@@ -61,9 +61,9 @@ class Dispatcher(Ports):
         scheduler_of(self._reactor).repeat(partial(self._accept_batch, label, port, accept_here), (self, port))
 
     def _accept_batch(self, label: str, port: Port, accept_here: Callable[[], None]) -> bool:
-        """Accept and dispatch a batch of connections. Return whether to continue with another batch.
+        """Accept a batch of connections and spread them over the processes. Return whether to accept another batch.
 
-        It stops when file descriptors run low, because rejected connections are closed only later.
+        It stops when file descriptors run low, since connections over the connection limit are not closed at once.
         """
         if not port.connected or port.disconnecting:
             return False

@@ -1,4 +1,4 @@
-"""The client ports of a worker, whose connections its parent accepts."""
+"""Lets a worker process serve the client connections that its parent process accepts and hands to it."""
 
 from __future__ import annotations
 

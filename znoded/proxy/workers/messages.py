@@ -1,7 +1,7 @@
 """The control messages between a parent process and its workers.
 
 Messages are pickled. Both ends are the same program of the same user, and the socket pair has no name that another
-process could connect to. A cell is identified by its index among the front ends of the process.
+process could connect to. A `cell` field is the index of a cluster among those that the process serves.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ HEARTBEAT_S = 0.5
 
 
 class Start(NamedTuple):
-    """The first message to a worker, with its settings. `member_number` and the random `mark` tag its sessions."""
+    """The first message to a worker, with its settings. `mark` is a random id that tells it from other processes."""
 
     config: Config
     member_number: int
@@ -39,7 +39,7 @@ class Start(NamedTuple):
 
 
 class Settings(NamedTuple):
-    """Sends a worker the settings that change at run time: SASL users, each cell's inherited keys, the log level."""
+    """Updates a worker's SASL users, its log level, and the configuration that it inherits for each cluster served."""
 
     sasl_users: dict[str, str]
     inherited: list[dict[str, Any]]
@@ -47,13 +47,13 @@ class Settings(NamedTuple):
 
 
 class Stop(NamedTuple):
-    """Tells a worker to stop. If `with_drain` is false, a drain in progress is cut short."""
+    """Tells a worker to stop: after shedding its clients gradually if `with_drain` is true, and otherwise at once."""
 
     with_drain: bool
 
 
 class Heartbeat(NamedTuple):
-    """A worker's periodic status. The lists have an item per cell; `taken_count` counts all sockets received."""
+    """A worker's periodic status. `serves` and `reports` are per cluster; `taken_count` counts all sockets received."""
 
     serves: list[bool]
     reports: list[Report]

@@ -1,4 +1,4 @@
-"""Starts, monitors, restarts and stops a server's worker processes, and lets them follow its committed commands."""
+"""Starts, monitors, restarts and stops a server's worker processes, and connects them to its stream of commits."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class _Slot:
 
 
 class _Cell(NamedTuple):
-    """The parts of one of the parent's front ends that the pool uses."""
+    """What the worker pool needs of one cluster that this process serves: its state, commit stream and statistics."""
 
     state: ServerState
     availability: Availability
@@ -116,7 +116,10 @@ class Pool:
         self.cpu_s = 0.0
 
     def next_publisher(self) -> Callable[[int], None]:
-        """Return a function that tells the workers the newest log index of the cluster that `add_cell` adds next."""
+        """Return a function that writes a cluster's newest log index to the memory shared with the worker processes.
+
+        A proxy may serve several clusters. The function is for the one that the next `add_cell` call registers.
+        """
         cell = len(self._cells)
 
         def publish(index: int) -> None:
@@ -125,7 +128,7 @@ class Pool:
         return publish
 
     def add_cell(self, state: ServerState, availability: Availability, feed: Feed, status: ServerStatus) -> Words:
-        """Register a cell, in `proxy.cells` order. Return its four-letter word handler, which includes the workers."""
+        """Register a cluster for the workers to serve, in `proxy.cells` order. Return its four-letter word handler."""
         cell = len(self._cells)
         survey = ClusterSurvey(self._reactor, lambda: "parent", None, partial(self._neighbours, cell))
         survey.on("words", lambda _query: None, is_paced=False)
@@ -208,9 +211,9 @@ class Pool:
         slot.timer = self._reactor.callLater(delay_s, self._spawn, slot)
 
     def _check(self) -> None:
-        """Refresh the parent's load, kill hung workers, and send the workers any changed settings.
+        """Recount this process's connections, kill hung workers, and send the workers any changed settings.
 
-        Silence is counted in checks, not in seconds: a parent that was paused has not read the heartbeats yet.
+        A worker's silence is measured in calls of this method, not seconds, so a pause of the parent kills no worker.
         """
         self.ports.own_load = sum(len(cell.state.admission) for cell in self._cells)
         self.ports.resume()
@@ -232,7 +235,7 @@ class Pool:
     # ---- events from the workers
 
     def _connect_to_feed(self, child: Child, label: str, ends: list[socket.socket]) -> None:
-        """Connect sockets from a worker to the feed of the cell numbered `label`. They need no secret or TLS."""
+        """Stream commits to a worker over the sockets `ends`, without secret or TLS. `label` is the cluster's index."""
         acceptor = proxy_acceptor(self._reactor, Config(), self._cells[int(label)].feed)
         for end in ends:
             with end:
@@ -274,7 +277,7 @@ class Pool:
         return [child for child in self._children if child.is_responsive]
 
     def _serves_all(self, child: Child) -> bool:
-        """Return whether the worker serves every cell that the parent serves."""
+        """Return whether the worker process is serving every cluster that its parent is serving."""
         return all(serves or not own.has_leader for serves, own in zip(child.serves, self._servers, strict=True))
 
     @property
@@ -291,7 +294,7 @@ class Pool:
         return list(filter(self._serves_all, self._responsive())) if self._may_dispatch else []
 
     def _startup_wait_s(self) -> float:
-        """Return how long the ready parent has waited for the workers' first start; infinity if it is not waiting."""
+        """Return for how long this process has been waiting for its workers to come up; infinity if it is not."""
         if not (any(slot.is_new for slot in self._slots) and self._may_dispatch):
             return math.inf
         now_s: float = self._reactor.seconds()
@@ -318,7 +321,7 @@ class Pool:
         ]
 
     def _refresh(self, cell: int, word: bytes, then: Callable[[], None]) -> None:
-        """Fetch the workers' data for a four-letter word, then call `then`. The data is discarded after that call."""
+        """Fetch the workers' client statistics for a four-letter word, and call `then`. `cell` indexes the cluster."""
 
         def answer(replies: list[Reply]) -> None:
             clients = self._servers[cell].clients
@@ -335,7 +338,7 @@ class Pool:
 
     @property
     def fault(self) -> str:
-        """The reason why the workers keep the server unready (their first start, or shutdown); otherwise empty."""
+        """A reason to report the server as not ready while its workers first start or are stopping; otherwise empty."""
         if self._is_stopping:
             return "the workers are stopping"
         return "the workers are starting" if self._startup_wait_s() < HUNG_WHILE_STARTING_S else ""

@@ -28,7 +28,7 @@ CATCH_UP_S = 0.1
 
 
 def new_memory(cell_count: int) -> int:
-    """Create an anonymous file with one log index per cell, and return its descriptor. Raises OSError."""
+    """Create the file that tells workers each cluster's newest log index. Return its descriptor. Raises OSError."""
     if hasattr(os, "memfd_create"):  # needs no writable directory
         descriptor: int = os.memfd_create("znoded")
     else:
@@ -39,7 +39,10 @@ def new_memory(cell_count: int) -> int:
 
 
 def indexes_in(descriptor: int) -> list[MutableSequence[int]]:
-    """Map the shared memory. Return a one-item view per cell, which holds the parent's newest log index."""
+    """Memory-map the file by which a server tells its worker processes the newest log index that it has sent them.
+
+    Return a writable one-integer view for each cluster that the server serves.
+    """
     memory = memoryview(mmap.mmap(descriptor, 0)).cast("q")
     return [cast(MutableSequence[int], memory[cell : cell + 1]) for cell in range(len(memory))]
 
@@ -56,7 +59,7 @@ class ParentFeed:
         self._transports: list[Any] = []
 
     def connect(self, _address: str, factory: Factory) -> Deferred[Any]:
-        """Connect to the parent's feed by sending it one end of a new socket pair. Serves as `Route.connect`."""
+        """Connect to the parent process's stream of commits, by sending the parent one end of a new socket pair."""
         own, other = socket.socketpair()
         with own, other:
             if not self._mailbox.send(str(self._cell), [other]):
@@ -66,7 +69,7 @@ class ParentFeed:
         return succeed(transport.protocol)
 
     def catch_up(self, applied_index: Callable[[], int]) -> None:
-        """Block until the parent's newest command is applied here, for at most `CATCH_UP_S` per log index."""
+        """Block until this worker has applied all that its parent has sent. Give up on an index after `CATCH_UP_S`."""
         index = self._newest_index[0]
         if index == self._awaited_index:
             return

@@ -1,8 +1,8 @@
-"""Applies each committed command to the tree, replies to its client and notifies the watchers.
+"""Applies each batch of committed commands to the tree, replies to the clients and notifies the watchers.
 
 A change's notifications are queued before the reply to the write that caused it, and before any reply that could show
-the new state. Each affected connection is flushed once, at the end of the batch. Only the batch's last notification is
-sent earlier, if it has many watchers.
+the new state. Each affected connection is flushed once, at the end of the batch. As an optimization, the batch's last
+notification is sent without queueing if it has many watchers.
 """
 
 from __future__ import annotations
@@ -161,7 +161,7 @@ class Delivery:
     def _client_of(self, session_id: int, attach: int, error: int) -> ClientConnection | None:
         """Return the local connection that sent a command, for the load statistics.
 
-        Returns None for a duplicate command, and for the HTTP API, which counts its own clients.
+        Returns None for a duplicate or outdated command, and for one from the HTTP API, which has its own statistics.
         """
         live = self._state.sessions.get(session_id)
         if live is None or live.attach != attach or error == SESSION_MOVED:
@@ -191,7 +191,7 @@ class Delivery:
     def _notify(self, zxid: int, ends_batch: bool) -> None:
         """Queue the notifications of one change: one per event and watcher, if the watcher may read the node.
 
-        If a batch's last notification has many watchers, it is sent at once: no later one could share its packet.
+        If `ends_batch` says that no more commands follow, a last event with many watchers is sent without queueing.
         """
         state = self._state
         if len(state.tree.events) > FEW_EVENTS:
@@ -242,7 +242,10 @@ class Delivery:
         self._queue(last, watchers)
 
     def _handle_internal(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:
-        """Handle an applied session command or other internal command. Return False if it still needs a reply."""
+        """Update connections and observers after a command that is not a client's ordinary write has been applied.
+
+        Examples are the creation, resumption and end of a session. Return False if a client still awaits a reply to it.
+        """
         op: int = HEAD.unpack_from(command)[4]
         if op == Op.CREATE_SESSION:
             self._handshake.session_created(session_id, attach, error)

@@ -30,13 +30,13 @@ class Flusher:
         connection.abort()
 
     def flush_later(self, connection: ClientConnection) -> None:
-        """Mark a connection to be flushed at the end of the batch, and resumed if it is paused."""
+        """Have the next `flush` send this connection's queued output, and resume the connection if it is paused."""
         if not connection.touched:
             connection.touched = True
             self.to_flush.append(connection)
 
     def flush(self) -> None:
-        """Send the queued output of all marked connections, and resume the paused ones."""
+        """Send the queued output of all connections that were passed to `flush_later`, and resume the paused ones."""
         if not self.to_flush:
             return
         touched, self.to_flush = self.to_flush, []

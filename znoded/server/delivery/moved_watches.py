@@ -1,6 +1,6 @@
-"""Handles watches on tenants that move between clusters.
+"""Keeps watches correct when a tenant moves from one cluster to another.
 
-When a tenant leaves, its watchers' sessions end. When a tenant arrives, persistent watches get creation events.
+The old cluster ends the sessions that watch the tenant. The new one sends persistent watches a NodeCreated per znode.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _CREATED = int(EventType.NODE_CREATED)
 
 
 def end_clients(backend: Backend, connections: Collection[ClientConnection]) -> None:
-    """Close these connections and end their sessions."""
+    """Abort these connections, and propose a command that ends their sessions."""
     for connection in connections:
         if not connection.has_ended:
             connection.abort()
@@ -39,9 +39,9 @@ def has_left(tree: Tree, path: bytes, seen_zxid: int) -> bool:
 def missed_arrivals(
     tree: Tree, seen_zxid: int, persistent: Collection[bytes], recursive: Collection[bytes], identities: Identities
 ) -> list[Missed]:
-    """Return the creation events that persistent watches missed for tenants that moved here after `seen_zxid`.
+    """Return NodeCreated events for watched znodes whose tenant moved in from another cluster after `seen_zxid`.
 
-    The events are built from the tree, because the change history does not contain them.
+    `persistent` and `recursive` are the watched paths. The events come from the tree, as the history lacks them.
     """
     arrived = {
         name

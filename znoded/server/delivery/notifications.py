@@ -1,7 +1,7 @@
 """Fans out a command's watch events, at a cost that grows with events plus watchers, not with their product.
 
-Events are processed in blocks. A subset of a block's events is a bit mask. Watchers with the same mask share one bundle
-of frames.
+Events are processed in blocks of limited size. Each watcher gets a bit mask of the block's events that concern it, and
+watchers with equal masks share the same encoded notifications.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _DIGITS_TO_FLAGS = bytes.maketrans(b"01", b"\0\1")
 
 
 class Bundle(NamedTuple):
-    """Notification frames that all go to the same watchers. `pieces` has the same bytes, maybe in fewer strings."""
+    """Notification `frames` that all go to the same watchers. `pieces` is what to send: the frames, maybe joined."""
 
     pieces: list[bytes]
     frames: list[bytes]
@@ -35,7 +35,7 @@ class Bundle(NamedTuple):
 
 @dataclass(slots=True)
 class _Audience:
-    """A group of watchers, and a bit mask of events for them. One permission check on `path` covers all the events."""
+    """Watchers, and a bit mask of the events that they get. All those events have the same permissions as `path`."""
 
     watchers: Sequence[ClientConnection]
     path: bytes
@@ -51,7 +51,7 @@ def readers(tree: Tree, watchers: Sequence[ClientConnection], path: bytes, acl: 
 
 
 def bundles(tree: Tree, watches: Watches[ClientConnection], zxid: int) -> Iterator[Bundle]:
-    """Fire the watches for `tree.events`, and yield the notifications in bundles, in event order for each watcher."""
+    """Fire the watches for `tree.events`. Yield the notifications grouped by recipients, in order for each watcher."""
     lasting: Lasting[ClientConnection] = {}
     audiences: dict[Hashable, _Audience] = {}
     frames: list[bytes] = []

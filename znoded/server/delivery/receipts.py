@@ -6,7 +6,7 @@ disconnects when it has read nothing for 2/3 of its session timeout. So a client
 event was sent has read the event, unless it is working through a backlog. Three conditions must hold:
 
 - Time: the read timeout has passed on the server, with a margin for network delay.
-- Count: enough pings arrived to show that it has passed on the client too, even if they were delayed in transit.
+- Count: the client sent more pings than fit in a read timeout, which rules out pings that were merely delayed.
 - Backlog: the time starts when a slow client would have read all frames sent so far, and no output is queued.
 
 A client that has received all its events has missed nothing, however far the tree has advanced. Its receipt is renewed
@@ -44,7 +44,7 @@ MAX_RENEWAL_BYTES = 4 << 20
 
 
 class Mark(NamedTuple):
-    """A record that events up to `zxid` were sent. They count as received at `due_ms` and after `due_pings` pings."""
+    """A point up to which watch events count as received, once both the time `due_ms` and ping `due_pings` come."""
 
     zxid: int
     due_ms: int
@@ -56,7 +56,7 @@ class Mark(NamedTuple):
 def pings_in_read_timeout(timeout_ms: int) -> int:
     """Return the fewest ping intervals that together last longer than a client's read timeout (2/3 of `timeout_ms`).
 
-    It assumes the Java client's interval: up to 1 s less than a third of the session timeout, and at most 10 s.
+    It assumes the Java client's ping interval: a third of the session timeout less 1 s, kept within about 1 to 10 s.
     """
     third_ms = max(1, timeout_ms // 3)
     interval_ms = min(third_ms, max(1000, third_ms - 1000), 10_000)
@@ -64,7 +64,7 @@ def pings_in_read_timeout(timeout_ms: int) -> int:
 
 
 class Listener:
-    """Infers which events a client with persistent watches has received, from the timing of the client's pings."""
+    """Infers which watch events one client has received: if it still pings long after they were sent, it has them."""
 
     __slots__ = (
         "_drained_ms",
@@ -87,9 +87,10 @@ class Listener:
         self._marks: deque[Mark] = deque()
 
     def on_ping(self, now_ms: int, timeout_ms: int, frames: int, sent_zxid: int | None) -> int:
-        """Record a ping, and return the zxid up to which it proves that the client has received its events, or 0.
+        """Record a ping, and return the zxid up to which the client has now surely received its watch events, or 0.
 
-        `frames` counts the frames queued for the connection so far. `sent_zxid` is None while some are still unsent.
+        A client disconnects if it reads nothing for 2/3 of the session's `timeout_ms`, so a later ping proves receipt.
+        `frames` counts all frames queued so far. `sent_zxid` is the zxid up to which events were sent; None if unknown.
         """
         self._pings += 1
         frames += self.extra_frames
@@ -113,7 +114,7 @@ class Listener:
         return received
 
     def notified(self) -> None:
-        """Record that watch events were queued since the last ping, so the client no longer counts as up to date."""
+        """Record that new watch events were queued for the client, which it is not yet known to have received."""
         self._is_marked = False
         self._event_ping = self._pings + 1
 
@@ -127,7 +128,7 @@ class Listener:
 
 
 class Receipts:
-    """Replicates, through the log, the zxid up to which each local client has received its watch events."""
+    """Records in the log which watch events this server's clients have received, to avoid repeats after a reconnect."""
 
     def __init__(
         self,
@@ -148,7 +149,10 @@ class Receipts:
         self._renewed_bytes = 0
 
     def on_ping(self, connection: ClientConnection, listener: Listener) -> None:
-        """Handle a ping before its reply. If it proves that events were received, queue that receipt for proposal."""
+        """Before a ping is answered, infer which watch events the client has received, and soon record that in the log.
+
+        A client that cannot read disconnects, so one that still pings long after an event was sent has received it.
+        """
         live = connection.live
         if live is None or not connection.owns_session:
             return
@@ -163,10 +167,10 @@ class Receipts:
             self._collected[live.session_id] = zxid
 
     def renew(self) -> None:
-        """Record that clients with no watch event in flight are up to date at the current zxid, if a renewal is due.
+        """Periodically log that clients which have all their watch events are up to date at the current zxid.
 
-        Call this several times a second. It does not wait for pings: under load, the change history may drop a client's
-        recorded zxid between two pings. Nothing is proposed unless a znode has changed, so an idle cluster stays idle.
+        Otherwise a client's recorded zxid could drop out of the change history, under load even between two pings. Call
+        this several times a second. Nothing is proposed unless a znode has changed, so an idle cluster stays idle.
         """
         tree, history, now_ms = self._tree, self._tree.history.log, self._state.monotonic_ms()
         step_ms = tree.options.history_retention_ms * RENEWAL_SHARE
