@@ -137,8 +137,8 @@ class AuditLog:
 def _request_lines(client: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]:
     """Yield (audit line, whether it reports a failure) for the entries of one request.
 
-    After `FULL_LINES_BYTES` of output, the remaining paths are packed into shared lines. Dropping them would let a
-    client hide a write at the end of a huge multi. Entries beyond `MAX_REQUEST_BYTES` are only counted.
+    After `FULL_LINES_BYTES` of output, each line lists many paths: omitting them would let a client hide a write at the
+    end of a huge multi. Only after `MAX_REQUEST_BYTES` of output is the rest replaced by a count.
     """
     size_bytes = 0
     shared: dict[tuple[str, bool], list[str]] = {}

@@ -1,4 +1,4 @@
-"""Authenticates client connections: turns `auth` and SASL requests into identities (protocol facts 6)."""
+"""Authenticates client connections: turns ZooKeeper's `auth` and SASL requests into identities for ACL checks."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def check_ensemble(request: AuthRequest, config: AuthConfig) -> Literal["success
 
 
 def reads_serializable(request: AuthRequest) -> bool | None:
-    """Return whether an auth request of the scheme `reads` opts in to serializable reads; None for other schemes."""
+    """Return whether an auth request with the scheme "reads" opts in to stale reads, or None for another scheme."""
     return request.auth == b"serializable" if request.scheme == READS else None
 
 
@@ -124,13 +124,13 @@ def check_identity_limit(held: Identities, gained: Identities, limit_bytes: int)
 
 
 def with_identities(held: Identities, gained: Identities) -> tuple[Identities, bytes]:
-    """Merge `gained` into `held`. Return the merged identities and their encoding for commands."""
+    """Merge `gained` into `held`. Return the merged identities, and their encoding for the client's Raft commands."""
     return _intern(encode_identities(held + tuple(identity for identity in gained if identity not in held)))
 
 
 @cached_by_identities
 def _intern(record: bytes) -> tuple[Identities, bytes]:
-    """Return the cached (identities, record) pair, so that clients with equal identities share the same objects."""
+    """Return (decoded identities, their encoding `record`) from a cache, so that equal clients share the objects."""
     return cached_identities(record), record
 
 

@@ -73,7 +73,7 @@ class OperatorAccess:
     """Checks the credentials of an operator at one member, or at a proxy, whose `data_dir` is None."""
 
     def __init__(self, data_dir: str | None, auth: AuthConfig | Callable[[], AuthConfig]) -> None:
-        """Create the checker. At a proxy `auth` is a callable, as the superusers arrive from upstream after startup."""
+        """Check for the token in `data_dir`, if any. At a proxy `auth` is a callable, as superusers arrive later."""
         self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth
@@ -81,7 +81,6 @@ class OperatorAccess:
 
     @property
     def auth(self) -> AuthConfig:
-        """The current authentication settings."""
         return self._auth() if callable(self._auth) else self._auth
 
     def log_refusal(self, request: LimitedRequest, why: str) -> None:

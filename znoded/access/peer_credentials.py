@@ -43,7 +43,7 @@ def proxy_access(config: Config, proxies: Proxies) -> ProxyAccess:
 
 
 def proxy_secret(config: Config) -> SupportsBytes:
-    """Return the secret that a proxy and its upstream share. It defaults to the cluster's, and may be empty."""
+    """Return the secret between a proxy and the server that it follows. The default is the members' secret, if any."""
     path = config.proxy.secret_file
     return _secret(path, "proxy.secret_file") if path else cluster_secret(config)
 

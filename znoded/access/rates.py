@@ -2,8 +2,8 @@
 
 Each member refills its own bucket at the full rate, and deducts both its own usage and the usage that the others
 report, so a bucket can go negative (into debt). A member that stopped serving while in debt would leave the whole rate
-to the others. Instead, it serves its queue at half the speed for each bucket capacity of debt. The debt then settles at
-the level where all members together serve the configured rate.
+to the others. Instead, it slows down: to half speed when it owes one full bucket, to a quarter when it owes two, and so
+on. The debt then settles at the level where all members together serve the configured rate.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Claim:
     on_granted: Callable[[], object] = lambda: None
 
     def grant(self) -> None:
-        """Mark the claim as granted and call `on_granted`, at most once."""
+        """Let the rate-limited request proceed by calling `on_granted`. Further calls do nothing."""
         if not self.is_granted:
             self.is_granted = True
             self.on_granted()
@@ -42,9 +42,10 @@ class Claim:
 
 @dataclass(slots=True)
 class _Queue:
-    """A node of the fair queue: subgroups with equal shares, or one connection's claims in FIFO order.
+    """A node in the tree of requests that wait for rate-limit tokens, grouped by protocol, client and connection.
 
-    `count` is the total of unpaid tokens below this node.
+    An inner node shares tokens equally among its `groups`. A leaf has one connection's requests (`claims`) in FIFO
+    order. `count` is the number of tokens that all requests below this node still need.
     """
 
     count: int = 0
@@ -55,8 +56,8 @@ class _Queue:
 class Bucket:
     """A token bucket that queues the requests (claims) for which it has no tokens yet.
 
-    `level` is the number of tokens left. It is negative if usage has exceeded the rate, and below 1 while a claim
-    waits. The counters `served` and `throttled` cover this member only.
+    `level` is the number of tokens left. It is below 1 whenever a request waits, and even negative if usage has
+    exceeded the rate. The counters `served` and `throttled` cover this member only.
     """
 
     __slots__ = ("_credit", "_overdrafts", "_queue", "level", "rate", "reported", "served", "throttled")
@@ -81,7 +82,7 @@ class Bucket:
         return self.level >= self.capacity
 
     def wait_s(self, flow: Flow) -> float:
-        """Return the least time to wait for one more token, behind the queued claims of the group `flow`.
+        """Return the least time that a new request would wait for a token, behind the queued requests of `flow`.
 
         `flow` is (protocol, client, connection), or a prefix of that for a wider group.
         """
@@ -91,12 +92,12 @@ class Bucket:
         return max(0.0, queue.count + 1 - max(self.level, self._credit)) / self.rate
 
     def take(self, count: int) -> None:
-        """Deduct tokens for this member's requests, going into debt if necessary."""
+        """Deduct `count` tokens that were used at this member, even if the bucket's level goes negative."""
         self.level -= count
         self.served += count
 
     def claim(self, flow: Flow, count: int) -> Claim:
-        """Request `count` tokens. The claim is granted at once if the bucket has a token, and queued otherwise."""
+        """Ask for `count` tokens for a request of the connection `flow`. The request is queued if it has to wait."""
         if self.level >= count:
             self.take(count)
             return Claim(self, flow, 0, is_granted=True)
@@ -106,13 +107,13 @@ class Bucket:
         return claim
 
     def withdraw(self, claim: Claim) -> None:
-        """Cancel a claim unless it was granted. The tokens it has collected go to other claims of the same protocol."""
+        """Cancel a request that still waits for tokens, and pass the tokens it has collected to other waiting ones."""
         if not claim.is_granted:
             self._add_unpaid(claim, -claim.count)
             self._share(self._queue.groups.get(claim.flow[0], self._queue), claim.paid)
 
     def refill(self, elapsed_s: float) -> None:
-        """Add the tokens earned in `elapsed_s`, and distribute them among the queued claims."""
+        """Add the tokens earned in `elapsed_s`, and distribute them among the requests that are waiting."""
         added, speed = elapsed_s * self.rate, 2 ** min(0, self.level / self.capacity)
         self.level = min(self.capacity, self.level + added)
         credit = min(self.capacity, max(self.level, self._credit + added * speed)) if self._queue.count else 0.0
@@ -120,7 +121,7 @@ class Bucket:
         self._spend(int(credit))
 
     def lift(self) -> None:
-        """Grant all claims, because the rate no longer applies."""
+        """Let all waiting requests proceed, because the rate limit has been removed."""
         self._spend(self._queue.count)
 
     def _spend(self, count: int) -> None:
@@ -128,7 +129,7 @@ class Bucket:
         self._share(self._queue, count)
 
     def _share(self, queue: _Queue, count: int) -> None:
-        """Distribute up to `count` tokens among the claims in `queue`, in equal shares per group."""
+        """Distribute up to `count` tokens among the requests that wait in `queue`, equally among its subgroups."""
         unpaid = max(0, queue.count - count)
         while (left := queue.count - unpaid) > 0:
             if queue.claims:
@@ -149,7 +150,7 @@ class Bucket:
             claim.grant()
 
     def _add_unpaid(self, claim: Claim, added: int) -> None:
-        """Add `added` to a claim's unpaid tokens. A claim or group stays queued only while it has unpaid tokens."""
+        """Add `added` to the number of tokens that a request still needs. It stays queued until that number is 0."""
         queue = self._queue
         claim.count += added
         queue.count += added

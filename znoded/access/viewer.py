@@ -54,7 +54,7 @@ class Viewer:
 
 
 class Viewers:
-    """Authenticates admin requests, admitting operators and any client that the client ports would serve."""
+    """Authenticates admin requests. Admits superusers, the operator token, and logins that the client ports accept."""
 
     def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
         self._config = config
@@ -77,7 +77,7 @@ class Viewers:
         return Viewer((SUPER,) if self._config().auth.skip_acl else identities)
 
     def writer(self, request: LimitedRequest) -> Identities:
-        """Return the identities for a write. Even an operator gets only those of a normal client. Raises AuthFailed."""
+        """Return the identities for a write: those that the caller would have at a client port. Raises AuthFailed."""
         identities = self.as_client(request) + ((SUPER,) if self._config().auth.skip_acl else ())
         auth.check_identity_limit((), identities, self._config().limits.identity_bytes_per_connection)
         # The address is for the audit log and the history. With the suffix it matches no `ip:` entry.
@@ -94,7 +94,7 @@ class Viewers:
         return identities
 
     def _by_certificate(self, request: LimitedRequest) -> Identities:
-        """Return the certificate's identities if the client ports, whose CAs and CRLs may differ, would accept it."""
+        """Return the identities in the caller's TLS certificate, or () if the client ports' CAs or CRLs reject it."""
         identities = self._operators.certificate_identities(request)
         if not identities or not self._config().knows_x509:
             return identities
@@ -134,7 +134,7 @@ class Viewers:
 
 
 def needs_certificate(client: ClientConfig, local_address: object) -> bool:
-    """Return whether a caller that connected to `local_address` would need a certificate to use a client port."""
+    """Return whether all client ports need a TLS certificate from a caller who reached this host at `local_address`."""
     if client.tls is None or not client.tls.listen or client.tls.auth_mode != "need":
         return False
     host = getattr(local_address, "host", None)

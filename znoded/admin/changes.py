@@ -42,8 +42,8 @@ class Changes:
     async def revision(self, call: Call) -> Answer:
         """Return the revision that was current at `time_ms`, or `age_ms` ago, and how far back the history reaches.
 
-        The revision is null if unknown. If the request names a revision `until`, the response's `until_ms` is the time
-        of the first change after it: the present time if there has been none, and null if unknown.
+        The revision is null if unknown. If the request has the parameter `until`, a revision, then `until_ms` in the
+        response says until when that one was current: the present time if it still is, and null if unknown.
         """
         now_ms, history, revision = wall_ms(), self._tree.history, None
         time_ms, age_ms = call.number("time_ms"), call.number("age_ms") or 0
@@ -122,7 +122,7 @@ class _Page:
         self.is_full = False
 
     def add(self, block: Block, oldest: int) -> None:
-        """Add the znode's changes after revision `oldest` from the next older history block, until the page is full."""
+        """Add the znode's changes in `block` after revision `oldest`, until the page is full. Pass newest first."""
         indexes = []
         index = block.find_change(self._path, block.first_after(oldest))
         while index is not None and block.revisions[index] < self._before:
@@ -145,18 +145,18 @@ class _Page:
 
 
 def version_of(block: Block, index: int) -> Version:
-    """Return the (path, revision) of the znode just before the change at `index`, or just after it for a create."""
+    """Return (path, revision) of the znode version that the change at `index` replaced or, for a create, made."""
     revision = block.revisions[index]
     return block.paths[index], revision if block.kinds[index] == CREATED else revision - 1
 
 
 def may_see(rights: PastRights, block: Block, index: int) -> bool:
-    """Return whether `rights` allow reading a znode both before and after the change at `index`."""
+    """Return whether `rights` allow reading the znode of a history block's change at `index`, before and after it."""
     return rights.allow(*version_of(block, index), block.acl(index))
 
 
 def change_fields(block: Block, index: int, is_operator: bool) -> Answer:
-    """Return the JSON fields of the change at `index` of a history block."""
+    """Return the change at `index` in a block of the tree's history as JSON. Only operators see who made it."""
     previous, current = block.before(index), block.after(index)
     return {
         "revision": block.revisions[index],

@@ -31,7 +31,7 @@ def member_of(session: Session) -> int | None:
 
 
 class ClientAddresses:
-    """Queries the other processes for their clients' addresses, and answers the same query for this process."""
+    """Asks the cluster's other server processes for their clients' addresses, and answers when they ask this one."""
 
     def __init__(self, live: SessionTracker, survey: ClusterSurvey) -> None:
         self._live = live
@@ -39,9 +39,9 @@ class ClientAddresses:
         survey.on(TOPIC, self._handle_query)
 
     async def find(self, sessions: Iterable[Session]) -> AddressLookup:
-        """Look up the client addresses of up to `MAX_SESSIONS` sessions, asking the other processes if necessary.
+        """Look up the client addresses of up to `MAX_SESSIONS` sessions, here or at the cluster's other processes.
 
-        An answer counts only if it is from the session's current member, since others may have a stale connection.
+        An answer counts only if it is from the member that the session last connected to: others may be out of date.
         """
         members = {session.id: member_of(session) for session in sessions}
         found = AddressLookup({each: address for each in members if (address := self._local_address(each))}, {})
@@ -58,7 +58,7 @@ class ClientAddresses:
         return found
 
     def _handle_query(self, query: str) -> dict[int, str]:
-        """Decode `query` as session ids in hex. Return {index of the id: client address} for those connected here."""
+        """Answer a `query` of session ids in hex: map the position of each one connected here to its client address."""
         packed = bytes.fromhex(query)
         if len(packed) % _ID.size:
             raise ValueError("not a list of session ids")

@@ -70,7 +70,7 @@ class ClusterReport:
     def _is_reported(self, metric: Metric) -> bool:
         """Return whether to include a metric in this server's status.
 
-        Most labelled metrics and most metrics of proxies are left out, as namespaces and proxies can be many.
+        Labelled metrics and a proxy's metrics can be many, so only those on certificates and memory are included.
         """
         if metric.name.startswith(("certificate_", "memory_", "unstored_revocation_")):
             return True

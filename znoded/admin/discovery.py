@@ -8,7 +8,7 @@ from znoded.tree.acl import shown_id
 
 
 class DiscoveryRoutes:
-    """The discovery handlers of one member or proxy. None needs a quorum."""
+    """The HTTP handlers that tell the CLI a server's cluster id and addresses. They work even without a quorum."""
 
     def __init__(self, directory: Directory) -> None:
         self._directory = directory

@@ -63,7 +63,7 @@ def zookeeper_collector(server: ServerStatus, reactor: Reactor) -> Collector:
 
 
 class OperatorListeners:
-    """Runs the admin listener and the metrics port, if configured. Both export the extra metrics of `sources`."""
+    """Runs the admin listener and the metrics port, if configured. `sources` supply extra metrics for both."""
 
     def __init__(self, server: ServerStatus, reactor: Reactor, *sources: MetricSource) -> None:
         self._server = server
@@ -77,7 +77,7 @@ class OperatorListeners:
         self.collector = self._own_collector(self._stalls.metrics, self._metrics, *sources)
 
     def _own_collector(self, *sources: MetricSource) -> Collector:
-        """Return a collector of the server's metrics and the process-wide `sources`, under znoded's names."""
+        """Return a collector of the server's metrics and those of `sources`, under znoded's names, not ZooKeeper's."""
         return MetricCollector(*server_sources(self._server), *sources)
 
     def _zookeeper_collector(self) -> Collector:
@@ -117,7 +117,7 @@ class OperatorListeners:
             await listener.stopListening()
 
     async def resume(self) -> None:
-        """Open the metrics port. Raises CannotListenError."""
+        """Open the metrics port, at startup or after `withhold` has closed it. Raises CannotListenError."""
         config, self._is_withheld = self._server.config, False
         if config.metrics.listen:
             without_admin = replace(config, admin=AdminConfig())  # `[admin]` does not apply to this port
@@ -141,7 +141,7 @@ class OperatorListeners:
             yield f"The web page is at {self._admin.url(has_tls=self._server.config.admin.tls is not None)}"
 
     def abort_connections(self) -> None:
-        """Close the connections that `close` left open."""
+        """Abort all established HTTP connections. `close` only stops accepting new ones."""
         for site in self._sites:
             site.abort_connections()
 

@@ -38,7 +38,7 @@ Names = tuple[bytes, ...]
 
 
 def fold_paths(rows: Mapping[bytes, Counts], top: bytes, depth: int | None) -> dict[bytes, Counts]:
-    """Sum the counts of similar paths below `top` under a `*`. With `depth`, sum each subtree at that depth instead."""
+    """Merge the counts of sequential or quiet siblings below `top` under a `*`, or sum each subtree at `depth`."""
     top = top.rstrip(b"/")
     by_names: dict[Names, Counts] = {}
     for path, counts in rows.items():
@@ -85,7 +85,7 @@ K = TypeVar("K")
 
 
 class LoadReports:
-    """The handler of GET /load. It filters a shared measurement down to the rows that the caller may see."""
+    """The handler of GET /load. Concurrent callers share one measurement, and each gets the rows that it may see."""
 
     def __init__(self, reads: Reads, survey: ClusterSurvey) -> None:
         self._reads = reads
@@ -161,9 +161,9 @@ class _PathFilter:
         self._is_open = cache(lambda path: viewer.may_read(tree, path) and viewer.may_find(tree, path))
 
     def shown(self, path: bytes) -> bytes | None:
-        """Return `path` as the viewer may see it, or None if it is hidden. A part that does not exist becomes `*`.
+        """Return `path` as the caller may see it in a load report, or None. Names that do not exist become `*`.
 
-        Byte counts reveal a znode's size, so the viewer must be able to read both the znode and its ancestors.
+        The report's byte counts reveal a znode's size, so the caller must be able to read the znode and its ancestors.
         Names that do not exist are masked because no listing would reveal them.
         """
         if not path:

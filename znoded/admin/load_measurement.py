@@ -1,4 +1,4 @@
-"""Measures the cluster's load: asks every process to record for an interval, and merges the results."""
+"""Measures the cluster's load: every server process counts its requests for an interval, and the counts are merged."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ class NamedClient(NamedTuple):
 
 
 class Process(NamedTuple):
-    """A process that was asked for its load. `error` is empty if it responded."""
+    """A server process that was asked for its request counts. `error` is empty if it responded."""
 
     name: str
     error: str
 
 
 class Measurement(NamedTuple):
-    """The result of a measurement, with rows keyed by (`NamedClient`, path). Callers share it: do not modify it."""
+    """The cluster's request counts over one interval, by (client, path). Callers share it: do not modify it."""
 
     rows: dict[Key, Counts]
     processes: list[Process]

@@ -33,7 +33,7 @@ def session_text(session_id: int) -> str:
 
 
 def logins_of(tracker: SessionTracker, session_id: int) -> Answer | None:
-    """Return a session's logins and whether it is the server's own session; None unless it is connected here."""
+    """Return a session's logins, and whether the server opened it for its own use; None unless it is connected here."""
     if (live := tracker.get(session_id)) is None or live.connection is None:
         return None
     logins = "; ".join(login_texts(live.connection.identities)).encode()
@@ -52,7 +52,7 @@ class Sessions:
         member: int | None,
         propose: Callable[[bytes], bool],
     ) -> None:
-        """Create the handlers. `member` is this member's number, or None at a proxy."""
+        """Create the handlers of the /sessions routes. `member` is this member's number, or None at a proxy."""
         self._reads = reads
         self._tree = reads.tree
         self._addresses = addresses

@@ -1,4 +1,4 @@
-"""GET /znode/sizes: the sizes of a subtree, as far as the viewer may read it. The server walks it in slices."""
+"""GET /znode/sizes: counts the znodes and bytes in a subtree that the caller may read, without blocking the reactor."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class SubtreeSizes:
         self._walks: dict[Sizes, Iterator[bool]] = {}
 
     async def sizes(self, call: Call) -> Download:
-        """Walk a subtree and stream its sizes. If `MAX_WALKS` are running, wait a while for one to end."""
+        """Stream a subtree's znode and byte counts. Responds with 429 if `MAX_WALKS` others stay busy too long."""
         reads, path, identities = self._reads, call.znode_path(), call.viewer.identities
         depth, limit = call.number("depth", 0, MAX_DEPTH), call.number("limit", 1, MAX_ROWS) or ROWS
         order = call.text("sort").decode(errors="replace") or ORDERS[0]
@@ -69,7 +69,7 @@ class SubtreeSizes:
 
 
 def _walk(tree: Tree, root: bytes, identities: Identities, sizes: Sizes) -> Iterator[bool]:
-    """Add a subtree's readable znodes to `sizes`, yielding after each znode.
+    """Add a subtree's readable znodes to `sizes`, yielding True after each znode so that the caller can pause.
 
     The tree may change between steps. Each parent is listed once, so no path is counted twice.
     """

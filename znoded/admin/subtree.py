@@ -97,9 +97,9 @@ class Subtree:
 
 
 def _deleted_counters(block: Block, paths: set[bytes], after: int) -> dict[int, int]:
-    """Find deletions of `paths` after revision `after`. Return {index in `block`: the znode's sequence counter}.
+    """Find the deletions of `paths` after revision `after` in one block of the tree's history.
 
-    Znodes whose counter is 0, which never had children, are omitted.
+    Return {index in `block`: the deleted znode's counter for naming sequential children}, except for counters of 0.
     """
     indexes = () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds))
     deletions = (index for index in indexes if block.kinds[index] == DELETED and block.paths[index] in paths)
@@ -107,7 +107,7 @@ def _deleted_counters(block: Block, paths: set[bytes], after: int) -> dict[int, 
 
 
 class _Listing:
-    """Tracks which znodes a viewer can reach by listing down from `root`, which must be readable."""
+    """Tracks which znodes below a readable `root` are hidden from the caller, being unreadable or below one that is."""
 
     def __init__(self, reads: Reads, root: bytes, revision: int, identities: Identities) -> None:
         self._reads = reads
@@ -116,7 +116,7 @@ class _Listing:
         self._hidden_at: dict[bytes, bytes | None] = {root: None}
 
     def note(self, path: bytes, is_shown: bool) -> None:
-        """Record whether a znode is readable. Its parent must be readable."""
+        """Record whether the client may read a znode. Call this only for a znode whose parent the client may read."""
         self._hidden_at[path] = None if is_shown else path
 
     async def hidden_at(self, path: bytes) -> bytes | None:

@@ -59,7 +59,7 @@ class SubtreeChanges:
     async def page(self, call: Call) -> Answer:
         """Return one page of a subtree's changes. The parameter `cursor` is the previous page's `next`.
 
-        `fold=false` lists each deletion. `deleted_after` selects deletions of persistent znodes after that revision.
+        `fold=false` lists a mass deletion znode by znode. `deleted_after=REV` lists only later persistent deletions.
         """
         reads, path = self._reads, call.znode_path()
         limit = call.number("limit", 1, MAX_PAGE_CHANGES) or PAGE_CHANGES
@@ -111,7 +111,7 @@ class SubtreeChanges:
         }
 
     def _fields(self, call: Call, block: Block, index: int) -> Answer:
-        """Return a change's JSON fields. With `deleted_after`, include the deleted znode's ACL and kind."""
+        """Return a change as JSON. For a `deleted_after` query, add the deleted znode's ACL and container/TTL."""
         fields, path = change_fields(block, index, call.is_operator), block.paths[index]
         if call.text("deleted_after"):
             deleted = PastNode(path, block.before(index), block.acl(index), block.lifetime(index))
@@ -138,7 +138,7 @@ class _Rights:
         self._work = 0
 
     async def verdicts(self, block: Block, indexes: range) -> AsyncIterator[tuple[int, bool]]:
-        """Yield (index, whether the viewer may see it) for each change in `indexes` that lies in the subtree."""
+        """Yield (index, whether the caller may see it) for the changes at `indexes` in the requested subtree."""
         below = self._root.rstrip(b"/") + b"/"
         for start in range(0, len(indexes), SLICE_WORK):
             part = indexes[start : start + SLICE_WORK]
@@ -150,7 +150,7 @@ class _Rights:
                 await self._count_work(1)
 
     async def _look_up(self, block: Block, indexes: list[int]) -> PastRights:
-        """Look up the viewer's past rights on the znodes changed at `indexes`, and on their ancestors."""
+        """Look up whether later ACLs hide the znodes changed at `indexes` of a history block, or their ancestors."""
         versions = [version_of(block, index) for index in reversed(indexes)]
         ancestors: dict[bytes, int] = {}
         for path, revision in versions:
@@ -229,15 +229,15 @@ class _Deletions:
         self.count += 1
 
     def began_after(self, block: Block, index: int) -> bool:
-        """Return whether this run of deletions began after its author's older change at `index`, and so excludes it.
+        """Return whether an older change by the same client, at `index` of `block`, lies outside this mass deletion.
 
-        That is so if the change is from another revision, and is a create or precedes a long pause.
+        It does if it is a create or is over `MAX_PAUSE_MS` older, unless it is in the earliest deletion's transaction.
         """
         is_apart = block.kinds[index] == CREATED or self.first_time_ms - block.time_ms(index) > MAX_PAUSE_MS
         return is_apart and block.revisions[index] != self.first_revision
 
     def entry(self) -> Answer:
-        """Return the run of deletions as one JSON entry, with the revision of the first deletion.
+        """Return this mass deletion as one JSON entry, with the revision of its oldest deletion.
 
         `all_existed` says whether every deleted znode was created before that revision.
         """
@@ -249,7 +249,11 @@ class _Deletions:
 
 
 class _Page:
-    """Collects one page of changes, back from revision `start`. Earlier pages listed `taken` of that revision's."""
+    """Collects one page of a subtree's changes, newest first, starting at revision `start`.
+
+    It skips what earlier pages listed: `taken` changes of revision `start`, and the mass deletions in `shown`, which
+    maps the client that made one to its oldest revision. With `folds`, each mass deletion becomes one entry.
+    """
 
     def __init__(
         self,
@@ -262,7 +266,6 @@ class _Page:
         is_operator: bool,
         fields: Callable[[Block, int], Answer],
     ) -> None:
-        """Create a page. `shown` maps each author to the oldest revision of its deletions that earlier pages listed."""
         self._start = self._revision = start
         self._to_skip = self._taken = taken
         self._shown = shown
@@ -283,7 +286,7 @@ class _Page:
         return self._is_full and not self._open
 
     def indexes(self, block: Block, oldest: int) -> range:
-        """Return the indexes of the changes to examine in the next older history block, newest first."""
+        """Return the indexes of the changes in `block` that are newer than revision `oldest`, newest first."""
         end = block.first_after(self._start)
         if self._is_full and end:
             latest_ms = block.time_ms(end - 1) + MAX_PAUSE_MS
@@ -332,7 +335,7 @@ class _Page:
         return deletions
 
     def _mark_full(self) -> None:
-        """Stop adding entries, and choose the unfinished runs of deletions to count to their end, up to a limit."""
+        """Stop adding entries. Up to `MAX_COMPLETED` mass deletions on this page are still counted to their start."""
         self._is_full = True
         self._shown = {author: first for author, first in self._shown.items() if first <= self._revision}
         largest = sorted(

@@ -70,7 +70,7 @@ def known_identities(call: Call) -> Identities:
 
 
 def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> Answer:
-    """Return a znode's value, Stat, ACL and kind as JSON. The caller must have checked read access."""
+    """Return a znode's value, Stat, ACL, container flag and TTL as JSON. The caller must have checked read access."""
     is_admin = all(tree.may_see_hashes(found.path, acl, identities) for acl in (found.acl, tree.acls.get(found.path)))
     return {
         **version_fields(found.node),
@@ -81,7 +81,7 @@ def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Ide
 
 
 def version_fields(node: bytes) -> Answer:
-    """Return a znode's value and Stat as JSON."""
+    """Return the value and Stat of an encoded znode, current or past, as JSON."""
     data, stat = Reader(node).buffer(), parsed_stat(node)._asdict()
     stat["ephemeral_owner"] = session_text(stat["ephemeral_owner"]) if stat["ephemeral_owner"] else None
     return {"value_base64": None if data is None else base64.b64encode(data).decode(), "stat": stat}

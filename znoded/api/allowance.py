@@ -1,4 +1,4 @@
-"""The byte budget of an API call. A call that exceeds its budget must queue with the other large calls."""
+"""Detects API calls that read or write many bytes, so that only a few of them run at once."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ ITEM_BYTES = 256
 
 
 class LargeCall(Exception):
-    """Raised when a call exceeds its byte budget. The call has changed nothing, and is queued to run again."""
+    """Raised when an API call proves too large to run right away. It has changed nothing, and is rerun in its turn."""
 
 
 class Allowance:
-    """A budget for the bytes that one run of an API call may touch and return.
+    """Counts the bytes that an API call reads and writes, and interrupts the call if it exceeds `limit_bytes`.
 
-    A call that exceeds `limit_bytes` is run again without a limit (None). The second run skips the read barrier, which
-    the first run has passed.
+    The call then waits in the queue for large calls, which bounds their memory, and is run again with no limit (None).
+    The second run skips the read barrier, which the first run has passed.
     """
 
     def __init__(self, limit_bytes: Callable[[], int] | None = None) -> None:
@@ -26,11 +26,11 @@ class Allowance:
         self.is_first_run = limit_bytes is not None
 
     def spend(self, size_bytes: float) -> None:
-        """Charge bytes to the budget before they are encoded or written. Raises LargeCall if the budget is exceeded."""
+        """Count bytes that the API call is about to encode or write. Raises LargeCall if it exceeds its limit."""
         self._spent_bytes += size_bytes
         if self._limit_bytes is not None and self._spent_bytes > self._limit_bytes():
             raise LargeCall
 
     def search_history(self) -> None:
-        """Charge for a search of the tree's history, which has no known cost. Raises LargeCall if there is a limit."""
+        """Treat the API call as large, since a history search has no known cost. Raises LargeCall on its first run."""
         self.spend(inf)

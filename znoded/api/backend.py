@@ -43,7 +43,7 @@ class Committed(NamedTuple):
 
 
 class TenantRules(Protocol):
-    """Applies tenants' rate limits and watch quotas to API calls, and adds tenant-related causes to errors.
+    """Applies tenants' rate limits and watch quotas to API calls, and says why a tenant's key was denied.
 
     The `charge` and `count` methods raise ApiError to reject a call.
     """
@@ -115,14 +115,14 @@ class Backend:
     # ---- reads
 
     def require_role(self, path: bytes, identities: Identities) -> None:
-        """Raise no_auth unless the caller's tenant roles allow reading `path`. Call this before looking it up."""
+        """Raise no_auth unless the caller's roles in the tenant of `path` allow reading. Call this before the read."""
         with api_errors():
             self.reads.require_role(path, identities)
 
     async def read_barrier(self, lane: str = READ_LANE) -> None:
         """Wait until this member has applied every write that was committed before the call. Raises not_leader.
 
-        `lane` names the scheduler queue from which the caller resumes.
+        Afterwards the caller is resumed through the reactor's work queue named `lane`.
         """
         with api_errors():
             await self.reads.barrier(WAIT_TIMEOUT_S, lane=lane)

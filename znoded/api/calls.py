@@ -20,7 +20,7 @@ def call_bytes(*parts: bytes) -> int:
 
 
 class Form(NamedTuple):
-    """A stream's output format: NDJSON or server-sent events, HTTP chunking, and whether values also come as text."""
+    """A stream's output format: NDJSON or server-sent events, HTTP chunking, and whether values get a text copy."""
 
     is_sse: bool = False
     with_text: bool = False
@@ -55,16 +55,16 @@ class Sink(Protocol):
 
 
 class Source(Protocol):
-    """The methods of a stream that its transport and its `Sink` call."""
+    """The producer of a streaming API response, such as a watch. The connection calls these methods to control it."""
 
     def open(self, sink: Sink) -> None:
-        """Start writing to `sink`."""
+        """Start writing the streaming response's messages to `sink`, the client's connection."""
 
     def resumed(self) -> None:
-        """Continue writing, now that the sink is no longer blocked."""
+        """Continue writing messages, now that the client has read enough of the earlier ones."""
 
     def cut(self) -> int:
-        """Abort this stream and the others that keep the same unread lines in memory. Return how many were aborted."""
+        """Abort this stream to free its unsent messages, along with other streams that retain them. Return how many."""
 
 
 class Channel(Hashable, Protocol):
@@ -129,7 +129,10 @@ class Call(Protocol):
         """Mark the call as idle, such as waiting for a lock, so that its connection can start other calls."""
 
     def reply(self, status: int, body: bytes, form: Form | None = None) -> None:
-        """Send a complete response. `body` is JSON, or stream lines in the format `form` if that is given."""
+        """Send a complete response. `body` is JSON or, with `form`, messages encoded in that streaming format."""
 
     def begin(self, form: Form, stream: Source, unread: Unread) -> None:
-        """Start a streaming response that `stream` writes to. `unread` counts output that clients have yet to read."""
+        """Start a streaming response in the format `form`, and let `stream` write its body.
+
+        `unread` is the server-wide account of output that clients have not read yet.
+        """

@@ -139,7 +139,7 @@ def not_leader() -> ApiError:
 
 
 def withdrawn() -> ApiError:
-    """Return the error for an interrupted or cancelled call. It tells the client that the call left no lock waiter."""
+    """Return the error for an interrupted or cancelled call, which assures the client that it is queued for no lock."""
     error = stopping()
     error.body["withdrawn"] = True
     return error
@@ -154,7 +154,7 @@ def access_changed() -> ApiError:
 
 
 def migrating() -> ApiError:
-    """Return the error for a write during a live migration, while ZooKeeper, which has no such API, is in charge."""
+    """Return the error for an HTTP API write during a live migration, when only ZooKeeper can accept writes."""
     message = "the cluster follows a ZooKeeper ensemble; this API accepts no writes until the cutover"
     return ApiError("not_leader", 503, message, "Write with a ZooKeeper client, or wait for znoded migrate cutover.")
 
@@ -214,7 +214,7 @@ def tenant_moved(key: str) -> ApiError:
 
 
 def cross_cell(places: str, key: str) -> ApiError:
-    """Return the error for a request that spans several cells (clusters behind one proxy)."""
+    """Return the error for a request that spans several of the clusters behind a proxy, which `places` describes."""
     action = 'Send one request for each tenant. Create a session with "tenant" to have it in that tenant\'s cell.'
     return ApiError("cross_cell", 400, f"the request spans cells: {places}", action, key=key)
 
@@ -337,10 +337,10 @@ _BY_ERROR: dict[int, Callable[[str], ApiError]] = {
 
 
 def of_refusal(error: int, key: str = "", op: int | None = None, rule: tuple[str, int] | tuple[()] = ()) -> ApiError:
-    """Convert the ZooKeeper error code of a rejected write to an ApiError.
+    """Convert the ZooKeeper error code of a rejected write of `key` to an ApiError.
 
-    `op` is the index of the failed op in its transaction. `rule`, if given, is either (name, value) of the exceeded
-    limit, or ("role", the missing permission).
+    `op` is the index of the failed op in its transaction. `rule` is (name, value) if a limit was exceeded, and ("role",
+    permission bit) if the client's tenant roles lack that permission.
     """
     if rule:
         api_error = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)

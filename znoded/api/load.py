@@ -24,7 +24,7 @@ class Caller(NamedTuple):
 
 
 def observe(load: Load, caller: Caller, operation: str, fields: Fields) -> None:
-    """Record a call in the load statistics. For a transaction, count its compares and `then` ops (`else` if none)."""
+    """Record a call in the load statistics. A transaction counts as its compares and its first non-empty branch."""
     path = _path_of(fields)
     if operation.startswith("session_") or not (weight := load.api_weight()):
         return
@@ -39,7 +39,7 @@ def observe(load: Load, caller: Caller, operation: str, fields: Fields) -> None:
 
 
 def observe_range(load: Load, caller: Caller, fields: Fields, reply_bytes: int) -> None:
-    """Record the size of a range response, which was not yet known when the call arrived."""
+    """Add the size of a subtree read's response to the load statistics. It was unknown when the request was counted."""
     if load.recording.slices:
         load.recording.add(caller, _path_of(fields), (0, 0, reply_bytes, 0))
 

@@ -51,8 +51,8 @@ class Sessions:
     async def keep_alive(self, secrets: list[str], lane: str) -> list[int | None]:
         """Renew the sessions with these secrets, and return their ids in the same order.
 
-        An entry is None if the leader did not confirm that session, which does not prove that it has expired. `lane`
-        names the scheduler queue from which the call resumes after waiting.
+        An entry is None if the leader did not confirm that session, which does not prove that it has expired. After
+        each wait, the call is resumed through the reactor's work queue named `lane`.
         """
         touched = await self._touch(secrets, lane)
         await self._backend.read_barrier(lane)
@@ -93,13 +93,13 @@ def secret_of(session: Session) -> str:
 
 
 def is_open(tree: Tree, secret: str) -> bool:
-    """Return whether `secret` is valid for a session that exists in `tree`."""
+    """Return whether `secret`, an API client's session id and password, matches a session that exists in `tree`."""
     session_id, password = _parse_secret(secret)
     return session_id in tree.sessions and hmac.compare_digest(tree.sessions[session_id].password, password)
 
 
 def is_issued(tree: Tree, secret: str) -> bool:
-    """Return whether this cluster issued `secret`, even if its session has ended or is not replicated here yet."""
+    """Return whether this cluster issued `secret` (a session id and password), even if `tree` lacks that session."""
     session_id, password = _parse_secret(secret)
     return hmac.compare_digest(session_password(tree.cell_secret, session_id), password)
 

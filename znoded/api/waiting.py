@@ -47,7 +47,7 @@ class Waiting(TreeObserver):
         self.on_applied: list[Callable[[], None]] = []
 
     def start(self) -> None:
-        """Start observing the tree."""
+        """Subscribe to the tree's changes, so that the API requests that wait for a change are woken."""
         self._observers.append(self)
 
     def stop(self) -> None:
@@ -56,7 +56,7 @@ class Waiting(TreeObserver):
             self._observers.remove(self)
 
     async def sleep(self, time_s: float, lane: str = WAKE_LANE) -> None:
-        """Sleep for `time_s` seconds, and then resume from the scheduler queue `lane`."""
+        """Sleep for `time_s` seconds, then queue behind the other work in `lane`, so that wake-ups are spread out."""
         await scheduled(self._reactor, deferLater(self._reactor, time_s), lane)
 
     async def until(self, condition: Callable[[], bool]) -> None:
@@ -97,7 +97,7 @@ class Waiting(TreeObserver):
             self._gone.pop(path, None)
 
     def spawn(self, work: Coroutine[Any, Any, object]) -> Deferred[Any]:
-        """Run `work` as a background task, which continues even if the request that started it ends."""
+        """Run `work` as a task that outlives its request. The returned Deferred fires with None when the task ends."""
         task: Deferred[Any] = Deferred.fromCoroutine(work)
         self._tasks[task] = None
         task.addBoth(self._on_task_done, task)

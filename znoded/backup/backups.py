@@ -65,8 +65,8 @@ class Backups:
     def to_directory(self, is_limited: bool = False) -> Deferred[str]:
         """Copy the member's state to a new directory from which a cluster can bootstrap. Fires with its path.
 
-        The copy goes beside the data directory, or inside it if the parent is read-only. With `is_limited`, all copies
-        together may use at most half of the disk space that would be free without them.
+        The copy goes beside the data directory, or inside it if the parent is read-only. With `is_limited`, it fails if
+        this and the earlier copies would take more than half of the disk space that is available to them.
         """
         return self._one_at_a_time.run(self._to_directory, is_limited).addErrback(self._failed)
 
@@ -75,7 +75,7 @@ class Backups:
         return self.open_archive().addErrback(self._failed)
 
     def open_archive(self) -> Deferred[ArchiveWriter]:
-        """Open a backup archive without logging a failure. The caller reports the outcome with `done` or `failed`."""
+        """Open a backup archive for reading. The caller must report the outcome to `self.done` or `self.failed`."""
         return self._one_at_a_time.run(self._to_archive)
 
     async def next_piece(self, archive: ArchiveWriter) -> bytes:
@@ -86,7 +86,7 @@ class Backups:
         return piece
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the number of failed backups, and when a backup last succeeded and an on-demand backup last failed."""
+        """Yield metrics: the number of failed backups, the last success time, and the last on-demand failure time."""
         yield counter("backup_failures", self._failure_count, "backups", "Backups that failed at this member", PARENT)
         if self._last_done_s is not None:
             text = "When this member last finished a backup"
@@ -100,7 +100,7 @@ class Backups:
         self._last_done_s = max(time_s, self._last_done_s or 0)
 
     def done(self, how: str) -> None:
-        """Log a completed backup and record its time."""
+        """Log a completed backup and record its time. `how` ends the log line, as in "written to PATH"."""
         self._last_done_s, self._request_failed_s = time.time(), None
         log.info("a backup was {how}", how=how)
 

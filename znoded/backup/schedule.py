@@ -70,7 +70,7 @@ class Schedule:
             await self._running
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield how long the scheduled backup has been due, and its failed attempts. Requested backups do not count."""
+        """Yield metrics: how long the scheduled backup is overdue, and how often it has failed since it became due."""
         due_s = 0 if self._due_since_s is None else self._reactor.seconds() - self._due_since_s
         yield gauge("scheduled_backup_due_seconds", due_s, "seconds", "For how long a backup has been due", PARENT)
         yield gauge("scheduled_backup_failures", self._failures, "attempts", "Failures since it became due", PARENT)
@@ -122,7 +122,7 @@ class Schedule:
             self._store.put(name, content)
 
     def _clean_up(self, cell: str, older: list[Stored]) -> None:
-        """Delete backups beyond the retention count, and unfinished uploads. Call only once a new backup is stored."""
+        """Once a new backup is stored, delete the `older` ones beyond the retention count, and unfinished uploads."""
         for backup in older[: max(0, len(older) + 1 - self._config.keep)]:
             self._store.delete(backup.name)
         self._store.drop_unfinished(cell)

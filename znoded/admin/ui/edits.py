@@ -1,4 +1,4 @@
-"""The web page's writes: transactions of the HTTP API that arrive at the admin listener."""
+"""Lets the admin web page edit znodes. Its edits arrive at the admin listener, and run as HTTP API transactions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from znoded.http.route import Call, Reply
 
 
 class Edits:
-    """Runs the page's writes through an internal HTTP API site. The site and its session start at the first write."""
+    """Runs the admin web page's writes through a private instance of the HTTP API, which starts at the first write."""
 
     def __init__(self, backend: Backend, require_cell: Callable[[ApiRequest, Fields], Awaitable[None]] | None) -> None:
         self.backend = backend

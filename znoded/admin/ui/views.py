@@ -65,7 +65,7 @@ def page_error(error: RouteError) -> RouteError:
 
 
 async def filter_paths(reads: Reads, paths: Sequence[bytes], text: bytes, start: int = 0) -> Sequence[bytes]:
-    """Return the paths that contain `text` from offset `start` on, ignoring ASCII case. Pauses between slices."""
+    """Return the paths for which `path[start:]` contains `text`, ignoring ASCII case. Lets other work run meanwhile."""
     if not text:
         return paths
     text = text.lower()

@@ -73,7 +73,7 @@ class Operations:
         return {"alive": alive, **self._missing(fields, set(filter(None, confirmed))), **after_barrier(self._backend)}
 
     def _missing(self, fields: Fields, session_ids: set[int]) -> Fields:
-        """Return, as `missing`, the request's `keys` that are not ephemerals of these sessions, existing or not."""
+        """Return {"missing": those of the request's `keys` that do not exist or are not owned by these sessions}."""
         if "keys" not in fields:
             return {}
         nodes = {key: self._backend.tree.nodes.get(key.encode()) for key in fields["keys"]}
@@ -117,7 +117,7 @@ class Operations:
             raise api_error_of(error) from None
 
     async def range(self, fields: Fields, identities: Identities, allowance: Allowance) -> Fields:
-        """Read one page of a subtree at a single revision, pausing between slices so that other work can run."""
+        """Read one page of a subtree at a single revision, pausing now and then so that other work can run."""
         prefix, limit = fields["prefix"].encode(), fields["limit"]
         read_at = await self._choose_revision(fields, allowance)
         self._backend.require_role(prefix, identities)
@@ -141,7 +141,7 @@ class Operations:
         return {"items": items, "more": more, **read_at}
 
     async def _choose_revision(self, fields: Fields, allowance: Allowance) -> Fields:
-        """Wait until the requested read can be served, and return the `revision` and `consistency` to serve it at."""
+        """Wait until this member has applied all that a read must see. Return its `revision` and `consistency`."""
         revision = fields.get("revision")
         if revision is None:
             if fields["consistency"] == LINEARIZABLE and allowance.is_first_run:
@@ -182,7 +182,7 @@ class Operations:
         return {"succeeded": reply.holds, "results": results, "revision": revision, "consistency": LINEARIZABLE}
 
     async def delete(self, fields: Fields, identities: Identities, allowance: Allowance) -> Fields:
-        """Delete a key, and with `recursive` all keys below it."""
+        """Delete a key and, if the request says `recursive`, all keys below it. Respond with the number deleted."""
         if not fields["recursive"]:
             done = await self.txn(
                 {"compare": [], "then": [{"op": "delete", **fields}], "else": []}, identities, allowance
@@ -203,7 +203,7 @@ class _Page:
         self._allowance = allowance
 
     def take(self, found: PastNode, may_read: bool = True) -> bool:
-        """Add a key unless the page is full, and return whether it was added. Raises LargeCall."""
+        """Add a znode if the page has room, and return whether it had. Raises LargeCall if over the byte budget."""
         if len(self.nodes) == self._fields["limit"] or self._left_bytes <= 0:
             return False
         shown = stat_of(found.node) if self._fields["keys_only"] else found.node

@@ -1,4 +1,4 @@
-"""The state of one request to acquire a lock, including which znodes in the lock's queue it owns."""
+"""Tracks which znodes a request to acquire a lock owns. It can own several, since retries take over earlier znodes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class LockRequest(NamedTuple):
     """The parameters of a request to acquire a lock.
 
     `contender` is a name that stays the same when the client retries. `value` is the znode's data, for others to read.
-    `arrived_at` is the member's revision when the request arrived, or None if the server generated the contender name.
+    `arrived_at` is the tree's revision on arrival, or None if the client gave no name and so cannot have retried.
     """
 
     lock: bytes
@@ -42,8 +42,8 @@ class Attempt:
     request may still be running. So each znode has one owner: the request that created it, whose id is in its name,
     until another request takes it over by incrementing its version. Only the owner may withdraw the znode.
 
-    The order of the requests is unknown: a delayed one may take over a znode with which its client now holds the lock.
-    So a znode that held the lock when it was taken over is deleted only by a release or at the end of its session.
+    Requests can arrive out of order, so an old one may take over the znode through which its client holds the lock.
+    Such a znode is never withdrawn: it is deleted only by a release or at the end of its session.
     """
 
     def __init__(self, request: LockRequest) -> None:
@@ -66,11 +66,11 @@ class Attempt:
         self.is_taking = False
 
     def ever_owned(self, path: bytes) -> bool:
-        """Return whether this request created the znode at `path`, or took it over at some point."""
+        """Return whether this lock request created the znode at `path`, or ever took it over from a duplicate."""
         return path in self.taken or path.startswith(self.path)
 
     def owns(self, path: bytes, node: bytes) -> bool:
-        """Return whether this request currently owns the znode at `path`."""
+        """Return whether this lock request still owns the znode at `path`. `node` is that znode's encoded state."""
         return self.ever_owned(path) and version_of(node) == self.taken.get(path, 0)
 
 

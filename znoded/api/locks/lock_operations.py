@@ -48,7 +48,7 @@ class LockOperations:
         return {**response, **after_barrier(self._backend)}
 
     async def lock_release(self, fields: Fields, identities: Identities) -> Fields:
-        """Release a lock by its token, or withdraw a contender by its name. Succeeds even if it is already gone."""
+        """Release a lock, given its fencing token, or leave its queue, given the name used to join it. Idempotent."""
         session = await self._sessions.authenticate(fields["session"])
         lock = fields["lock"].encode()
         if "token" in fields:

@@ -55,8 +55,8 @@ class Locks:
     async def acquire(self, request: LockRequest, timeout_s: float) -> Held:
         """Join a lock's queue and wait for the lock. On failure or cancellation, withdraw from the queue.
 
-        Raises lock_timeout, session_expired, lock_lost, superseded, or the error of a rejected write.
-        Raises outcome_unknown if the acquire failed and the withdrawal did not finish in time.
+        Raises lock_timeout, session_expired, lock_lost (its znode was deleted), superseded (a retry took over), or the
+        error of a rejected write. Raises outcome_unknown if it failed and could not withdraw in time.
         """
         deadline_s = self._backend.reactor.seconds() + timeout_s
         attempt = Attempt(request)
@@ -90,7 +90,7 @@ class Locks:
         self._require_current(attempt)
 
     def _require_current(self, attempt: Attempt) -> None:
-        """Raise superseded if the history shows that a contender of this name was deleted after the request arrived.
+        """Raise superseded if a lock znode with the request's contender name was deleted after the request arrived.
 
         While this request was delayed, the client may have acquired and released the lock through a retry.
         """
@@ -99,7 +99,7 @@ class Locks:
             raise errors.superseded(text_of(request.lock))
 
     def _was_deleted(self, attempt: Attempt, after: int) -> bool:
-        """Return whether the history shows a deletion of a contender of this name since the revision `after`."""
+        """Return whether a lock znode of this request, or of a retry of it, was deleted since the revision `after`."""
         history = self._backend.history
         with suppress(Unreadable):
             for block in map(
@@ -112,7 +112,7 @@ class Locks:
         return False
 
     async def _write(self, attempt: Attempt, txn: TxnRequest) -> Committed:
-        """Write a transaction that creates or takes over a lock znode. Note in `attempt` that it may be committed."""
+        """Write a transaction that creates or updates a lock znode. Mark `attempt` as possibly queued for the lock."""
         before = attempt.may_be_queued, attempt.has_pending_write
         attempt.may_be_queued = attempt.has_pending_write = True
         try:
@@ -125,7 +125,7 @@ class Locks:
         return committed
 
     async def _take_over(self, attempt: Attempt) -> None:
-        """Take ownership of the znodes that other requests queued under the same contender name. Raises superseded."""
+        """Take over the lock znodes of the client's other tries of this request. Raises superseded if one took ours."""
         for path in self._paths_by_name(attempt):
             node = self._backend.tree.nodes.get(path)
             if node is None or attempt.owns(path, node):
@@ -138,7 +138,11 @@ class Locks:
             await shielded(self._take(attempt, path, node))
 
     async def _take(self, attempt: Attempt, path: bytes, node: bytes) -> None:
-        """Take over one znode by incrementing its version, unless it has changed since `node` was read."""
+        """Make `attempt` the owner of a lock znode that another try of the same request queued.
+
+        The write increments the znode's version, which tells the previous owner that it has lost the znode. Nothing
+        happens if the znode has changed since `node` was read.
+        """
         request = attempt.request
         version = version_of(node)
         unchanged = (_compare_czxid(path, czxid_of(node)), Compare(path, Target.VERSION, Relation.EQUAL, None, version))
@@ -189,7 +193,7 @@ class Locks:
                 raise errors.lock_timeout(text_of(request.lock))
 
     def _paths_by_name(self, attempt: Attempt) -> list[bytes]:
-        """Return the paths queued with the attempt's session and contender name, by any request, oldest first."""
+        """Return the lock znodes created by this acquire request or by other tries of it, oldest first."""
         nodes = self._backend.tree.nodes
         request = attempt.request
         found = self._ephemerals(request.lock, request.session.id, request.contender)
@@ -199,7 +203,7 @@ class Locks:
     def _ephemerals(self, lock: bytes, session_id: int, key: bytes | int) -> list[bytes]:
         """Return the paths of the session's ephemerals below the lock.
 
-        For a long queue, the result may be narrowed to the znodes whose contender name or fencing token is `key`.
+        In a long queue, znodes whose client-chosen name or fencing token is not `key` may be left out.
         """
         session = self._backend.tree.sessions.get(session_id)
         ephemerals: Collection[bytes] = () if session is None else session.ephemerals or ()
@@ -210,7 +214,7 @@ class Locks:
         return [path for path in paths if path in ephemerals and path in children]
 
     def _own_paths(self, attempt: Attempt) -> list[bytes]:
-        """Return the queued paths that `attempt` owns. There can be several after a write with an unknown outcome."""
+        """Return the lock znodes that an acquire request owns. A write with an unknown outcome can leave several."""
         nodes = self._backend.tree.nodes
         return [path for path in self._paths_by_name(attempt) if attempt.owns(path, nodes[path])]
 
@@ -218,7 +222,7 @@ class Locks:
         return [path for path in self._own_paths(attempt) if path not in attempt.maybe_held]
 
     def _first_own(self, attempt: Attempt) -> Contender:
-        """Return the attempt's earliest contender in the queue. Raises lock_lost if it has none."""
+        """Return the oldest znode that an acquire request owns in the lock's queue, or raise lock_lost."""
         nodes = self._backend.tree.nodes
         contenders = (contender_of(path, nodes[path]) for path in self._own_paths(attempt)[:1])
         own = next(contenders, None)
@@ -227,9 +231,9 @@ class Locks:
         return own
 
     async def _leave(self, attempt: Attempt) -> bool:
-        """Start withdrawing the attempt from the lock's queue, and return whether that finished within the timeout.
+        """Start deleting a failed acquire request's znodes, and return whether that finished in `WITHDRAW_TIMEOUT_S`.
 
-        The timeout is extended while the withdrawal waits for other withdrawals that are making progress.
+        The timeout is extended while the deletion is queued behind those of other requests that are making progress.
         """
         withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
         while True:
@@ -240,7 +244,7 @@ class Locks:
                 return False
 
     async def _withdraw(self, attempt: Attempt) -> None:
-        """Delete the attempt's contenders, retrying for as long as the session lives and the member serves."""
+        """Delete a failed acquire request's znodes, retrying for as long as the session lives and the member serves."""
         request = attempt.request
         while (
             attempt.may_be_queued
@@ -271,7 +275,7 @@ class Locks:
     # ---- releasing
 
     async def release(self, lock: bytes, session: Session, token: int, identities: Identities) -> bool:
-        """Delete the session's contender that has `token`, and return whether it existed."""
+        """Release a lock by deleting the session's znode with the fencing token `token`. Return whether it existed."""
         await self._backend.read_barrier()
         nodes = self._backend.tree.nodes
         paths = self._ephemerals(lock, session.id, token)
@@ -280,10 +284,10 @@ class Locks:
         return await self._delete(own[0].path, token, identities) if own else False
 
     async def withdraw(self, request: LockRequest, may_record: bool) -> bool:
-        """Delete the session's znodes in a lock's queue that have the request's contender name; return if any existed.
+        """Take a client out of a lock's queue, by the contender name it joined with. Return whether it was queued.
 
-        A delayed acquire with that name then finds the deletion in the tree's history, and gives up. If there is no
-        such znode and `may_record` is set, one is created and deleted, so that the history still shows a deletion.
+        If an acquire with that name is still in flight, it finds the deletion in the tree's history and gives up. If
+        the client is not queued and `may_record` is set, a znode is created and deleted for the same effect.
         """
         attempt, was_queued = Attempt(request), False
         await self._backend.read_barrier()
@@ -294,9 +298,9 @@ class Locks:
         return was_queued
 
     async def _record_withdrawal(self, attempt: Attempt) -> None:
-        """Record a withdrawal in the history, so that a delayed acquire with the same contender name gives up.
+        """Create and delete a lock znode in one transaction, to cancel an acquire that may still be in flight.
 
-        One transaction creates and deletes a key with that name, along with any missing parents.
+        An acquire gives up if the tree's history shows that a znode with its name was deleted after it arrived.
         """
         paths = [attempt.path]
         while (parent := parent_of(paths[-1])) not in self._backend.tree.nodes:
@@ -312,9 +316,9 @@ class Locks:
                 raise  # quota and ACL errors are ignored: they would reject a delayed acquire too
 
     async def _delete(self, path: bytes, token: int, identities: Identities, version: int = -1) -> bool:
-        """Delete a contender if it still has `token` and `version`, and return whether it was deleted.
+        """Delete a lock znode if its czxid is still `token` and it has `version`. Return whether it was deleted.
 
-        Comparing the token needs READ permission, so it is skipped for a caller that may only delete.
+        Comparing the czxid needs READ permission, so a caller that may only delete does so without that comparison.
         """
         may_compare = allowed(self._backend.tree.acls.get(path), READ, identities)
         compares = (_compare_czxid(path, token),) if may_compare else ()

@@ -35,8 +35,8 @@ BATCH_CHANGES = 500
 class Queue(LockQueue):
     """The holders and waiters of one lock in queue order, as of `revision`.
 
-    The queue is built by a scan during which the tree may change, so it can lack znodes that were deleted or renamed
-    meanwhile. It is exact once `apply` has advanced `revision` to `complete_from`.
+    The tree may change during the scan that builds the queue, so at first the queue can be inexact. `apply` replays
+    those changes, and the queue is exact once `revision` has reached `complete_from`.
     """
 
     def __init__(self, lock: bytes, revision: int, complete_from: int, contenders: list[Contender]) -> None:
@@ -48,7 +48,7 @@ class Queue(LockQueue):
         self._paths: dict[bytes | int, dict[bytes, None]] | None = None
 
     def find(self, key: bytes | int) -> list[bytes]:
-        """Return the paths of the contenders whose token (an int) or contender name (bytes) is `key`."""
+        """Return the lock znodes whose fencing token (an int) or name up to the first dash (bytes) is `key`."""
         if self._paths is None:
             self._paths = {}
             for contender in self:
@@ -68,7 +68,7 @@ class Queue(LockQueue):
                 del self._paths[key]
 
     def apply(self, changes: Iterable[Change]) -> None:
-        """Update the queue with the tree's changes since its revision."""
+        """Update the lock's queue with `changes`, the tree's changes since `self.revision`."""
         for change in changes:
             self.revision = change.revision
             if contender := self._changed_contender(change):
@@ -94,7 +94,7 @@ class Queues:
         self._divergences = state.divergences
 
     async def of(self, lock: bytes) -> Queue:
-        """Return a lock's queue, up to date at the time of return. May wait for a long scan. Raises busy."""
+        """Return a lock's current queue, scanning its znodes if need be. Raises busy if the history is unreadable."""
         queue = self.now(lock)
         if queue is not None:
             return queue
@@ -105,11 +105,11 @@ class Queues:
             return queue
 
     async def holder(self, lock: bytes) -> Contender | None:
-        """Return a lock's first holder as of the time of return, or None if the lock is free. Raises busy."""
+        """Return a lock's current holder (the first, if shared), or None. Raises busy if the history is unreadable."""
         return self.holder_now(lock) or next((await self.of(lock)).holders(), None)
 
     def now(self, lock: bytes) -> Queue | None:
-        """Return a lock's current queue without waiting, or None if that would take a long scan."""
+        """Return a lock's current queue, or None if it has too many znodes to scan without blocking the reactor."""
         tree = self._tree
         if self._divergences != self._state.divergences:  # a repair changes the tree without a revision
             self._divergences = self._state.divergences
@@ -127,7 +127,7 @@ class Queues:
         return queue
 
     def _catch_up(self, queue: Queue) -> bool:
-        """Update a cached queue if it lags by at most one batch of changes. Return whether it is now up to date."""
+        """Update a lock's cached queue if it lags by at most `BATCH_CHANGES`. Return whether it is up to date."""
         tree = self._tree
         changed = pzxid_of(tree.nodes[queue.lock])
         if queue.revision < changed <= queue.revision + BATCH_CHANGES:
@@ -136,7 +136,7 @@ class Queues:
         return queue.revision >= changed
 
     def _changes(self, queue: Queue) -> list[Change]:
-        """Return the next changes for a cached queue, or [] if a rescan is required or cheaper. Raises Unreadable."""
+        """Return the next changes that a cached lock queue missed, or [] if it needs a rescan. Raises Unreadable."""
         tree = self._tree
         is_in_history = queue.revision >= tree.moves.oldest_revision(queue.lock)
         if not is_in_history or tree.zxid - queue.revision > len(tree.children.get(queue.lock, ())):
@@ -155,9 +155,9 @@ class Queues:
             self._cache.popitem(last=False)
 
     def holder_now(self, lock: bytes) -> Contender | None:
-        """Return a lock's first holder without waiting, or None if there is none or finding it takes a long scan.
+        """Return a lock's holder (the first, if shared) if it can be found cheaply. None means free or unknown.
 
-        A stale cached queue is good enough, because a holder keeps the lock until its znode is deleted.
+        The holder may come from an outdated cached queue: if its znode still exists, it still holds the lock.
         """
         queue = self.now(lock)
         if queue is None and (cached := self._cache.get(lock)) is not None and cached.revision >= cached.complete_from:
@@ -186,7 +186,7 @@ class Queues:
         self._add_to_cache(Queue(lock, revision, complete_from, found))
 
     def _contenders(self, paths: Iterable[bytes], revision: int) -> list[Contender]:
-        """Return the contenders among `paths`, except those created after `revision`."""
+        """Parse the znodes at `paths` as a lock's holders and waiters, skipping any created after `revision`."""
         nodes = self._tree.nodes
         found = [contender_of(path, node) for path in paths if (node := nodes.get(path)) is not None]
         return [contender for contender in found if contender is not None and contender.token <= revision]

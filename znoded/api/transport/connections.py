@@ -1,4 +1,4 @@
-"""The API's HTTP connection and request classes, with support for draining and the upgrade to multiplexing."""
+"""The API's HTTP connections and requests. A connection can be drained, or upgraded to carry many calls at once."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ class ApiRequest(LimitedRequest):
         self.notifyFinish().addBoth(lambda _result: callback())
 
     def park(self) -> None:
-        """Do nothing: only multiplexed connections run several calls at a time."""
+        """Do nothing. Other transports start their next call while this one waits, but plain HTTP cannot."""
 
     def reply(self, status: int, body: bytes, form: Form | None = None) -> None:
         if self.is_gone:

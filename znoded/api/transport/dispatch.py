@@ -165,7 +165,7 @@ class Api(Resource):
         return methods[method]
 
     async def answer(self, request: Call, operation: str, fields: Fields, identities: Identities) -> None:
-        """Run a call's handler and send the response. Cancelled if the client leaves or the member stops."""
+        """Run the handler of `operation` on the parsed request, and respond. Cancelled on disconnect or shutdown."""
         handler, load, caller = (
             self._handlers[operation],
             self._backend.state.load,
@@ -221,7 +221,7 @@ class Api(Resource):
     def _run(
         self, request: Call, operation: str, fields: Fields, handler: Callable[..., Awaitable[Fields]]
     ) -> Awaitable[Fields]:
-        """Call a non-streaming handler. If it takes one, pass it a byte budget or a callback for lock waits."""
+        """Call a non-streaming handler. Potentially large calls get a byte limit, and lock waits get `request.park`."""
         if operation in MAY_BE_LARGE:
             return self._large_calls.run(request, operation, fields, handler)
         return handler(request.park) if operation in WAITS else handler()

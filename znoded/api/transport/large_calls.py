@@ -34,9 +34,9 @@ LARGE_LANE = "API large calls"
 
 
 class LargeCalls:
-    """Bounds the memory of large responses by making the calls that build them wait for semaphores.
+    """Bounds the memory of large responses by limiting how many are built at once, per connection and in total.
 
-    A call holds its semaphores until its response is built. After that, the limit on unread output bounds its memory.
+    A call counts until its response is built. After that, the limit on unread output bounds its memory.
     """
 
     def __init__(
@@ -52,9 +52,9 @@ class LargeCalls:
     async def run(
         self, call: Call, operation: str, fields: Fields, handler: Callable[[Allowance], Awaitable[Fields]]
     ) -> Fields:
-        """Run `handler` with a small byte budget. If that is exceeded, queue the call and rerun it with no limit.
+        """Run `handler`. If it reads or writes over `SMALL_BYTES`, queue it as a large call and rerun it with no limit.
 
-        Raises busy if the call waits too long.
+        Raises the API error `busy` if the call waits too long.
         """
         channel = call.channel
         allowance = Allowance(lambda: call.size_bytes + (0 if channel.is_blocked else SMALL_BYTES))
@@ -73,9 +73,9 @@ class LargeCalls:
             return await handler(Allowance())
 
     async def _acquire(self, turns: AsyncExitStack, channel: Channel, kind: str, cost_bytes: int) -> None:
-        """Acquire the semaphores that limit concurrent large calls, and add them to the exit stack `turns`.
+        """Wait until a large call may run, and add the semaphores that it then holds to the exit stack `turns`.
 
-        The client must read its earlier responses first, so a slow reader holds no semaphore that other clients need.
+        It first waits for its client to read all earlier responses, so that a slow reader does not block other clients.
         """
         await turns.enter_async_context(self._turns.take(channel))
         await channel.drained()
@@ -88,7 +88,7 @@ class LargeCalls:
         self._backpressure_deadline_s = self._reactor.seconds() + BACKPRESSURE_TIMEOUT_S
 
     async def _wait(self, channel: Channel, taking: Coroutine[Any, Any, None]) -> None:
-        """Wait for `taking` to acquire its semaphores, or raise busy on timeout.
+        """Await `taking`, which gets a large call its turn to run. Raises the API error `busy` on a timeout.
 
         The connection starts no other call meanwhile, so its writes stay in order.
         """

@@ -1,6 +1,6 @@
 """The server's end of a multiplexed connection: many calls at a time, each served as an HTTP request would be.
 
-A call is pending until it is started, active while it is worked on, and parked while it waits for a lock or streams.
+A call is pending until it starts, and active while it is worked on. A lock wait or an open stream is parked (idle).
 Only a few are active at a time, so a burst of thousands holds up neither the log nor other connections.
 """
 
@@ -117,8 +117,8 @@ class Multiplexer:
     def _abandon(self, call: MultiplexedCall) -> None:
         """Cancel a call that has started.
 
-        A call that is being worked on is cancelled at once, before it can take a lock. Calls that wait for a lock or
-        stream events are cancelled later, through the scheduler, because there may be thousands.
+        An active call is cancelled at once, before it can take a lock. Idle calls (lock waits and open streams) are
+        cancelled gradually in later reactor iterations, because there may be thousands.
         """
         if call in self._active:
             call.abandon()
@@ -179,7 +179,7 @@ class Multiplexer:
     # ---- output
 
     def send(self, call: int, kind: int, payload: bytes = b"") -> None:
-        """Write a frame."""
+        """Send the client a frame for the call numbered `call`. `kind` is a frame type or an HTTP status."""
         if not self._is_closed:
             data = multiplex.encode(call, kind, payload)
             self._transport.write(data)
@@ -190,7 +190,7 @@ class Multiplexer:
         self.send(call, error.status, error.encoded)
 
     def deactivate(self, call: MultiplexedCall) -> None:
-        """Stop counting a parked or finished call as active, so that the next pending call can start."""
+        """Stop counting a call as active once it has finished or is only waiting, so that the next call can start."""
         if call in self._active:
             del self._active[call]
             self._active_bytes -= call.size_bytes
@@ -302,7 +302,7 @@ class MultiplexedCall:
         return b"application/json" if key == b"content-type" else None
 
     def setHeader(self, name: bytes, value: bytes) -> None:
-        """Ignore the header: frames have no headers."""
+        """Ignore the HTTP header, since responses on a multiplexed connection have no headers."""
 
     def on_gone(self, callback: Callable[[], object]) -> None:
         self._on_gone.append(callback)
@@ -362,7 +362,7 @@ class MultiplexedSink:
         return False
 
     def send(self, data: bytes) -> None:
-        """Send a LINES frame, and count it against the flow-control window."""
+        """Send encoded stream messages as one frame, and count them against the flow-control window."""
         self._multiplexer.send(self._call.number, multiplex.LINES, data)
         self._unconfirmed_bytes += len(data)
         if self._unconfirmed_bytes >= multiplex.WINDOW_BYTES:
@@ -376,7 +376,7 @@ class MultiplexedSink:
             self.resume()
 
     def resume(self) -> None:
-        """Notify the stream that it can write again."""
+        """Tell the producer of this streaming response that the client can take more output."""
         self._stream.resumed()
 
     def finish(self) -> None:
@@ -386,7 +386,7 @@ class MultiplexedSink:
     abort = finish
 
     def cut(self) -> int:
-        """Abort the stream and any that share its unread output, to free that memory. Return how many were aborted."""
+        """Abort this stream to free its unsent messages, along with other streams that retain them. Return how many."""
         return self._stream.cut()
 
     def _release(self) -> None:

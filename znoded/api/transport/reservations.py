@@ -14,7 +14,7 @@ RESERVED_BYTES, RESERVED_BYTES_PER_ADDRESS = 512 * MIB, 128 * MIB
 
 
 class Reservations:
-    """A memory budget for lock waits and streams. One address gets at most three quarters of `capacity_bytes`."""
+    """A memory budget for open lock waits and watches. One client IP gets at most 3/4 of `capacity_bytes`."""
 
     def __init__(self, capacity_bytes: int) -> None:
         self._left_bytes = min(RESERVED_BYTES, capacity_bytes)

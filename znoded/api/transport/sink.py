@@ -65,7 +65,7 @@ class StreamSink:
         self._transport.abortConnection()
 
     def cut(self) -> int:
-        """Abort the stream and any that share its unread output, to free that memory. Return how many were aborted."""
+        """Abort this stream to free its unsent messages, along with other streams that retain them. Return how many."""
         return self._stream.cut()
 
     def _write(self) -> None:

@@ -1,4 +1,4 @@
-"""The API's Twisted site, which builds, starts and stops the components that all connections share."""
+"""The HTTP API's Twisted site. It owns what all connections share: the handlers, watch delivery and memory limits."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class ApiSite(LimitedSite):
         self.backend.limiter.hit("api_unread_bytes", "API clients", "the slowest readers are cut off", count)
 
     def start(self) -> None:
-        """Start the backend and the watch feed. Call this once the member is serving."""
+        """Start following the tree's changes, for waiting calls and watches. Call this once the member is serving."""
         self.backend.start()
         self.feed.start()
 
@@ -100,7 +100,7 @@ class ApiSite(LimitedSite):
         return await listen(self.reactor, endpoint, factory, balancers=balancers)
 
     async def stop(self) -> None:
-        """End all streams and calls, wait for lock waiters to be withdrawn from their queues, and stop the backend."""
+        """End all streams and calls, wait for lock waiters to leave their queues, and stop following the tree."""
         self.feed.stop()
         for task in list(self.in_flight):
             task.cancel()
@@ -108,7 +108,7 @@ class ApiSite(LimitedSite):
         self.backend.stop()
 
     def movable(self) -> list[ApiChannel]:
-        """Return the connections that can be closed to rebalance load without interrupting a call, like a lock wait."""
+        """Return the connections that have no call in progress, and so can be closed to rebalance load."""
         return list(self.open_channels.difference(self.in_flight.values()))
 
     def enter(self, channel: ApiChannel) -> bool:

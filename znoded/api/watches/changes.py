@@ -21,9 +21,9 @@ class ChangeGroup(Group):
     _feed: Feed
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Encode the changes of a revision that the group may read, and queue them as one message for all its streams.
+        """Queue one revision's changes as one message for all these streams, omitting what their clients may not read.
 
-        If access may differ between the streams, as with an `ip` ACL, each replays the revision from the history.
+        If access may differ between clients (an `ip` ACL), queue nothing: each stream reads the history instead.
         """
         if any(change.needs_replay for change in changes):
             self.catch_up()
@@ -34,7 +34,7 @@ class ChangeGroup(Group):
             self._feed.count_events(self, [change.path for change in changes if change.is_visible_to(self.identities)])
 
     def catch_up(self) -> None:
-        """Make every stream replay its missed changes from the history. A stream fails if they have been compacted."""
+        """Make these watch streams read the changes that were not queued from the history, or fail if it lacks them."""
         for stream in self.streams:
             stream.fall_behind()
         self._feed.time_events(self, 1)
@@ -63,16 +63,16 @@ class WatchStream(Stream):
         self._silent_ticks = 0
 
     def tick(self) -> None:
-        """Count how long the client has not read. During a long replay, send progress lines to prevent a timeout."""
+        """Each second, check for a stalled client. In a long catch-up, send progress so that it does not time out."""
         super().tick()
         self._silent_ticks = 0 if self.is_live or self.is_blocked else self._silent_ticks + 1
         if self._silent_ticks >= PROGRESS_TICKS:
             self._send_progress()
 
     def write(self) -> None:
-        """Send pending output, or continue encoding a batch of past events for a stream that is catching up.
+        """Send queued events to the client or, while the watch catches up, encode some more past events.
 
-        Encoding continues even if the client is not reading, because other streams wait for it to finish.
+        Encoding continues even if the client is not reading: only one stream may encode at a time, and others wait.
         """
         if self._builder is None:
             super().write()
@@ -102,7 +102,7 @@ class WatchStream(Stream):
         self._feed.write_later(self)
 
     def _catch_up(self, group: Group) -> None:
-        """Replay the next chunk of the history, or switch to the group's live queue once the stream has caught up."""
+        """Send the next past events from the history or, if none are left, switch to sending live events."""
         feed = self._feed
         if self.position < feed.position:
             self._step(feed.replay.next_chunk(group, self._identities, self.position, feed.position))

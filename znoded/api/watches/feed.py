@@ -120,7 +120,7 @@ class Feed:
     # ---- streams and their groups
 
     def join(self, stream: Stream, key: object, make: Callable[[], Group]) -> Group:
-        """Add a stream to the group for `key`, and return the group. `make` creates the group if it does not exist."""
+        """Add a stream to the group of identical watches named `key`, and return the group. `make` creates it."""
         group = self._groups.get(key)
         if group is None:
             self.advance()
@@ -132,7 +132,7 @@ class Feed:
         return group
 
     def leave(self, stream: Stream, key: object) -> None:
-        """Remove a stream from its group, and drop the group if it is now empty."""
+        """Remove a stream from the group of identical watches named `key`, and drop the group if it is empty."""
         group = self._groups.get(key)
         if group is None or stream not in group.streams:
             return
@@ -158,14 +158,14 @@ class Feed:
             stream.end(error)
 
     def write_later(self, stream: Stream) -> None:
-        """Schedule a call of `stream.write`, unless one is already scheduled."""
+        """Schedule a stream to send its pending events after the streams already waiting, unless it is scheduled."""
         if not stream.is_ready:
             stream.is_ready = True
             self._ready.append(stream)
             self._run_later()
 
     def count_events(self, group: Group, paths: list[bytes]) -> None:
-        """Record the events queued for a group's streams, for the delay metric and `znoded top`."""
+        """Count the events on `paths` that were queued for some watchers, for the delay metric and `znoded top`."""
         self.time_events(group, len(paths))
         load = self._state.load
         if load.recording.slices:
@@ -190,7 +190,7 @@ class Feed:
         reactor.callLater(delay_s, scheduler_of(reactor).run, step, self)
 
     def _run(self) -> None:
-        """Let the scheduled streams write, in order, for one time slice."""
+        """Let the streams passed to `write_later` send their events, in order, for up to `TIME_SLICE_S`."""
         self._is_running = False
         end_s = time.monotonic() + TIME_SLICE_S
         while self._ready:
@@ -271,9 +271,9 @@ class Feed:
         self.advance()
 
     def _queue_next(self, touched: dict[Group, None], end_s: float) -> int:
-        """Queue the next revisions' changes for their watchers until time `end_s`, and return the last revision queued.
+        """Queue new changes for their watchers, revision by revision, until time `end_s`. Return the last revision.
 
-        Each group of streams that gets changes is added to `touched`. Raises Compacted or Unreadable.
+        Each group (streams with the same watch) that gets any is added to `touched`. Raises Compacted or Unreadable.
         """
         history, revision = self._tree.history, self._tree.zxid
         try:
@@ -293,7 +293,10 @@ class Feed:
         return revision
 
     def _queue(self, revision: int, hits: Hits, touched: dict[Group, None]) -> None:
-        """Queue one revision's changes for their watchers. Streams whose changes do not fit in memory replay them."""
+        """Queue `hits`, one revision's watched changes, for each group of watchers, and add those groups to `touched`.
+
+        Once the memory budget is used up, a group is told to read the revision from the history instead.
+        """
         encoded, spent_bytes = EncodedRevision(revision), 0
         for watched, last_first in hits.changes.items():
             changes = last_first[::-1]

@@ -1,4 +1,4 @@
-"""Matches the changes of one revision to the watched keys and prefixes, within bounded memory."""
+"""Sorts the changes of one revision by the watched keys and prefixes that they affect, within bounded memory."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Watched = tuple[bytes, bool]
 
 
 class Hits:
-    """Collects one revision's changes under each `watched` key or prefix that they match, within a memory budget."""
+    """Maps each watched key or prefix to its changes in one revision. Lists over the memory budget are dropped."""
 
     def __init__(self, tree: Tree, watched: Container[Watched], prefixes: PathIndex) -> None:
         self._tree = tree
@@ -35,11 +35,14 @@ class Hits:
         self._dropped_prefixes: set[bytes] = set()
 
     def wants(self, path: bytes) -> bool:
-        """Return whether a change of `path` is needed: its key is watched, or a prefix whose changes fit in memory."""
+        """Return whether a change of `path` should be passed to `add`.
+
+        It should if `path` itself is watched, or lies under a watched prefix that has not exceeded the memory budget.
+        """
         return (path, False) in self._watched or not self._dropped_prefixes.issuperset(self._prefixes.at_or_above(path))
 
     def fits(self, watched: Watched, used_bytes: int) -> bool:
-        """Return whether the changes for `watched` may stay in memory when the revision already uses `used_bytes`."""
+        """Return whether to keep a watch's changes in memory: `used_bytes` is within the budget, or they are small."""
         return used_bytes <= REVISION_BYTES or self._sizes_bytes[watched] <= SMALL_BYTES
 
     def add(self, changes: Iterable[Change]) -> None:

@@ -57,7 +57,7 @@ class EncodedChange:
         self._json: dict[bool, bytes] = {}
 
     def is_visible_to(self, identities: Identities) -> bool:
-        """Return whether the change produces an event that `identities` may read, going by its ACL at the time."""
+        """Return whether a watcher with `identities` is told of this change, given the znode's ACL when it changed."""
         change = self._change
         if self.is_open:
             return change.kind in EVENTS
@@ -68,7 +68,7 @@ class EncodedChange:
         return self._verdicts[identities]
 
     def json(self, has_text: bool) -> bytes:
-        """Return the change encoded as the JSON object `Event` of the OpenAPI document."""
+        """Return the change as the API's JSON object `Event`. `has_text` adds a text copy of each base64 value."""
         if has_text not in self._json:
             event = with_text(self._event()) if has_text else self._event()
             self._json[has_text] = json.dumps(event, separators=(",", ":")).encode()
@@ -90,7 +90,7 @@ class EncodedChange:
 
 
 class EncodedRevision:
-    """Caches one revision's encoded lines, so that groups with the same events and format share the bytes."""
+    """Caches the encoded watch messages for one revision, so that watchers who get the same message share the bytes."""
 
     def __init__(self, revision: int) -> None:
         self.revision = revision
@@ -117,7 +117,7 @@ def events_line(form: Form, revision: int, events: Sequence[bytes]) -> bytes:
 
 
 def line(form: Form, kind: str, fields: Fields) -> bytes:
-    """Encode a progress, leader or error line. A `revision` in `fields` is the point from which a client resumes."""
+    """Encode a stream's progress, leader or error message in the format `form`. Clients resume from its `revision`."""
     if form.with_text:
         fields = with_text(fields)
     content = json.dumps({"type": kind, **fields}, separators=(",", ":")).encode()
@@ -125,7 +125,7 @@ def line(form: Form, kind: str, fields: Fields) -> bytes:
 
 
 def _line(form: Form, kind: str, content: list[bytes], revision: int | None) -> bytes:
-    """Join `content` into one line with its SSE or NDJSON framing and any chunk header, copying it only once."""
+    """Frame `content` as one SSE or NDJSON message, inside an HTTP chunk if `form` says so. Copies it only once."""
     if form.is_sse:
         head = b"" if revision is None else b"id: %d\n" % revision
         parts = [b"%sevent: %s\ndata: " % (head, kind.encode()), *content, b"\n\n"]

@@ -1,4 +1,4 @@
-"""Streams that report the current leader of an election."""
+"""Streams that report who leads an application's election (the lock recipe, not Raft's election)."""
 
 from __future__ import annotations
 
@@ -38,10 +38,13 @@ class LeaderGroup(Group):
         self._announce(locks.queues.holder_now(path), feed.position)
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Do nothing: the method `changed` reads the election's leader from the tree after each batch of changes."""
+        """Ignore single changes: `changed` finds the leader of the clients' election after each batch of them."""
 
     def changed(self, position: int) -> None:
-        """Announce a new leader or leader value, if any. A long queue of candidates is scanned in the background."""
+        """Tell the watching clients if their election's leader or its value has changed as of revision `position`.
+
+        The election is the lock recipe, not Raft's. A long queue of candidates is scanned in the background.
+        """
         try:
             self._locks.require_readable(self.path, self.identities)
         except errors.ApiError as refusal:
@@ -67,13 +70,13 @@ class LeaderGroup(Group):
         self._is_finding_leader = False
 
     def catch_up(self) -> None:
-        """Recheck the current leader. Missed changes are not replayed, because observers need only the latest state."""
+        """Tell the watchers if the clients' election has a new leader. Leaders in between are not reported."""
         self.changed(self._feed.position)
 
     def _announce(self, first: Contender | None, position: int) -> None:
-        """Notify the observers if the election's leader (`first`) or its value has changed as of revision `position`.
+        """Notify the watching clients if their election's leader (`first`) or its value changed as of `position`.
 
-        A small message is queued for the whole group. A large message is fetched by each stream when it next writes.
+        A small message is queued once for all streams. For a large one, each stream calls `current` when it can write.
         """
         tree, leader, node = self._tree, None, b""
         if first is not None:
@@ -93,7 +96,7 @@ class LeaderGroup(Group):
             self._feed.count_events(self, [self.path])
 
     def current(self) -> bytes:
-        """Return the encoded line that names the current leader. Groups with an identical line share the bytes."""
+        """Return the encoded message that names the leader of the clients' election. Equal messages are shared."""
         return self._feed.replay.shared((self.form, self._revision, self._leader, self._node), self._line).data
 
     def _line(self) -> Chunk:
@@ -119,7 +122,7 @@ class LeaderStream(Stream):
         self.is_live = False
 
     def _catch_up(self, group: Group) -> None:
-        """Send the current leader, and switch to the group's live queue."""
+        """Send the client the current leader of the election that it watches (not Raft's), and then follow changes."""
         assert isinstance(group, LeaderGroup)
         self.is_live, self.next_line, self.position = True, group.end, self._feed.position
         self._sink.send(group.current())

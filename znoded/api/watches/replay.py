@@ -1,4 +1,4 @@
-"""Replays the history to lagging watch streams, in encoded chunks that streams at the same revision share."""
+"""Sends past events from the tree's history to watches that are behind. Encoded batches are cached and shared."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ LINE_BYTES = 64 * 1024 * 1024
 
 
 class Chunk(NamedTuple):
-    """Encoded lines that bring a stream up to the revision `reached`. `data` is empty if there were no events."""
+    """Encoded past events for a watch, complete up to the revision `reached`. `data` is empty if there were none."""
 
     data: bytes
     reached: int
@@ -61,8 +61,8 @@ class Replay:
     async def start_of(self, path: bytes, is_prefix: bool, after: int) -> int:
         """Return the revision from which to replay a watch that wants the changes since the revision `after`.
 
-        If the history no longer reaches back to `after`, return its oldest revision, provided that the watched keys did
-        not change in between. Raises compacted if they may have.
+        That is normally `after`. If the history starts later, return the revision at which it starts, provided that the
+        watched keys did not change in between. Raises the API error `compacted` if they may have.
         """
         history, moved = self._tree.history, self._tree.moves.oldest_revision(path, is_prefix)
         oldest = max(history.oldest, moved)
@@ -92,9 +92,9 @@ class Replay:
         return False
 
     def next_chunk(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Chunk]:
-        """Return the next chunk of the group's events since the revision `after` that `identities` may read.
+        """Return the next batch of a watch's past events in revisions (`after`, `up_to`] that `identities` may read.
 
-        The generator yields between the steps of a large revision or of a search for ACLs. Raises ApiError.
+        This is a generator, which yields during slow work so that the caller can pause. Raises ApiError.
         """
         self._is_used = True
         tenants, checked = self._tree.tenants, self._tree.zxid
@@ -114,7 +114,7 @@ class Replay:
         return chunk
 
     def _still_readable(self, group: Group, key: object) -> Chunk | None:
-        """Return the chunk cached under `key`, if any. Evict it instead if a watched path may have a new ACL."""
+        """Return the cached batch of past events for `key`, or None. Evict it if a newer ACL may hide any of them."""
         checked = self._checked.get(key, self._tree.zxid)
         if checked < self._tree.zxid:
             if self._tree.history.may_have_protected(checked, group.watches):
@@ -126,8 +126,8 @@ class Replay:
     def _one_at_a_time(self, builder: Generator[None, None, BuiltChunk]) -> Generator[None, None, BuiltChunk | None]:
         """Run the generator `builder` and return the chunk of events that it builds.
 
-        Only one builder that needs several steps may run at a time. If another is running, close this one, wait for the
-        other to finish, and return None.
+        To bound memory, only one builder that yields may be in progress. If another one is, abandon `builder`, wait for
+        the other to finish, and return None so that the caller retries.
         """
         try:
             next(builder)
@@ -146,7 +146,7 @@ class Replay:
             self._is_busy = False
 
     def shared(self, key: object, make: Callable[[], Chunk]) -> Chunk:
-        """Return the chunk cached under `key`, calling `make` to create it on a miss."""
+        """Return the encoded message cached under `key`, or cache `make()`, so that many streams share one copy."""
         self._is_used = True
         return self._chunks.get(key) or self._add_to_cache(key, make())
 
@@ -159,7 +159,7 @@ class Replay:
         return chunk
 
     def forget_unused(self) -> None:
-        """Clear the chunk cache if it has not been used since the previous call."""
+        """Clear the cache of encoded past events if no stream has used it since the previous call."""
         while self._chunks and not self._is_used:
             self._forget(next(iter(self._chunks)))
         self._is_used = False
@@ -169,7 +169,7 @@ class Replay:
         self._unread.release(self._chunks.pop(key).data)
 
     def _skip_unwatched(self, group: Group, after: int, up_to: int) -> int:
-        """Return the revision to which a replay can skip from `after` because no watched path changed in between.
+        """Return how far a lagging watch can skip ahead from revision `after`, as none of its paths changed meanwhile.
 
         This compares only paths. After a failover thousands of streams catch up, and decoding every change for each of
         them would be too slow.
@@ -201,7 +201,7 @@ class Replay:
     def _build_from(
         self, changes: list[Change], group: Group, identities: Identities, up_to: int
     ) -> Generator[None, None, BuiltChunk]:
-        """Build a chunk from the watched, readable `changes`, stopping early once it exceeds `CHUNK_BYTES`."""
+        """Encode the `changes` that `group` watches and `identities` may read, stopping once past `CHUNK_BYTES`."""
         visible, may_all_read = yield from self._readable(
             [each for each in changes if group.watches(each.path)], identities
         )
@@ -215,7 +215,7 @@ class Replay:
         return Chunk(b"".join(lines), changes[-1].revision if changes else up_to), may_all_read
 
     def _build_in_steps(self, group: Group, identities: Identities, revision: int) -> Generator[None, None, BuiltChunk]:
-        """Build the chunk for one large revision, yielding after each batch of its changes."""
+        """Encode a watch's events for one revision with too many changes to read at once, yielding after each batch."""
         parts: list[bytes] = []
         line_bytes, may_all_read = 0, True
         for changes in self._tree.history.changes_of(revision, group.path, group.watches):
@@ -230,14 +230,14 @@ class Replay:
     def _readable(
         self, changes: list[Change], identities: Identities
     ) -> Generator[None, None, tuple[list[Change], bool]]:
-        """Return the events that `identities` may read, and whether all events in `changes` are world-readable."""
+        """Return the `changes` that a watcher with `identities` is told of, and whether they all are world-readable."""
         events = [each for each in changes if each.kind in EVENTS]
         if all(each.acl is None for each in events) and len((yield from self._allowed(events, ()))) == len(events):
             return events, True
         return (yield from self._allowed(events, identities)), False
 
     def _allowed(self, events: list[Change], identities: Identities) -> Generator[None, None, list[Change]]:
-        """Return the events that `identities` may read, going by each znode's ACL at the time and by its later ACLs.
+        """Return the events for which both the znode's ACL at the time and all its later ACLs let `identities` read.
 
         Later ACLs do not hide a deletion: it reveals no value, and hiding it would leave the key in client caches.
         """
@@ -256,7 +256,7 @@ class Replay:
         ]
 
     def _encode_events(self, group: Group, changes: Iterable[Change], line_bytes: int = 0) -> list[bytes]:
-        """Encode changes as JSON events for a message that has `line_bytes` so far. Raises compacted if too large."""
+        """Encode changes as JSON events. If with `line_bytes` they overflow a message, fail as if compacted."""
         events = []
         for change in changes:
             if line_bytes > self._line_limit_bytes:

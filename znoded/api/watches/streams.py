@@ -1,4 +1,4 @@
-"""The base classes for streams and their groups. A group has one queue of encoded lines, which its streams share."""
+"""Base classes for the API's watch streams. Streams with the same watch form a group, and share one message queue."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class StreamScheduler(Protocol):
 class QueueLimits(NamedTuple):
     """Bounds the watch streams' output queues.
 
-    `state` has the size limit of one queue, `limiter` records when it is exceeded, and `unread` caps the total.
+    `state.limits` gives the size limit of one queue, `limiter` reports violations, and `unread` limits all together.
     """
 
     state: ServerState
@@ -51,7 +51,7 @@ class QueueLimits(NamedTuple):
 
 
 class Stream:
-    """The base class of one client's streaming response. It catches up first, and then sends live events."""
+    """The base class of one client's watch response. It sends what the client has missed, and then live events."""
 
     def __init__(self, feed: StreamScheduler, form: Form, explain: Explain) -> None:
         self._feed = feed
@@ -83,11 +83,11 @@ class Stream:
 
     @property
     def is_blocked(self) -> bool:
-        """Whether the sink cannot take output now. `resumed` schedules a write once it can."""
+        """Whether the client's connection cannot take more output now."""
         return self._sink is None or self._sink.blocked
 
     def open(self, sink: Sink) -> None:
-        """Start writing to `sink`."""
+        """Start sending this watch's events to `sink`, the client's connection."""
         self._sink = sink
         self._feed.write_later(self)
 
@@ -100,7 +100,7 @@ class Stream:
         self.stalled_ticks = self.stalled_ticks + 1 if self.is_blocked else 0
 
     def write(self) -> None:
-        """Send the client its next batch of queued lines, or take one step of catching up."""
+        """Send the client its next batch of queued events or, if the watch is behind, some of what it has missed."""
         if self._has_ended or self.is_blocked or self._group is None:
             return
         self._read = self.position
@@ -121,7 +121,7 @@ class Stream:
             self.position = self._feed.position
 
     def end(self, error: errors.ApiError | None = None) -> None:
-        """Leave the group. If there is an `error` and the stream is open, send it as the last line and close."""
+        """Unsubscribe from events. Given an `error`, send it as the last message and close, if the stream is open."""
         if self._has_ended:
             return
         self._has_ended = True
@@ -132,9 +132,9 @@ class Stream:
             self._sink.finish()
 
     def cut(self) -> int:
-        """Abort this stream, even in the middle of a line, and return the number of streams aborted.
+        """Abort this stream, even in the middle of a message, to free memory. Return the number of streams aborted.
 
-        The group's blocked streams that lag at least as far are aborted too, since they keep the same lines in memory.
+        Blocked streams of the same watch that lag at least as far are aborted too, as they retain the same messages.
         """
         cut = {self: None}
         if self._group is not None and self.is_live and not self._has_ended:
@@ -147,7 +147,7 @@ class Stream:
         return len(cut)
 
     def fall_behind(self) -> None:
-        """Stop sending live events and catch up from the history or the tree, since the shared queue lacks some."""
+        """Switch from live events to catching up from the history or the tree, because some events were not queued."""
         self.is_live = False
         self._feed.write_later(self)
 
@@ -156,9 +156,9 @@ class Stream:
 
 
 class Group:
-    """Streams that watch the same path, with their shared queue of encoded lines.
+    """The streams of all clients that watch the same path in the same way, with one shared queue of encoded messages.
 
-    The queue is bounded in bytes. A stream is ended if it lags so far that its next line has been dropped.
+    The queue is bounded in bytes. A stream is ended if it lags so far that its next message has been dropped.
     """
 
     def __init__(
@@ -190,16 +190,16 @@ class Group:
 
     @property
     def watched(self) -> tuple[bytes, bool, Form]:
-        """The group's (path, is_prefix, output format): a cache key shared by groups that differ only in identities."""
+        """The (path, is_prefix, output format) of this watch: a cache key that ignores the clients' identities."""
         return self.path, self.is_prefix, self.form
 
     def watches(self, path: bytes) -> bool:
-        """Return whether `path` is the group's key, or lies below its prefix."""
+        """Return whether `path` is the watched path or, for a prefix watch, lies below it."""
         return path == self.path or (self.is_prefix and path.startswith(self._below))
 
     @property
     def is_half_full(self) -> bool:
-        """Whether the queue is over half its limit, so that streams should write before more is queued."""
+        """Whether unsent messages fill over half of their queue, and so should be sent before more are added."""
         return self._lines_bytes > self._limit_bytes // 2
 
     @property
@@ -229,7 +229,7 @@ class Group:
         return joined, following, revision
 
     def append(self, revision: int, encoded: bytes) -> None:
-        """Queue a line that brings streams up to `revision`, and schedule the streams to write it."""
+        """Queue an encoded message, which covers the changes up to `revision`, and schedule the streams to send it."""
         if not any(stream.is_live for stream in self.streams):
             return  # all streams are catching up, and do not read the queue
         self._unread.hold(encoded)
@@ -250,7 +250,7 @@ class Group:
         self._first += 1
 
     def forget_written(self) -> bool:
-        """Drop the lines that every live stream has sent, and return whether the queue is now empty."""
+        """Drop the queued messages that no stream still has to send, and return whether none are left."""
         first_needed = min((stream.next_line for stream in self.streams if stream.is_live), default=self.end)
         while self._lines and self._first < first_needed:
             self._drop_first()
@@ -258,12 +258,12 @@ class Group:
         return not self._lines
 
     def blocked_streams(self, number: int) -> list[Stream]:
-        """Return the blocked live streams that have not yet sent line `number`, and so keep it in the queue."""
+        """Return the streams that keep queued message `number` in memory because their client is not reading."""
         blocked = [stream for stream in self.streams if stream.is_live and stream.is_blocked]
         return [stream for stream in blocked if stream.next_line <= number]
 
     def tick(self) -> None:
-        """End the streams whose next line has been dropped, or whose client has not read for `STALLED_TICKS`."""
+        """End the streams that fell so far behind that the queue overflowed, or whose client has stopped reading."""
         for stream in list(self.streams):
             stream.tick()
             is_behind = stream.is_live and stream.next_line < self._first
@@ -271,7 +271,7 @@ class Group:
                 stream.end(self.too_slow(stream))
 
     def too_slow(self, stream: Stream) -> errors.ApiError:
-        """Record that a stream hit the queue's limit, and return the slow_reader error to end it with."""
+        """Record that a client reads its watch too slowly, and return the slow_reader error to end its stream with."""
         self._limiter.hit("queued_bytes_per_connection", "an API client", "its stream is ended")
         return errors.slow_reader(stream.position, self._limit_bytes)
 
@@ -282,12 +282,12 @@ class Group:
     # ---- hooks for subclasses
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Handle one revision's changes to the paths that the group watches."""
+        """Queue what this watch's clients should be sent for one revision's `changes`. Subclasses implement this."""
         raise NotImplementedError
 
     def changed(self, position: int) -> None:
-        """Handle the end of a batch of `queue` calls, which covered all changes up to the revision `position`."""
+        """Called once all changes up to the revision `position` were passed to `queue`. Does nothing by default."""
 
     def catch_up(self) -> None:
-        """Bring the group's streams up to date after some changes were skipped instead of passed to `queue`."""
+        """Called when changes could not be queued. The subclass must send its clients what they have missed."""
         raise NotImplementedError

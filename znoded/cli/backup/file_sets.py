@@ -37,9 +37,9 @@ class FileSet(NamedTuple):
 
 
 def file_sets(path: str, log_dir: str | None = None) -> list[FileSet]:
-    """Return the checkpoint-and-log sets in a data directory, newest first. Raises StorageError or OSError.
+    """Return each checkpoint with its log in a data directory: the current pair, then older ones that were moved aside.
 
-    If `path` points at files that were set aside, return only their sets.
+    If `path` points at files that were moved aside, return only those. Raises StorageError or OSError.
     """
     path = outer = os.path.abspath(path)
     location = os.path.join(path, LOCATION_FILE)
@@ -66,7 +66,7 @@ def is_server_directory(path: str) -> bool:
 
 
 def original_of(path: str, log_dir: str) -> str | None:
-    """Return the data directory that still owns `log_dir` if `path` is only a copy of that directory, else None."""
+    """If `path` is a copy of a data directory that still keeps its log in `log_dir`, return that original."""
     owner = read_link(os.path.join(log_dir, "znoded", "owner"))
     if owner is None or owner.path == os.path.realpath(path):
         return None
@@ -103,7 +103,7 @@ def _numbered_dirs(folder: str, prefix: str) -> list[str]:
 
 
 def _sets_of(home: str, roots: list[str]) -> Iterator[FileSet]:
-    """Yield the file set of the directory `home`, then the sets that its repairs have moved aside."""
+    """Yield the checkpoint and log of the data directory `home`, then the older ones that repairs have moved aside."""
     meta, due = meta_if_intact(home), None
     with suppress(FileDamaged):
         due = repair.read_repair(home, meta.cell) if meta else None
@@ -125,7 +125,7 @@ def _sets_of(home: str, roots: list[str]) -> Iterator[FileSet]:
 
 
 def _log_root(home: str, meta: Meta | None, roots: list[str]) -> tuple[str, str]:
-    """Find the directory that contains the `log` folder for `home`, falling back to `home` itself.
+    """Find the directory with the `log` folder of the data directory `home`: one of `roots`, or else `home` itself.
 
     Also return a warning, normally empty, if the log was not found or may be the wrong one.
     """
@@ -149,9 +149,9 @@ def _log_root(home: str, meta: Meta | None, roots: list[str]) -> tuple[str, str]
 
 
 def _part_path(home: str, part: str) -> str:
-    """Return the path of `home`'s `state` or `log` folder (`part`).
+    """Return the path of the `state` or `log` folder (`part`) of `home`, a current or moved-aside data directory.
 
-    If that part is on a separate volume, its older versions are kept in a hidden folder on that volume.
+    That is `home/part`, unless the folder is on a separate volume and was moved aside into a hidden folder there.
     """
     folder, name = os.path.split(home)
     hidden = os.path.join(os.path.dirname(folder), part, f".{os.path.basename(folder)}", name)

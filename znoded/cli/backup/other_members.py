@@ -1,4 +1,4 @@
-"""Probes the members that a recovery would drop, at their peer and client addresses, to see if they still run."""
+"""Checks whether the members that `znoded recover` would remove still run, by probing their peer and client ports."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """`znoded recover`: reports on a stopped server's data and, on request, makes a new cluster from it.
 
-`QuorumLossRecovery` recovers a member's intact files in place. If files are damaged or were set aside, their usable
-part is copied, recovered and swapped in. Data that belongs to no cluster member becomes a data directory from which a
-new cluster bootstraps.
+`QuorumLossRecovery` recovers a member's intact files in place. If files are damaged, or a repair has moved them aside,
+the intact part is copied and recovered, and the copy replaces them. If the data cannot be tied to a member of a
+cluster, it becomes a data directory from which a new cluster bootstraps.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Request(NamedTuple):
         return self.give_up is None and not self.accepts_loss
 
     def command(self, others: Iterable[Member] = (), accepts_loss: bool = True) -> str:
-        """Return the command line that the operator should run to perform the recovery and drop `others`."""
+        """Return the `znoded recover` command line with which the operator can drop the members `others`."""
         shows, numbers = StorageOptions(self.path, log_dir=self.log_dir).recover_command, _numbers(others)
         return f"  {shows}{numbers and f' --give-up {numbers}'}{' --accept-loss' if accepts_loss else ''}"
 
@@ -102,7 +102,7 @@ def _recover(request: Request) -> None:
 
 
 def _recover_copy(request: Request, cause: StorageError) -> None:
-    """Recover a copy of the usable data and swap it in, or only report. `cause` is why in-place recovery failed."""
+    """Recover a copy of the intact data and replace the original with it. A dry run only reports what it would do."""
     with closing(Replacement(request.path, request.log_dir)) as replacement:
         if not replacement.is_interrupted:
             replacement.begin()
@@ -117,7 +117,7 @@ def _recover_copy(request: Request, cause: StorageError) -> None:
 
 
 def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
-    """Copy the usable data into the directory `draft`, report on it, and recover it if asked. Return lines to print."""
+    """Copy the server's intact data to `draft`, and recover it there except in a dry run. Return lines to print."""
     data = copy_usable(request.path, file_sets(request.path, request.log_dir), draft, "recover")
     if not data.faults and not isinstance(cause, NoSurvivor):
         data.faults.append(str(cause))
@@ -147,9 +147,9 @@ def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
 
 
 def _rebuild_meta(home: str, membership: Membership) -> Meta | None:
-    """Rebuild the lost `meta` file that identifies the member at `home`, or return None if its id is ambiguous.
+    """Rebuild the lost `meta` file of the data directory `home`, or return None if its member's id is ambiguous.
 
-    The `standing` file lists the other voters, so this member must be the one voter that the file omits.
+    Another file, `standing`, lists the other voters, so this member must be the one voter that is not listed there.
     """
     standing = read_standing(home, None)
     if not standing or not standing.cell or len(own := membership.voters - set(standing.other_voters)) != 1:
@@ -199,9 +199,9 @@ def _advise_or_refuse(request: Request, advice: list[str]) -> list[str]:
 
 
 def _advice(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> list[str]:
-    """Return lines that explain why the recovery cannot proceed yet, and what to do.
+    """Return lines that tell the operator why `znoded recover` cannot proceed yet, and what to do.
 
-    The list is empty if --give-up names exactly the other members, none of them responds, and any loss is accepted.
+    The list is empty if --give-up names exactly the other members, none responds, and any data loss is accepted.
     """
     others = sorted(survivor.others.values(), key=lambda member: member.number)
     if not (survivor.needs_others or has_loss or request.accepts_loss):

@@ -42,21 +42,21 @@ class Replacement:
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether an earlier `install` stopped halfway. If so, the new content in `draft` is complete."""
+        """Whether an earlier replacement of the data directory stopped halfway. If so, the new data is complete."""
         with suppress(FileNotFoundError), open(self._directory.meta_path, "rb") as file:
             return file.read(len(_EXCHANGING)) == _EXCHANGING and os.path.exists(os.path.join(self.draft, "meta"))
         return False
 
     def begin(self) -> None:
-        """Create an empty `draft` directory, deleting any earlier one."""
+        """Create the empty directory `self.draft`, in which the new data is built. Any earlier one is deleted."""
         shutil.rmtree(self.draft, ignore_errors=True)
         for part in ("state", "log"):
             self._directory.files.make_directory(os.path.join(self.draft, part))
 
     def install(self) -> list[str]:
-        """Replace the data with `draft`, or resume that. Return where the old data is kept.
+        """Replace the data directory's content with the new data in `self.draft`, or finish an interrupted replacement.
 
-        Raises DirectoryError or OSError.
+        Return the paths at which the old data is kept. Raises DirectoryError or OSError.
         """
         directory, files, places = self._directory, self._directory.files, []
         if not self.is_interrupted:
@@ -78,7 +78,7 @@ class Replacement:
         return places
 
     def close(self) -> None:
-        """Unlock the data directory, and delete the `draft` folder unless an interrupted `install` still needs it."""
+        """Unlock the data directory, and delete the staged new data unless an interrupted replacement needs it."""
         try:
             if not self.is_interrupted:
                 shutil.rmtree(self.draft, ignore_errors=True)
@@ -91,7 +91,7 @@ class Replacement:
 
 
 def when_unlocked(attempt: Callable[[], T]) -> T:
-    """Call `attempt`, retrying for up to `LOCK_WAIT_S` while it raises DirectoryLocked."""
+    """Call `attempt`, retrying while it raises DirectoryLocked. After `LOCK_WAIT_S` seconds, let that error through."""
     deadline_s = time.monotonic() + LOCK_WAIT_S
     while time.monotonic() < deadline_s:
         with suppress(DirectoryLocked):

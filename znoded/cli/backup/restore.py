@@ -99,7 +99,7 @@ def restore(
 
 @contextmanager
 def _target(data_dir: str, member: int | None, replaces: bool) -> Iterator[str]:
-    """Yield the directory to restore into. A server's existing files are replaced only if the block succeeds."""
+    """Yield the directory to restore into. With `replaces`, it replaces a server's files if the block succeeds."""
     warn_of_neighbours(data_dir)
     erase_if_unused(data_dir, OfflineTree())
     if not is_server_directory(data_dir):
@@ -153,7 +153,7 @@ def seed_from_directory(
 
 
 def _keep_members_out(path: str, held: ExitStack) -> None:
-    """Lock the directory against members until `held` closes: a copy of a running member's files is inconsistent."""
+    """Keep servers from starting on the data directory `path` until `held` closes, so that it can be copied safely."""
     try:
         lock = os.open(os.path.join(path, "lock"), os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -178,7 +178,7 @@ class Unpacked(NamedTuple):
 
 @contextmanager
 def reading_errors(place: str, verb: str, ending: str = "") -> Iterator[None]:
-    """Convert errors from reading a backup or a data directory into a one-line ClickException."""
+    """Convert errors from reading the backup or data directory `place` into one line: `cannot VERB PLACE: ...`."""
     try:
         yield
     except ArchiveDamaged as error:

@@ -39,13 +39,13 @@ source_options = stacked(
 
 
 def is_data_directory(place: str) -> bool:
-    """Return whether the path should be read as a member's data directory: a directory without scheduled backups."""
+    """Return whether `place` is taken for a member's data directory: any directory is, unless it holds backups."""
     return os.path.isdir(place) and not backups_among(os.listdir(place))
 
 
 @contextmanager
 def open_archive(source: BackupSource, verb: str) -> Iterator[tuple[str, ArchiveReader]]:
-    """Open a backup with a progress bar, and yield (location, reader). Raises BackupError, ArchiveDamaged or OSError.
+    """Open a backup with a progress bar; yield (path or URL, reader). Raises BackupError, ArchiveDamaged or OSError.
 
     If a scheduled backup is damaged, the error names it and the last good backup in the same folder.
     """
@@ -62,7 +62,7 @@ def open_archive(source: BackupSource, verb: str) -> Iterator[tuple[str, Archive
 
 
 def _last_good(source: BackupSource, place: str) -> str:
-    """Return an error message suffix that names the same cluster's newest intact older backup; empty if none."""
+    """Return an error suffix that names the last intact backup before the damaged one at `place`, or "" if none."""
     folder, name = os.path.split(place)
     for damaged in backups_among([name]):
         with suppress(BackupError, OSError):

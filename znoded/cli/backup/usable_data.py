@@ -56,7 +56,10 @@ class UsableData(NamedTuple):
 
 
 def copy_usable(path: str, sets: list[FileSet], target: str, verb: str) -> UsableData:
-    """Copy the usable checkpoint and log of the first set with any data to `target`. Raises StorageError or OSError."""
+    """Copy the undamaged part of a checkpoint and its log from the data directory `path` to `target`.
+
+    `sets` are its (checkpoint, log) pairs, and the first that yields any data is used. Raises StorageError or OSError.
+    """
     if not sets:
         read_meta(path)
     faults: list[str] = []
@@ -124,7 +127,7 @@ def _copy(source: FileSet, target: str, verb: str) -> UsableData:
 
 
 def _usable_checkpoint(target: str) -> tuple[tuple[int, int], str]:
-    """Verify the checkpoint in `target`, deleting what is damaged. Return its (index, term) and any error text."""
+    """Return the (index, term) of the checkpoint in `target`, and any error. An unusable one is deleted: (0, 0)."""
     state_path = os.path.join(target, "state")
     try:
         probe(state_path)

@@ -29,10 +29,10 @@ PROBE_TIMEOUT_S = 1.0
 
 
 class Published(NamedTuple):
-    """The members' published client addresses and their actual listeners, by member number.
+    """The client addresses that the members publish in /zookeeper/config, and those on which they really listen.
 
-    `listeners` maps each listener address of a serving member to the client kinds (PLAIN, TLS) that it accepts.
-    `closed` holds the members whose published address failed a probe.
+    `listeners` maps a serving member's number to {address: the clients that it accepts there (PLAIN, TLS)}. `closed`
+    holds the members whose published address failed a probe.
     """
 
     members: dict[int, Member]
@@ -57,7 +57,7 @@ class Published(NamedTuple):
         return found
 
     def add_listeners(self, number: int, plain: list[str], secure: list[str], is_unified: bool) -> None:
-        """Record a member's client listeners. Loopback listeners count only if its peer address is loopback too."""
+        """Record a member's client listeners, ignoring loopback ones unless its peer address is loopback too."""
         peer = self.members[number].peer
         kinds = {each: {PLAIN, TLS} if is_unified else {PLAIN} for each in plain} | {each: {TLS} for each in secure}
         shared = [each for each in kinds if is_loopback(host_of(peer)) or not is_loopback(host_of(each))]
@@ -69,15 +69,16 @@ class Published(NamedTuple):
         return {number: dial_address(each.client, each.peer) for number, each in self.members.items() if each.client}
 
     def _kinds_in_use(self) -> set[str]:
-        """Guess the client kinds in use (PLAIN, TLS): those with their own listener, or that all members accept."""
+        """Guess whether clients use PLAIN, TLS or both: each counts if it has its own port or all members take it."""
         offers = [list(each.values()) for each in self.listeners.values() if each]
         everywhere = {PLAIN, TLS}.intersection(*(set().union(*each) for each in offers))
         return everywhere | {kind for kind in (PLAIN, TLS) if any({kind} in each for each in offers)}
 
     def faults(self, clients: set[str] | None = None) -> Iterator[tuple[int, str]]:
-        """Yield (member number, message) for each published address that is missing, closed or of the wrong kind.
+        """Yield (member number, message) for each client address in /zookeeper/config that is missing or unusable.
 
-        `clients` has the client kinds to check for. Learners and members without a client port need no address.
+        An address is unusable if it is closed, or rejects any of `clients` (PLAIN, TLS; by default, those that seem to
+        be in use). Learners and members without a client port need no address.
         """
         for number, member in self.members.items() if self.addresses else ():
             address, own = self.addresses.get(number), self.listeners.get(number, {})
@@ -91,7 +92,7 @@ class Published(NamedTuple):
                     yield number, f"{address} of member {number} takes no {kind} clients"
 
     def address_for(self, member: Member) -> str:
-        """Return an address of `member` that accepts every client kind in use, or "" if there is none.
+        """Return an address of `member` that suits all the cluster's clients, plain or TLS, or "" if there is none.
 
         A member that is not serving is assumed to use the same port as the other members.
         """
@@ -105,7 +106,7 @@ class Published(NamedTuple):
         return candidates.pop() if len(candidates) == 1 else ""
 
     def warnings(self) -> list[HealthWarning]:
-        """Return one warning that lists all address faults and the command to fix them, or [] if there is no fault."""
+        """Return one warning about all missing or unusable client addresses in /zookeeper/config, or else []."""
         if not (faults := dict(self.faults())):
             return []
         fixed = [replace(self.members[n], client=self.address_for(self.members[n])) for n in faults]
@@ -119,7 +120,7 @@ class Published(NamedTuple):
 
 
 def _kinds_accepted_at(listeners: dict[str, set[str]], address: str) -> set[str]:
-    """Return the client kinds that a member's listener on the port of `address` accepts; both for an unknown port."""
+    """Return which of PLAIN and TLS a member accepts on the port of `address`. Assume both if the port is unknown."""
     by_port = {with_port(address, Address.parse(at).port): kinds for at, kinds in listeners.items()} | listeners
     return by_port.get(address, {PLAIN, TLS})
 
@@ -134,7 +135,7 @@ def _accepts_tls(address: str) -> bool:
 
 
 def published_at_hosts(connection: Connection) -> Published:
-    """Read the published addresses from a member's client port, for use when no admin listener is reachable."""
+    """Read the members' client addresses with `conf` at a client port, for use when no admin listener is reachable."""
     for address, server in connection.cluster.servers.items():
         if server.member is not None and server.has_leader and not server.is_migrating:
             with suppress(OSError, BadServers):
@@ -150,7 +151,7 @@ def published_at_hosts(connection: Connection) -> Published:
 
 
 def probe_addresses(published: Published) -> Published:
-    """Probe the published addresses of serving members, and return `published` with `closed` filled in.
+    """Probe the client addresses in /zookeeper/config, and return `published` with the members that failed in `closed`.
 
     An address on which the member does not listen may still be forwarded to it, so only a probe can tell.
     """
@@ -169,10 +170,10 @@ def probe_addresses(published: Published) -> Published:
 
 
 def adjust_server_lines(before: Published, lines: Sequence[str], leaving: Collection[int]) -> list[str]:
-    """Return the server lines of a membership change, adjusted so that all voters or none publish a client address.
+    """Return the server lines of a membership change, adjusted so that all voters have a client address, or none has.
 
-    Raises BadServers for an invalid line, and ClickException if the cluster would publish addresses for the first time
-    and neither plain nor TLS clients could use them all.
+    Raises BadServers for an invalid line. Raises ClickException if the cluster gets its first client addresses, and
+    some of them would fail for plain clients and some for TLS clients.
     """
     requested = list(map(parse_operator_line, lines))
     members = {number: each for number, each in before.members.items() if number not in leaving}

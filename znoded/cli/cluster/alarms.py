@@ -1,4 +1,4 @@
-"""`znoded alarms`: lists and clears divergence alarms, and compares a diverged state with a backup."""
+"""`znoded alarms`: lists and clears alarms about replicas whose trees differ, and compares one with a backup."""
 
 from __future__ import annotations
 

@@ -233,7 +233,7 @@ def own_row(report: dict[str, Any]) -> Any:
 
 
 def own_reason(report: dict[str, Any]) -> str:
-    """Return why the member that sent this `/cluster` response is missing from the member list."""
+    """Return the reason to show when the member that answered `GET /cluster` is not among the members in its answer."""
     return printable(own_row(report).get("not_serving") or _UNLISTED)
 
 
@@ -253,7 +253,7 @@ def _add_reason(member: MemberView, reason: str) -> None:
 
 
 def add_hosts_reasons(view: ClusterView, hosts: Mapping[Address, Server]) -> None:
-    """For each unhealthy member in `view`, add the reason for not serving that it gave on its own client port."""
+    """Add to each unhealthy member in `view` why it is not serving, as its client port (one of `hosts`) reported."""
     reasons = {each.member: each.not_serving for each in hosts.values() if not each.is_proxy}
     for member in view.members:
         if member.problem and not member.not_serving:
@@ -292,7 +292,7 @@ def _estimate_lags(view: ClusterView) -> None:
 
 
 def _find_older(members: list[MemberView], connection: Connection, admin: AdminClient) -> None:
-    """Fill in the missing metrics of 0.5 members, by trying the `--hosts` addresses and then the admin listener."""
+    """Fill in the metrics of members that run znoded 0.5, from the `--hosts` addresses or else the admin listener."""
     missing = {each.number: each for each in members}
     for address in connection.addresses if missing and connection.hosts else ():
         with suppress(OSError):
@@ -413,7 +413,7 @@ def _fetch_server(admin: AdminClient) -> MemberView:
 def _query(connection: Connection, member: MemberView) -> None:
     """Query a server's client port, and store the metrics or the failure in `member`.
 
-    For a listed member, a failure is only a `note`: its client port may be unreachable from here, or need TLS.
+    A failure does not make a known cluster member unhealthy: its client port may be unreachable from here, or need TLS.
     """
     if member.address is None:
         member.note = "no client address in its server line"

@@ -47,7 +47,7 @@ def longest_gap_s(times_s: Iterable[float], start_s: float, end_s: float) -> flo
 
 
 class DrillClient:
-    """A session that holds a lock and writes continuously during the drill. Its znodes are below `path`."""
+    """A session that holds a lock and writes continuously during a failover rehearsal. Its znodes are below `path`."""
 
     def __init__(self, connection: Connection, client: KazooLike, path: str, first_host: str) -> None:
         self._connection = connection
@@ -71,7 +71,7 @@ class DrillClient:
         client.add_listener(self._state_changed)
 
     def start(self, rival: DrillClient) -> None:
-        """Take the lock, queue `rival` as its next waiter, and start writing."""
+        """Take a test lock, make the client `rival` wait for it, and start a thread that keeps writing a test znode."""
         result = self._connection.result
         result(self._client.create_async(f"{self._path}/counter", makepath=True))
         self._lock.acquire(timeout=self._connection.timeout_s)
@@ -102,11 +102,10 @@ class DrillClient:
             self._handed_over.set()
 
     def stop(self) -> None:
-        """Stop writing."""
         self._stopping.set()
 
     def check_lock(self) -> str:
-        """Release the lock, and check that it was held throughout and passes to the waiter. Return the fault, or ""."""
+        """Release the test lock, and check that it was never lost and passes to the next client. Return any fault."""
         node = f"{self._lock.path}/{self._lock.node}"
         try:
             stat = self._connection.result(self._client.exists_async(node))
@@ -201,7 +200,7 @@ def drill(
 
 
 def _refuse_unused(probe: bool) -> None:
-    """Reject options of the other mode (drill or probe), so that a forgotten `--probe` cannot start a failover."""
+    """Reject options that need `--probe` if it is absent, and vice versa, so that forgetting it starts no failover."""
     context = click.get_current_context()
     unused = ("command", "observe_s", "max_gap_s") if probe else ("listen", "interval_s", "count")
     for option in context.command.params:
@@ -270,7 +269,7 @@ def _transfer(admin: AdminClient) -> int | None:
 def _fail_over(
     command: str, connection: Connection, admin: AdminClient, view: ClusterView, leader: MemberView
 ) -> int | None:
-    """Run the `--run` shell command, and return the new leader's number, or None on a timeout.
+    """Run the user's command that causes a failover, and wait for a new leader. Return its number; None on a timeout.
 
     Client ports are polled too, because the command may stop the member that serves `admin`.
     """

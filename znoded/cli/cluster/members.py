@@ -158,7 +158,7 @@ def _lines(response: Mapping[str, Any]) -> Iterable[str]:
 
 
 def _table(listed: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
-    """Return the headings and one row per member. Release 0.5 reports no `zone`, `priority` or `unfit`."""
+    """Return the table of members: the headings and one row each. Fields that znoded 0.5 lacks are optional."""
     rows = list(map(_row, listed))
     more = placement_columns([each.get("zone", "") for each in listed], [each.get("priority") for each in listed])
     more["blocks"] = list(map(_blocks, listed))

@@ -65,7 +65,7 @@ StateAt = Callable[[str], State]
 
 
 class Step(NamedTuple):
-    """A reason why the pod cannot stop yet, with an optional membership change to send to `POST /members`."""
+    """What the preStop hook is waiting for (`why`), and any membership change to send to `POST /members` meanwhile."""
 
     why: str
     change: Mapping[str, object] | None = None
@@ -100,7 +100,7 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
 
 
 def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: int, state_at: StateAt) -> Step | None:
-    """Return the members to add or remove to match `replicas`, or None.
+    """Return a `Step` that adds or removes members to match the StatefulSet's `replicas`, or None if none is needed.
 
     Pod N runs member N + 1. Members that run outside this StatefulSet are never removed.
     """
@@ -142,7 +142,7 @@ class LocalMember:
 def wait_until_spare(
     member: LocalMember, stateful_set: str, replicas: Callable[[], int | None], state_at: StateAt, timeout_s: float
 ) -> None:
-    """Block until this pod's member can stop safely. Raises ClickException on a timeout or if it does not respond."""
+    """Block until the quorum can spare this pod's member. Raises ClickException on a timeout or if the member fails."""
     began_s = leader_seen_s = time.monotonic()
     last_printed = ""
     while (wanted := replicas()) != 0 and "members" in (view := member.members()):

@@ -59,7 +59,7 @@ def take_lock(connection: Connection, lock: str) -> float:
 def run_probe(
     connection: Connection, path: str, listen: str, interval_s: float, count: int | None, as_json: bool
 ) -> int:
-    """Take the probe lock `count` times, or until interrupted, and export metrics. Return 1 if any attempt failed."""
+    """Take a test lock `count` times, or until interrupted, and serve metrics at `listen`. Return 1 if a try failed."""
     connection.check()
     registry = CollectorRegistry()
     up = Gauge("znoded_probe_up", "1 if the last probe succeeded", registry=registry)

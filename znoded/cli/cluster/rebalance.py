@@ -152,7 +152,7 @@ class _Run:
             raise _Stopped(self._why_uneven())
 
     def _refuse_silent_members(self) -> None:
-        """Raise _Stopped if an unhealthy member's client port hangs, or its address is unknown.
+        """Stop the rebalancing (raise _Stopped) if an unhealthy member has a client port that hangs or is unknown.
 
         A Kazoo client that reconnects there would wait for its whole session timeout. A port that refuses or closes
         connections is harmless.
@@ -166,7 +166,7 @@ class _Run:
                     )
 
     def _shed_api(self, included: list[int]) -> None:
-        """Close excess HTTP API connections, in one pass only: it is unknown where or whether they reconnect."""
+        """Close HTTP API connections at overloaded members, in one pass only, as reconnects cannot be tracked."""
         left = Counter(self._excess({each: self.members[each] for each in included}, "api_connections"))
         while step := shares(left, self._rate):
             left -= Counter(step)

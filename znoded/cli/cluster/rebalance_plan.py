@@ -49,7 +49,7 @@ def excess(counts: Mapping[int, int], tolerance: float) -> dict[int, int]:
 
 
 def shares(wanted: Mapping[int, int], limit: int) -> dict[int, int]:
-    """Share out at most `limit` disconnects, one by one, each to the member with the most left of its `wanted`."""
+    """Return how many connections to close per member: at most its `wanted`, and `limit` in all. Largest go first."""
     left, taken = Counter(wanted), Counter[int]()
     for _ in range(min(limit, left.total())):
         ((number, _count),) = left.most_common(1)
@@ -95,9 +95,9 @@ class Plan:
         return self.next_step(loads)
 
     def record_step(self, step: Mapping[str, int], back: Mapping[str, int | None]) -> None:
-        """Record the result of a step. `back` maps each reconnected session to its new member, or None for a proxy.
+        """Record where clients went after a round of disconnects. `step` maps each session to its former member.
 
-        Sessions of `step` that are not in `back` had already disconnected.
+        `back` maps it to its new member, or None for a proxy. A session that is not in `back` had already disconnected.
         """
         self._stuck_steps += 1
         self.closed_count += len(back)
@@ -113,7 +113,7 @@ class Plan:
                 self._reached.add(back[session])
 
     def _note_progress(self, counts: Mapping[int, int], mean: float) -> None:
-        """If the imbalance has reached a new low, double the step size and reset the no-progress counters."""
+        """If the balance is the best so far, close twice as many connections per round, and postpone giving up."""
         spread, members = sum((count - mean) ** 2 for count in counts.values()), frozenset(counts)
         if spread < self._best.get(members, math.inf):
             if members in self._best:

@@ -58,7 +58,7 @@ def _pages(admin: AdminClient, session: str | None) -> Iterator[Any]:
 
 
 def _query_older_members(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
-    """Fill in the client addresses of sessions at 0.5 members, which report addresses only through `cons`."""
+    """Fill in the client addresses of sessions whose member runs znoded 0.5, which reports them only through `cons`."""
     unknown = {each["id"]: each for each in found if each["address"] is None}
     numbers = {each["member"] for each in unknown.values()}
     for member in fetch_view(connection, admin).members if unknown else ():

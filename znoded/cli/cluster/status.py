@@ -53,7 +53,7 @@ class UpgradeState(NamedTuple):
 
 
 def upgrade_state(view: ClusterView) -> UpgradeState:
-    """Derive the upgrade state from the members' metrics. Uses the highest feature level reported, as some may lag."""
+    """Return whether a rolling upgrade is in progress, held or finalized, going by the members that are furthest on."""
     level = max(member.count("feature_level") or 0 for member in view.members)
     supported = max(member.count("feature_level_supported") or 0 for member in view.members)
     if not level or not supported:
@@ -95,7 +95,7 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 @json_option
 @connection_options
 def status(connection: Connection, strict: bool, as_json: bool) -> int:
-    """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
+    """Show the leader, fault tolerance, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
     It also exits with 1 while there is an alarm (see znoded alarms). Warnings about backups, certificates, disks,
     memory and client addresses do not change the exit status.
@@ -208,7 +208,7 @@ def _fetch_status(connection: Connection) -> tuple[ClusterView, AdminClient | No
 
 
 def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
-    """Warn about the profile's hosts that have left the cluster, and return their addresses.
+    """Warn about hosts in the CLI's profile (its settings file) that have left the cluster, and return their addresses.
 
     A host that does not answer counts as having left only if `znoded init` wrote the profile. In a hand-written
     profile, such a host may be a proxy.
@@ -228,7 +228,10 @@ def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
 
 
 def _hosts_only_view(waiting: MemberView, connection: Connection) -> ClusterView:
-    """Build a view of `--hosts` alone, for when the admin listener's member, `waiting`, has no member list."""
+    """Build the cluster's status from the servers at `--hosts`, when the admin listener cannot list the members.
+
+    `waiting` is the member that runs that listener. If it is among the hosts, its row shows its problem.
+    """
     view = fetch_view(connection, None)
     addresses = [address for address, each in connection.cluster.servers.items() if each.member == waiting.number]
     for host in view.members:
@@ -282,7 +285,7 @@ def _fault(member: MemberView) -> str:
 
 
 def _health(problem: str | None, note: str = "") -> Coloured:
-    """Return the text of the HEALTH column. In a terminal, `_print_reasons` prints the reason below the table."""
+    """Return the text of the HEALTH column. It includes `problem` or `note` only if the output is not a terminal."""
     if problem:
         return Coloured("unhealthy" if is_terminal() else problem, "red")
     return Coloured(f"ok; {note}" if note and not is_terminal() else "ok", "yellow" if note else "green")
@@ -361,7 +364,7 @@ def why_unavailable(view: ClusterView) -> str:
 
 
 def _can_vote(member: MemberView) -> bool:
-    """Return whether a member is healthy or only refuses clients, as it does without a leader or in a migration."""
+    """Return whether a member can vote in Raft: it is healthy, or its only problem is that it serves no clients."""
     is_sound = not member.count("stalled") and member.count("writes_accepted") != 0
     return not member.problem or (is_sound and member.problem == f"not serving: {member.not_serving}")
 
@@ -380,7 +383,7 @@ def _why_no_host_leads(hosts: list[MemberView]) -> str:
 
 
 def _reaches_quorum(view: ClusterView) -> bool:
-    """Return whether the leader reaches a quorum. True if another member was queried, since that one cannot tell."""
+    """Return whether the leader reaches a quorum. Only it knows, so assume True if `view` came from a follower."""
     voters = [member for member in view.members if member.is_voter]
     is_own_view = view.leader is not None and view.leader.number == view.queried
     return not is_own_view or sum(bool(member.mode) for member in voters) > len(voters) // 2

@@ -90,7 +90,8 @@ def top(
 ) -> None:
     """Show the busiest paths and clients of the cluster, at and below PATH.
 
-    It is live in a terminal, where q quits and a, r, w, b and e sort. Otherwise it prints one report.
+    In a terminal it is live: q quits; a, r, w, b, e sort by all, reads, writes, bytes, events. Otherwise it prints one
+    report.
     """
     is_live = is_terminal() and not (once or as_json) and os.environ.get("TERM") not in ("dumb", "unknown")
     query = {
@@ -153,7 +154,7 @@ def _missing(report: Any) -> list[str]:
 
 
 def _show_live(source: _Source, absent: str) -> None:
-    """Show live reports until the user quits. `absent` is a "no such znode" warning, shown until the path has load."""
+    """Refresh the load tables on screen until the user quits. The warning `absent` is shown until there is any load."""
     threading.Thread(target=source.poll_forever, daemon=True).start()
     sorts = {each[0]: each for each in SORTS}
     with suppress(KeyboardInterrupt), interrupted_by_sigterm(), full_screen() as screen:

@@ -51,7 +51,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
 
 
 def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
-    """Fetch the user's tenant roles. The result is empty for ZooKeeper and znoded 0.5, which reply with identities."""
+    """Fetch the user's tenant roles with a whoAmI request. ZooKeeper and znoded 0.5 report none."""
     roles: list[dict[str, str]] = []
     start: bytes | None = b"0"
     while start is not None:

@@ -33,7 +33,7 @@ class AdminClient:
         self._current: tuple[Listener, str] | None = None
 
     def find(self, timeout_s: float | None = None) -> Listener:
-        """Return the listener in use, discovering one on the first call."""
+        """Return the admin listener that this client talks to. The first call picks the best one that is reachable."""
         failures: list[AdminError] = []
         self._current = self._current or next(iter(self._listeners(timeout_s or self._timeout_s, failures)), None)
         if self._current is None:
@@ -120,7 +120,7 @@ class AdminClient:
         raise _summary(failures)
 
     def _choices(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[tuple[Listener, str], float]]:
-        """Yield (listener, timeout) pairs to try: the current listener with a short timeout, then all usable ones."""
+        """Yield ((listener, cluster id), timeout) to try: the current listener with a short timeout, then all."""
         if self._current:
             yield self._current, min(timeout_s, DIAGNOSIS_TIMEOUT_S)
         yield from ((each, timeout_s) for each in self._listeners(timeout_s, failures))

@@ -24,7 +24,7 @@ from znoded.process.threads import in_background
 
 
 class NamedBy(Enum):
-    """Which option selects the cluster. A flag takes precedence over a profile or an environment variable."""
+    """Whether `--hosts`, `--admin`, both or neither select the cluster. Flags override settings files and variables."""
 
     HOSTS = auto()
     ADMIN = auto()
@@ -33,7 +33,7 @@ class NamedBy(Enum):
 
 
 class AdminDiscovery:
-    """Finds the admin listeners that a command may use. `token_member` is the member that issued its operator token."""
+    """Finds the admin listeners of the cluster that a CLI command targets. `token_member` issued the user's token."""
 
     def __init__(
         self,
@@ -55,9 +55,9 @@ class AdminDiscovery:
         self._open_session = open_session
 
     def listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
-        """Yield each usable listener with its cluster id, best first. Append the other listeners' errors to `failures`.
+        """Yield (admin listener, cluster id) for this cluster's listeners, and append the others' errors to `failures`.
 
-        A slow listener is skipped at first, and awaited only after the others have failed. Raises OtherCluster.
+        Those with a leader and a proven cluster id come first, slow ones last. Raises OtherCluster if options conflict.
         """
         end_s = time.monotonic() + timeout_s
         slow: dict[Future[Server], Listener] = {}
@@ -107,7 +107,7 @@ class AdminDiscovery:
                 yield self._listener_at(url)
 
     def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
-        """Return a sort key that ranks a listener; lower is better. Raise AdminError if the listener is unusable."""
+        """Rank an admin listener by (cluster unproven, wrong token, no leader). Raise AdminError if it is unusable."""
         cluster = self._cluster
         names_cluster = listener.is_explicit and self._named_by is not NamedBy.HOSTS
         try:
@@ -134,7 +134,7 @@ class AdminDiscovery:
         return not is_proven, self._token_member not in (None, server.member), not server.has_leader
 
     def _is_proven(self, listener: Listener, server: Server, names_cluster: bool) -> bool:
-        """Return whether the listener provably belongs to the cluster. Raise OtherCluster if it provably does not."""
+        """Return whether a cluster id or test session shows the listener to be in our cluster. Raises OtherCluster."""
         cluster = self._cluster
         cluster.check(listener.url, server)
         if (server.cluster_id and cluster.cluster_id) or cluster.pinned_id:
@@ -155,7 +155,7 @@ def _identity(listener: Listener, timeout_s: float) -> Server:
 
 
 def _describe(listener: Listener, identity: Server) -> Server:
-    """Fetch a server's listeners and fellow members, or else return `identity`. znoded 0.5 gives only client ports."""
+    """Ask an admin listener for its server's ports and the other members. If that fails, return `identity`."""
     with suppress(AdminError, AttributeError, TypeError):
         if identity.is_znoded:
             return parse_server(json.dumps(listener.get("/cluster/listeners")).encode(), listener.host) or identity

@@ -49,7 +49,7 @@ class Listener:
     def __init__(
         self, url: str, authorization: str | None, tls: Sequence[TlsSettings], option: str, timeout_s: float = TIMEOUT_S
     ) -> None:
-        """Parse `url`, whose scheme is optional, or raise click.BadParameter. The `tls` settings are tried in order."""
+        """Parse `url`, given by the CLI flag `option`, or raise BadParameter. The `tls` settings are tried in order."""
         self.is_explicit, self._option = bool(option), option or "--admin"
         try:
             parts = urlsplit(url if "://" in url else f"http://{url}")

@@ -18,7 +18,7 @@ NEGOTIATE = "Negotiate"
 
 
 def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
-    """Return the Authorization header for the values of `--auth` and `--data-dir`, or None if neither is set."""
+    """Return the Authorization header: the operator token in `data_dir`, or else the login `auth`, or else None."""
     if data_dir is not None:
         return "Bearer " + operator_token(data_dir)
     if auth is None:

@@ -31,7 +31,7 @@ def failure_causes(failures: dict[Address, BaseException], context: ssl.SSLConte
 
 
 def _explain_all(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
-    """Diagnose each host, and return `HOST:PORT,...: cause; ...`. "Not serving", the likeliest cause, comes first."""
+    """Return `HOST:PORT,...: cause; ...` for the hosts in `seen`, probing those whose error there is inconclusive."""
 
     def cause(address: Address) -> str:
         return diagnosis(address, seen[address], context) if seen[address] in (CLOSED, "no answer") else seen[address]

@@ -1,4 +1,4 @@
-"""Identifies the cluster that a command's options select, and stops the command from using any other cluster."""
+"""Learns the id of the cluster that a CLI command targets, and rejects any server that reports a different id."""
 
 from __future__ import annotations
 
@@ -51,25 +51,25 @@ class Discovery:
 
     @property
     def members(self) -> list[Server]:
-        """The other members: those known only from the member lists of the servers that have answered."""
+        """The members that the servers have listed, except those that have reported their addresses themselves."""
         sources = self.sources.values()
         found = {each.member: each for source in sources for each in source.members}
         return [each for number, each in found.items() if all(number != s.member or not s.listeners for s in sources)]
 
     def check(self, name: str, server: Server) -> None:
-        """Raise OtherCluster if the server's cluster differs from `--cluster-id` or from that of an accepted server."""
+        """Raise OtherCluster if the cluster id of `server` conflicts with `--cluster-id` or with earlier servers."""
         pinned = [("--cluster-id", Server(self.pinned_id))]
         for other_name, other in (*pinned, *self.sources.items()):
             if server.differs_from(other):
                 raise OtherCluster(_with_id(other_name, other), _with_id(name, server))
 
     def add(self, name: str, server: Server) -> None:
-        """Record a server's identity under `name`. Raise OtherCluster if it belongs to a different cluster."""
+        """Record what a server reports, under its display name. Raise OtherCluster if its cluster id conflicts."""
         self.check(name, server)
         self.sources = self.sources | {name: server}  # copy on write, since Kazoo's thread reads the dict
 
     def query_hosts(self, wait_s: float) -> None:
-        """Query all hosts in parallel for their identity, unless a host has already answered. Raises OtherCluster."""
+        """Ask all hosts in parallel for their cluster id, unless any has answered before. Raises OtherCluster."""
         if not self.servers:
             if all(each.done() and each.exception() for each in self._queries.values()):
                 self._queries = {each: in_background(partial(self._query, each, self._tls())) for each in self._hosts}
@@ -85,26 +85,27 @@ class Discovery:
                 check_by_probe(address, server, dial, self.cluster_id)
 
     def _query(self, address: Address, tls: ssl.SSLContext | None) -> Server:
-        """Query all IP addresses of a host, and return the first identity. One name may resolve to all members."""
+        """Ask all IP addresses of a host for their cluster id and members, and return the first answer."""
         resolved = {Address(str(each[4][0]), address.port) for each in socket.getaddrinfo(*address)}
         dials = (partial(connect, each, self._timeout_s, tls, address.host) for each in resolved)
         answers = [in_background(partial(query_server, dial, address.host, MEMBERS_REQUEST)) for dial in dials]
         return next((each for each in as_completed(answers) if not each.exception()), answers[0]).result()
 
     def recognize(self, address: Address) -> None:
-        """Query an advertised client port, and remember it if it reports this cluster's id. Raises OSError."""
+        """Query a client port, and add it to `recognized` if it reports the expected cluster id. Raises OSError."""
         if address not in self.recognized and self._query(address, self._tls()).cluster_id == self.cluster_id:
             self.recognized.add(address)
 
     def failures(self) -> dict[Address, BaseException]:
-        """Return the error of each queried host that has not answered."""
+        """Return the error of each host whose query has failed, or a TimeoutError if the query is still pending."""
         silent = {address: each for address, each in self._queries.items() if address not in self.servers}
         return {address: (each.done() and each.exception()) or TimeoutError() for address, each in silent.items()}
 
     def verify(self, address: Address, dial: Dial, rediscover: Callable[[Address], Discovery | None] | None) -> None:
-        """Raise OSError unless a client port can be trusted with the login. Called before each connect of a session.
+        """Before a session connects and logs in, raise OSError unless the client port belongs to the expected cluster.
 
-        A port of another cluster passes if `rediscover` finds that the command's options now lead to that cluster.
+        `dial` connects to the port. A different cluster id is accepted if `rediscover`, which queries the user's hosts
+        afresh, finds that id too: the cluster has then been replaced, as by a restore.
         """
         self._successor = None
         if not self.cluster_id:
@@ -124,7 +125,7 @@ class Discovery:
             raise ConnectionRefusedError(0, "refused: it shows no cluster id")
 
     def on_connected(self) -> None:
-        """Once a session is connected, switch to the cluster that `verify` found in place of the old one, if any.
+        """If the session has just connected to a cluster that replaced ours (as after a restore), adopt the new id.
 
         Switching any earlier would be wrong, because the old cluster may still come back.
         """

@@ -86,11 +86,11 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         return ready
 
     def _handshake_s(self, max_s: float) -> float:
-        """Return the handshake timeout, doubled for each timeout in a row at any host: a slow leader delays all."""
+        """Return the handshake timeout, at most `max_s`. It doubles after each timeout, in case the leader is slow."""
         return doubled(FIRST_CONNECT_TIMEOUT_S, self._silent_handshakes, max_s) if self._host_count > 1 else max_s
 
     def spawn(self, function: Callable[..., object], *arguments: object, **options: object) -> Any:
-        """Run `function` on a thread, suppressing Kazoo's errors. `ConnectErrors` already has them from the log."""
+        """Run `function` on a thread, and ignore Kazoo's exceptions: they are already captured from Kazoo's log."""
 
         def work() -> None:
             with suppress(KazooException):

@@ -1,4 +1,4 @@
-"""Checks which cluster a server belongs to for znoded 0.5 and earlier, which report no cluster id."""
+"""Indirect checks that a server is in the expected cluster, for znoded 0.5 and earlier, which report no cluster id."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FIRST_WITH_PROBE = (0, 4, 0)
 
 
 def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str) -> None:
-    """Probe an old release's client port, and raise OtherCluster if it does not know `cluster_id`. Raises OSError."""
+    """Ask an old release's client port if it is in the cluster `cluster_id`. Raises OtherCluster if not, or OSError."""
     if cluster_id and server.release >= FIRST_WITH_PROBE:
         from znoded.server.cluster_probe import probe_request
 
@@ -28,12 +28,16 @@ def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str
 
 
 def session_route(client: KazooLike) -> str:
-    """Return the admin route that looks up the client's session. Any other cluster answers it with 404."""
+    """Return the admin URL path that looks up the client's session. A listener of another cluster answers 404."""
     return f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}"
 
 
 def knows_session(listener: Listener, host: Address, open_session: OpenSession) -> bool:
-    """Open a session, and return whether the listener knows it. Raise OtherCluster if it reports no such session."""
+    """Check that an admin listener and a client port are in one cluster, by opening a session and looking it up.
+
+    Return True if the listener finds the session, and False if the check is inconclusive, as when a request fails.
+    Raise OtherCluster if the listener answers that there is no such session.
+    """
     try:
         with open_session() as client:
             route = session_route(client)
@@ -45,9 +49,10 @@ def knows_session(listener: Listener, host: Address, open_session: OpenSession) 
 
 
 def is_vouched_for(listener: Listener, hosts: Mapping[Address, Server], has_data_dir: bool) -> bool:
-    """Return whether a host without a cluster id advertises this listener's port, and both are on the same machine.
+    """Return whether an admin listener seems to belong to one of `hosts` that is too old to report a cluster id.
 
-    If the user gave `--data-dir`, a loopback listener counts as being on the host's machine.
+    That host must advertise the listener's port, and run on the listener's machine. If the user gave `--data-dir`, the
+    host is taken to be local, so a loopback listener qualifies.
     """
     port = urlsplit(listener.url).port
     for address, each in hosts.items():

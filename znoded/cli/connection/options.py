@@ -91,7 +91,7 @@ def _store_flag(context: click.Context, option: click.Parameter, value: object) 
 
 
 def connection_flags(*left_out: str) -> Callable[[Any], Any]:
-    """Return a decorator that adds the connection flags to a command or group. `given_flags` returns their values."""
+    """Return a decorator that adds the connection flags, except `left_out`, to a command. `given_flags` reads them."""
     option = partial(click.option, cls=ConnectionOption, expose_value=False, callback=_store_flag)
     options = []
     for name, (text, settings) in zip(FLAGS, _OPTIONS.values(), strict=True):
@@ -158,7 +158,11 @@ def _named_by(*sources: Mapping[str, Any]) -> NamedBy:
 
 
 def prefer_hosts(connection: Connection) -> Connection:
-    """Return the connection for a command that needs only a session. Hosts, even the default, win over ZNODED_ADMIN."""
+    """Return the connection for a command that needs only a client port, ignoring ZNODED_ADMIN where possible.
+
+    ZNODED_ADMIN selects the cluster only if no hosts were given, and either the default host does not answer or
+    `--data-dir` is in use.
+    """
     if not (connection.is_admin_variable and connection.admin_urls):
         return connection
     hosts, is_found = connection.fresh_copy(named_by=NamedBy.HOSTS), False
@@ -179,7 +183,7 @@ def prefer_hosts(connection: Connection) -> Connection:
 
 
 def prefer_admin(connection: Connection) -> Connection:
-    """Return the connection for an admin command. ZNODED_ADMIN or `--data-dir` wins if ZNODED_HOSTS conflicts."""
+    """Return the connection for an admin command. Drop ZNODED_HOSTS if it contradicts ZNODED_ADMIN or `--data-dir`."""
     is_hosts_variable = connection.hosts and connection.is_admin_variable and "hosts" not in given_flags()
     if is_hosts_variable and (connection.admin_urls or connection.token_dir):
         try:

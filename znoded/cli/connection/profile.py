@@ -67,7 +67,7 @@ def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, An
 
 
 def _server_profile(config: Any, directory: Path) -> dict[str, object]:
-    """Derive a profile for connecting to a server from that server's configuration. Raises ValueError or OSError."""
+    """Derive the CLI's connection options from a server's configuration. Raises ValueError or OSError."""
     from znoded.config.values import bind_addresses  # imported late: these modules load slowly
     from znoded.net.tls.certificate_hosts import host_names
     from znoded.net.tls.key_stores import pem_certificates

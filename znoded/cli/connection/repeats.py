@@ -111,7 +111,7 @@ class BatchSize:
         self._start_s = time.monotonic()
 
     def adjust(self) -> None:
-        """Double or halve the size, depending on how long the last batch took. Call this after each batch."""
+        """Double the batch size if the last batch beat the target time, else halve it. Call this after each batch."""
         start_s, self._start_s = self._start_s, time.monotonic()
         is_quick = self._start_s - start_s < self._target_s
         self.size = max(min(self.size * 2 if is_quick else self.size // 2, self._largest), 1)

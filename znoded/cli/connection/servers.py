@@ -65,7 +65,7 @@ class Server:
         return bool(self.cluster_id and other.cluster_id) and self.cluster_id != other.cluster_id
 
     def addresses(self, kind: str) -> list[Address]:
-        """Return the candidate addresses of a listener. With TLS, names come first: certificates often lack the IP."""
+        """Return the addresses to try for one `kind` of port. With TLS, names go first: certificates often lack IPs."""
         if kind not in self.listeners:
             return []
         interface, port = self.listeners[kind]

@@ -16,7 +16,7 @@ from znoded.cli.output import printable
 
 
 def remedy(connection: Connection, cause: str) -> str:
-    """Return advice for the error message `cause`, or "" if no profile or TLS file can be at fault."""
+    """Return a hint on which local settings file or TLS file may have caused the connection error `cause`, or ""."""
     path, is_down = profile_path(connection.profile or ""), re.search("cannot connect to|client port:", cause)
     is_running = "not serving" in cause or "certificate" in cause
     if connection.tls_cert and re.search(r"your client certificate (has|was|is not from)[^(]*\(--tls-cert", cause):
@@ -36,7 +36,7 @@ def remedy(connection: Connection, cause: str) -> str:
 
 @contextmanager
 def with_remedy(connection: Connection) -> Iterator[Connection]:
-    """Append advice about outdated profiles or TLS files to a ClickException raised in the block."""
+    """If the block raises a ClickException that an outdated settings or TLS file may explain, append a hint to it."""
     try:
         yield connection
     except click.ClickException as error:

@@ -73,7 +73,7 @@ def _password(store: Store) -> str:
 
 @contextmanager
 def _loading(store: Store) -> Iterator[None]:
-    """Make a ValueError in the block name the file's option and, after a password error, the password's variable."""
+    """Reword a ValueError from loading a TLS file: name its CLI option and, if relevant, its password variable."""
     from znoded.net.tls.key_stores import PasswordError
 
     try:

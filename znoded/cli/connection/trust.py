@@ -1,4 +1,4 @@
-"""Decides whether a command may use a server, and whether to send it the user's password, token or ticket."""
+"""Decides whether the CLI may use a server and send it credentials, given proof that it is in the right cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Origin(Enum):
 
 
 class Proof(Enum):
-    """The evidence that a server belongs to the command's cluster. Servers with another id are rejected earlier."""
+    """How sure the CLI is that a server which reported no conflicting cluster id belongs to the intended cluster."""
 
     CERTAIN = auto()
     #: The server reports no cluster id, but an accepted server advertises the address as its own.
@@ -29,7 +29,7 @@ class Proof(Enum):
 
 
 class PlainHttp(NamedTuple):
-    """The conditions that decide whether credentials may be sent to an admin listener without TLS."""
+    """Facts that decide whether a login may go over plain HTTP: its type, a local listener, the user's TLS choice."""
 
     #: True for a digest password or a token, which are also sent verbatim to client ports, unlike SASL or Kerberos.
     is_plain_secret: bool
@@ -38,7 +38,7 @@ class PlainHttp(NamedTuple):
 
 
 class Trust(Enum):
-    """How a command may use a server."""
+    """Whether the CLI may send a server the user's credentials, may use it only anonymously, or must not use it."""
 
     LOGIN = auto()
     ANONYMOUS = auto()
@@ -48,7 +48,8 @@ class Trust(Enum):
 def trust(origin: Origin, proof: Proof, is_pinned: bool, http: PlainHttp | None = None) -> Trust:
     """Decide whether to log in to a server, use it anonymously or reject it.
 
-    `is_pinned` means that the user gave the cluster's id. `http` is set for an admin listener without TLS.
+    `origin` is where its address came from, and `proof` the evidence that it is in the right cluster. `is_pinned` means
+    that the user gave the cluster's id. `http` is set for an admin listener without TLS.
     """
     if proof is not Proof.CERTAIN:
         if origin is Origin.OUTSIDE_PROFILE:

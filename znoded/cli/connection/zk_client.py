@@ -221,7 +221,7 @@ class Connection:
         return copy
 
     def _rediscover(self, everywhere: list[Address], dialled: Address) -> Discovery | None:
-        """Query the servers anew, since a recovery, restore or growth changes the cluster id. None if they disagree."""
+        """Ask the servers afresh for their cluster id, which a restore or recovery changes. None if they disagree."""
         with suppress(click.ClickException):
             fresh = self.fresh_copy()
             if not fresh.query_cluster_id() and dialled in self.cluster.recognized:  # the configured hosts are gone
@@ -232,12 +232,12 @@ class Connection:
 
     @property
     def is_named_by_admin_variable(self) -> bool:
-        """Whether the cluster is selected by ZNODED_ADMIN alone."""
+        """Whether only the admin URL in the variable ZNODED_ADMIN selects the cluster, and no hosts or flag."""
         return self.named_by is NamedBy.ADMIN and self.is_admin_variable
 
     @cached_property
     def announce_change(self) -> Callable[[], None]:
-        """A callback for writes. It warns once if only ZNODED_ADMIN, which is easily forgotten, selects the cluster."""
+        """A function to call before each write. It warns, once, if the target cluster comes only from ZNODED_ADMIN."""
 
         def announce() -> None:
             if self.is_named_by_admin_variable:
@@ -247,10 +247,10 @@ class Connection:
         return cache(announce)
 
     def before_write(self) -> None:
-        """Guard against writing to the wrong cluster: warn if only ZNODED_ADMIN selects the cluster.
+        """Guard against writing to the wrong cluster.
 
-        Raises ClickException if the command fell back to the locally installed server because nothing answered at the
-        default address. The user may have meant a server at that address that is down.
+        Warns if the target comes only from the variable ZNODED_ADMIN, which is easily forgotten. Raises ClickException
+        if the command fell back to the locally installed server: the user may have meant another one that is down.
         """
         if self.is_implied:
             raise click.ClickException(f"to change znodes of this machine's cluster, give --profile {self.profile}")
@@ -310,7 +310,7 @@ class Connection:
 
     @cached_property
     def _admin_tls(self) -> list[TlsSettings]:
-        """The TLS settings to try at admin listeners. A `--tls-*` file is tried if its `--admin-*` option is unset."""
+        """The TLS settings to try in turn at admin listeners. Unset `--admin-*` files fall back to `--tls-*`."""
         ca_option, option = (
             self.admin_option if each in self.prefixed else "--admin" for each in ("admin_ca", "admin_cert")
         )
@@ -338,7 +338,7 @@ class Connection:
     # ---- the client ports
 
     def session_addresses(self, tries_default_hosts: bool = True) -> list[Address]:
-        """Return the addresses for a session: the hosts, or the admin server's client ports. Raises ClickException."""
+        """Return the addresses for a session: the hosts or, given only an admin URL, that server's client ports."""
         cluster = self.cluster
         if self.named_by is NamedBy.ADMIN:
             self.admin.find()
@@ -357,7 +357,7 @@ class Connection:
         )
 
     def probed_addresses(self) -> list[Address]:
-        """Return the client ports that a drill or probe tests: the hosts if given, or else all members' ports."""
+        """Return the client ports that `znoded drill` tests: those in `--hosts` if given, or else all members'."""
         return [*self.session_addresses(tries_default_hosts=False), *(() if self.hosts else self._other_addresses())]
 
     def _other_addresses(self) -> list[Address]:
@@ -409,8 +409,8 @@ class Connection:
         `any_member` allows failover to members that are not among the hosts. With `at`, only those addresses are tried,
         in order and without the operator token. Raises ClickException, also for Kazoo's errors in the block.
 
-        `waits` marks a long-running command, which reports outages and reconnects to a cluster that replaces this one.
-        Other commands fail in that case, since the data that they have read or written may be lost.
+        `waits` marks a long-running command, which reports outages and carries on if the cluster gets a new id, as in a
+        restore. Other commands fail on a new id, since the data that they have read or written may be lost.
         """
         self.check()
         with interrupted_by_sigterm():
@@ -433,7 +433,7 @@ class Connection:
 
     @contextmanager
     def _as_operator(self, addresses: list[Address], waits: bool) -> Iterator[KazooLike]:
-        """Yield a session logged in with the operator token. Tries each host, since only one member accepts it."""
+        """Yield a session logged in with the token in `--data-dir`. Tries each host to find that directory's member."""
         assert self.token_dir is not None
         token, causes = operator_token(self.token_dir), []
         member, servers = token_owner(self.token_dir).member, self.cluster.servers
@@ -607,9 +607,9 @@ _PHASES = {
 
 
 def is_notice(value: Any) -> bool:
-    """Return whether a JSON value is a valid record of a tenant's move.
+    """Return whether a JSON value is a valid record of a tenant's move from one cluster to another.
 
-    Until a cluster's first move, any client can write to the znodes that hold these records.
+    It may be garbage, since any client can write to the znodes for these records until a move has taken place.
     """
     return isinstance(value, dict) and str(value.get("phase")) in _PHASES and isinstance(value.get("peer"), str)
 

@@ -34,7 +34,7 @@ PAGE_CHANGES = 1_000
 
 
 class Deletions:
-    """Reads the znodes deleted in the revision range (`after`, `until`]. Its methods raise ClickException.
+    """Fetches the last state of the znodes deleted in the revisions (`after`, `until`]. Raises ClickException.
 
     It skips ephemerals, and znodes that no client ever saw because one transaction both created and deleted them.
     """
@@ -57,7 +57,7 @@ class Deletions:
         return found
 
     def of_ancestors(self, paths: set[str]) -> Iterator[Znode]:
-        """Yield the last deleted version of each of `paths`, if readable. The paths must be ancestors of one znode."""
+        """Yield each of `paths`, a chain of ancestors, as it was when last deleted, unless ACLs hide it."""
         left = set(paths)
         for path, change in self._newest_first(min(paths)) if paths else ():
             if path in left:

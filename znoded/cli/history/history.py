@@ -69,7 +69,7 @@ def history(
     diff: bool,
     as_json: bool,
 ) -> int:
-    """Show the changes of a znode, newest first, also after its deletion. Reads from --admin.
+    """Show the changes of a znode, newest first, even if it has been deleted. Reads from --admin.
 
     Operators also see who made each change.
     """
@@ -109,7 +109,7 @@ def history(
 
 
 class _Pages:
-    """Fetches history changes lazily, page by page, and keeps totals for the final warnings."""
+    """Fetches a path's past changes page by page, and counts those that are shown, hidden by ACLs or omitted."""
 
     def __init__(self, admin: AdminClient, connection: Connection, path: str, limit: int) -> None:
         self.admin = admin

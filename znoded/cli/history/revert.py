@@ -227,7 +227,7 @@ def _before_the_first_write(history: AdminClient) -> Iterator[None]:
 
 
 def _read_again(present: PastTree, live: LiveTree, root: str) -> State:
-    """Re-read the subtree after the prompt. Use the client port if the member at `--admin` has gone down meanwhile."""
+    """Re-read the subtree once the user has confirmed: at the admin listener (`present`) or, if it is down, `live`."""
     try:
         return read_subtree(present, root)
     except AdminError as error:
@@ -245,7 +245,7 @@ def _states(
 ) -> tuple[State, State]:
     """Return a subtree's (old, current) states. The old state includes any ancestors that are missing now.
 
-    The old state is read from `deletions` if given, or else from `target`.
+    The old state is read from the tree `target` or, to bring back only deleted znodes, from `deletions` if given.
     """
     if deletions is None:
         then = read_subtree(target, path)
@@ -273,7 +273,7 @@ def _states(
 def _undo_states(
     only: Footprint, target: TreeReader, present: PastTree, live: LiveTree, root: str
 ) -> tuple[State, State]:
-    """Return the (old, current) states of the znodes that `--only` lists, and of their ancestors."""
+    """Return the old state (from `target`) and current state (from `present`) of the `--only` znodes and ancestors."""
     old = read_paths(target, root, with_ancestors([root, *only.paths.difference(only.created)]))
     if only.deletes_all:
         return old | read_subtree(target, root), read_paths(present, root, list(old)) | read_subtree(present, root)
@@ -305,9 +305,9 @@ class _Counters:
         self.options += [ALLOW_REUSE] if may_reuse else []
 
     def plan(self, difference: Difference, revision: int, *, is_backup: bool) -> None:
-        """Add the needed sequence counter advances to `difference`.
+        """Plan in `difference` how far to advance each sequence counter, so that sequential znodes reuse no number.
 
-        For a backup, which may come from another cluster, the whole history is searched for deleted znodes' counters.
+        Counters deleted since `revision` count too; for a backup, which may be another cluster's, all in the history.
         """
         replaced = difference.replaced
         highest, oldest = self._fetch_highest(replaced, 0 if is_backup else revision)
@@ -324,7 +324,7 @@ class _Counters:
             warn(f"sequence numbers given out between the backup and revision {oldest} are unknown, and may repeat")
 
     def _fetch_highest(self, paths: Sequence[str], after: int) -> tuple[dict[str, int], int | None]:
-        """Fetch deleted znodes' highest sequence counters, and the history's oldest revision (None on znoded 0.4)."""
+        """Fetch the highest sequence counter of each path's deleted znodes, and the oldest revision (None on 0.4)."""
         connection, found, oldest = self._connection, dict[str, int](), 0
         for part in _path_batches([server_path(connection, path) for path in paths]):
             body = {"paths": part, "after": after}
@@ -390,7 +390,7 @@ def _outcome(difference: Difference, path: str, name: str, deleted_only: bool, i
 
 
 def _cluster_name(connection: Connection) -> str:
-    """Describe the cluster for the user: its id, its hosts, and the profile unless flags override its addresses."""
+    """Describe the cluster for the user: its id, its hosts, and the `--profile` file if they came from it."""
     cluster_id, hosts = connection.cluster.cluster_id, connection.hosts or connection.admin.url
     has_profile = connection.profile and not given_flags().keys() & {"hosts", "admin_urls"}
     profile = f" (profile {connection.profile})" if has_profile else ""
@@ -410,7 +410,7 @@ def _ask(connection: Connection) -> None:
 
 
 def _require_unchanged(shown: State, now: State) -> None:
-    """Raise Refusal if a persistent znode has changed since the difference was shown."""
+    """Raise Refusal if a persistent znode differs between the state that the user confirmed (`shown`) and `now`."""
     first, second = (
         {
             (path, stat.czxid, stat.mzxid, stat.aversion)
@@ -433,9 +433,9 @@ def _write(
     resume_command: Callable[[], str | None],
     has_copy: bool,
 ) -> None:
-    """Execute the revert's writes. The undo of a move is a single transaction, if it fits.
+    """Execute the writes that put the subtree back. Undoing a `mv` is atomic if it fits in one multi request.
 
-    On failure, print `resume_command()`, which returns None if the history no longer has the old state.
+    On failure, save the old state unless `has_copy`, and print `resume_command()`, if the history allows a retry.
     """
     sys.stdout.flush()
     writer = Writer(live, {path: stat_of(difference.now[path]) for path in difference.guarded})
@@ -457,7 +457,7 @@ def _write(
 
 
 def _save(difference: Difference) -> str | None:
-    """Save the old state to a file and return its name, or None. The revert may push that state out of the history."""
+    """Save the state being restored to a file, as the history may drop it. Return its name, or None if not saved."""
     with_acl = {*difference.created, *difference.acls}
     paths = with_acl.union(difference.values)
     if not paths:

@@ -90,7 +90,7 @@ class LeasedCommand:
         return report[1]
 
     def send_signal(self, number: int, is_from_terminal: bool) -> None:
-        """Pass a signal on to the command."""
+        """Forward a signal to the user's command, which runs under the lock, unless the terminal has sent it there."""
         with self._mutex:
             if self._watchdog:
                 self._order(number, is_from_terminal, 0, 0)
@@ -114,7 +114,7 @@ class LeasedCommand:
                 self._close_orders()
 
     def _start(self, token: int) -> int:
-        """Start the watchdog process, and return the descriptor of the pipe on which it reports."""
+        """Start the watchdog process, which runs the command with the fencing `token`. Return its report pipe."""
         watchdog.restore_locale()
         watchdog.adopt_orphans(True)
         (their_orders, orders), (reports, their_reports) = os.pipe(), os.pipe()
@@ -133,7 +133,10 @@ class LeasedCommand:
         return reports
 
     def _renew_until_done(self, lease: Lease, reports: int) -> bytes:
-        """Keep extending the watchdog's deadlines, and return its final report; empty if the watchdog was killed."""
+        """Keep postponing the command's kill deadline while the lease is valid. Return the watchdog's final report.
+
+        The watchdog is the process that runs the command and writes to the fd `reports`. If it was killed, return b"".
+        """
         poll = select.poll()
         poll.register(reports, select.POLLIN)
         kill_s = watchdog.now_s() + lease.session_timeout_s
@@ -259,7 +262,7 @@ class LockHolder:
         return Outcome(status, note if leased.has_stopped_daemon else "")
 
     def _acquire(self, fenced: FencedLock) -> Lease | None:
-        """Acquire the lock. `--wait` limits the wait for other holders; `--timeout` limits taking a free lock."""
+        """Acquire the lock, or return None if it is still held by others after `--wait`."""
         if self.wait_s is None:
             return fenced.acquire()
         ends_s = time.monotonic() + self.wait_s

@@ -35,14 +35,14 @@ OnSignal = Callable[[int, bool], None]
 
 
 class Outcome(NamedTuple):
-    """An exit status, and a line for standard error."""
+    """How `znoded lock` ends: its exit status, and a line for standard error."""
 
     status: int
     message: str = ""
 
 
 class Caller:
-    """The lock holder's connection to its parent, the `znoded lock` process that the calling shell waits for."""
+    """The link from the forked child that holds the lock to its parent, `znoded lock`, for signals and exit status."""
 
     def __init__(self, channel: socket.socket, blocked: Collection[int]) -> None:
         #: The signals that the caller has blocked, and the descriptors that it passed on.
@@ -66,9 +66,9 @@ class Caller:
         threading.Thread(target=work, daemon=True).start()
 
     def leave_group(self) -> None:
-        """Leave the caller's process group, to keep running after Ctrl-Z, and close the inherited descriptors.
+        """Leave the process group of `znoded lock`, to keep running after Ctrl-Z, and close the inherited descriptors.
 
-        Call this only after the command has inherited those descriptors.
+        Call this only after the user's command has been started and has inherited those descriptors.
         """
         os.setpgid(0, 0)
         watchdog.redirect_to_null(self.descriptors)
@@ -78,7 +78,7 @@ class Caller:
         self._report(Outcome(status), is_detached=True)
 
     def finish_after(self, outcome: Outcome, clean_up: Callable[[], object]) -> NoReturn:
-        """Make `znoded lock` exit now. Then run `clean_up`, which SIGTERM may interrupt, and exit this process."""
+        """Make the parent, `znoded lock`, exit with `outcome`. Then run `clean_up` (SIGTERM interrupts it) and exit."""
         self.leave_group()
         self._report(outcome, is_detached=True)
         self._report(Outcome(outcome.status), is_detached=False)
@@ -88,7 +88,7 @@ class Caller:
         os._exit(0)
 
     def finish(self, outcome: Outcome) -> NoReturn:
-        """Make `znoded lock` exit with `outcome`, and exit this process."""
+        """Make the parent process, `znoded lock`, exit with `outcome`, and exit this child process."""
         self._report(outcome, is_detached=False)
         os._exit(0)
 
@@ -98,9 +98,9 @@ class Caller:
 
 
 def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
-    """Run `hold` in a child process and return its exit status, or that of `if_killed` if the child is killed.
+    """Fork a child that runs `hold`, which takes the lock and runs the user's command, and return its exit status.
 
-    If a forwarded signal ended the user's command, raise the same signal in this process.
+    If the child is killed, return `if_killed.status`. If a forwarded signal ended the command, raise it here too.
     """
     watchdog.reserve_standard_descriptors()
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())
@@ -121,7 +121,7 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
             ours.send(bytes((number, is_from_terminal)), socket.MSG_DONTWAIT)
 
     def await_report() -> tuple[int, str, bool] | None:
-        """Wait for the holder's (status, message, is_detached), forwarding signals. None if the holder was killed."""
+        """Forward signals to the child until it reports (exit status, message, whether it runs on). None if killed."""
         with _signals_to(pass_on, passed_on), suppress(ConnectionError):
             if line := reports.readline():
                 status, message, is_detached = json.loads(line)
@@ -157,7 +157,7 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
 
 
 def _continue_in_background(await_message: Callable[[], str]) -> None:
-    """Fork a child that keeps forwarding the process group's signals to the job after this process exits."""
+    """Fork a child that keeps forwarding signals to the command's background processes after `znoded lock` exits."""
     if os.fork():
         return
     try:
@@ -201,7 +201,7 @@ def _be_holder(hold: Callable[[Caller], Outcome], caller: Caller) -> NoReturn:
 
 @contextmanager
 def _signals_to(receive: OnSignal, numbers: Collection[int]) -> Iterator[None]:
-    """During the block, pass the signals to `receive` from a thread, since a signal handler cannot see the sender.
+    """During the block, call `receive(signal, whether the terminal sent it)` from a thread: a handler could not tell.
 
     `numbers` must be blocked already, and must include SIGWINCH, which wakes the thread at the end.
     """

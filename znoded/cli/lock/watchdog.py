@@ -44,7 +44,7 @@ _KILL_POLL_S = 0.005
 
 
 class Report(IntEnum):
-    """The first byte of the watchdog's message to the lock holder. The second byte is the command's exit status."""
+    """How the command under the lock ended, as its supervising process reports it. The next byte is the exit status."""
 
     #: The command has exited, but its background processes are still running. Another report follows.
     IN_BACKGROUND = 0
@@ -131,8 +131,8 @@ def _process(pid: int) -> Process | None:
 def _is_background_child(pid: int) -> bool:
     """Return whether `pid` is a child of this process and not a daemon.
 
-    A daemon, such as gpg-agent, has left the session and has no standard output. A zombie counts as a child until it is
-    reaped, so that its orphans are not missed.
+    A daemon, such as gpg-agent, has left the Unix session and has no standard output. A zombie counts as a child until
+    it is reaped, because processes that it started may still be running.
     """
     process = _process(pid)
     if process is None or process.parent != os.getpid():
@@ -145,7 +145,7 @@ def _is_background_child(pid: int) -> bool:
 
 
 def kill_descendants(spared: Collection[int] = ()) -> None:
-    """Kill all descendants except `spared`, and wait until they are gone, even those that this user may not kill."""
+    """Kill all descendants except `spared`, and wait until they are gone. Those that may not be killed are awaited."""
     pause_s = _KILL_POLL_S
     while pids := descendants(spared):
         for pid in pids:
@@ -158,7 +158,7 @@ def kill_descendants(spared: Collection[int] = ()) -> None:
 
 
 def is_command_paused(watchdog_pid: int) -> bool:
-    """Return whether all descendants but the watchdog are stopped, or in a disk wait after which they will stop."""
+    """Return whether this process's descendants, except the watchdog, are all stopped or in uninterruptible sleep."""
     return all(process.state in b"TtDZX" for pid, process in descendants().items() if pid != watchdog_pid)
 
 
@@ -168,10 +168,10 @@ def _send(target: int, number: int) -> None:
 
 
 class _Watchdog:
-    """Runs the command, forwards signals to it, and stops it when the lock holder's deadline passes.
+    """Runs the user's command, forwards signals to it, and stops it before the lock that protects it can expire.
 
-    `group` is the command's process group, or 0 for a new group. `blocked` is its signal mask. With `grace_s`, the
-    command is paused at its deadline, and killed only if no new deadline arrives within that time.
+    `group` is the command's process group, or 0 for a new group. `blocked` is the command's signal mask. With
+    `grace_s`, the command is paused at its deadline, and killed only if no new deadline arrives within that time.
     """
 
     def __init__(
@@ -194,7 +194,7 @@ class _Watchdog:
         signal.pthread_sigmask(signal.SIG_SETMASK, signal.valid_signals() - {signal.SIGCHLD})
 
     def run(self) -> None:
-        """Run the command, and report how it ended when no descendant is left."""
+        """Run the user's command and, once all its processes are gone, tell the lock-holding process how it ended."""
         while self._orders is not None and self._status is None and now_s() >= self._term_s:
             self._wait(math.inf)
         if self._orders is None or self._status is not None:
@@ -214,7 +214,7 @@ class _Watchdog:
         self._report(outcome)
 
     def _supervise(self) -> Report:
-        """Wait until the command and its background processes have ended, or must be stopped."""
+        """Wait until the command's processes end, its deadline passes or only daemons remain, and return which."""
         linger_s = math.inf
         background: list[int] = []
         while self._reap():
@@ -268,7 +268,7 @@ class _Watchdog:
         redirect_to_null(inherited_descriptors())
 
     def _wait(self, until_s: float) -> None:
-        """Wait for `until_s`, a child's exit or a message from the holder, and handle all pending messages."""
+        """Wait until time `until_s`, a child's exit or a message from the lock-holding process. Handle the messages."""
         poll = select.poll()
         poll.register(self._child_exited, select.POLLIN)
         if self._orders is not None:
@@ -317,7 +317,7 @@ class _Watchdog:
 
 
 def _execute(command: list[str], group: int, blocked: list[int], tripwire: tuple[int, int]) -> NoReturn:
-    """Exec the command in the forked child. On failure, exit with 126 or 127 as a shell does."""
+    """Exec the command in the forked child, which dies if the pipe `tripwire` closes. Exit 126 or 127 on failure."""
     status = NOT_EXECUTABLE
     try:
         os.setpgid(0, group)
