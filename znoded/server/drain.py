@@ -18,7 +18,7 @@ log = Logger()
 
 
 class Drainable(Protocol):
-    """A connection of a ZooKeeper client or of the HTTP API."""
+    """A client connection (ZooKeeper or HTTP) that can be told to close once its requests are answered."""
 
     @property
     def is_closed(self) -> bool:
@@ -35,7 +35,7 @@ class Drain:
     """
 
     def __init__(self, reactor: Reactor, connections: Iterable[Drainable], duration_ms: int, grace_ms: int = 0) -> None:
-        """Start the drain. The last connections get `grace_ms` after `duration_ms` to finish their requests."""
+        """Start closing `connections`, spread over `duration_ms`. Wait up to `grace_ms` more for them to close."""
         self._reactor = reactor
         self._waiting = deque(connections)
         self._closing: list[Drainable] = []

@@ -1,7 +1,7 @@
 """Handles the first bytes of a connection: a four-letter word, or the request that opens or resumes a session.
 
-An "attach" is the token by which a connection owns a session; each reconnect proposes a higher one. It includes the
-member's number and a "mark", a random id of the process. Protocol facts 1.4 to 1.7 have the handshake's rules.
+A connection owns its session through a token called an "attach", which grows with each reconnect. The token holds the
+member's number and the process's random id (its "mark"). See docs/internals/protocol.md, sections 1.4 to 1.7.
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ SIBLING_BITS = 10
 
 
 def new_mark() -> int:
-    """Return a random id that distinguishes this process from others with the same member number."""
+    """Return a random id ("mark") for this process. A member number is not unique: all proxies share one."""
     return int.from_bytes(secrets.token_bytes(MARK_BITS // 8))
 
 
 def sibling_mark(mark: int, count: int) -> int:
-    """Derive the mark (random process id) of the `count`th worker from its parent's `mark`."""
+    """Derive the id of the `count`th worker from its parent's random id, `mark`. Only the low bits differ."""
     return mark ^ count % (1 << SIBLING_BITS)
 
 
@@ -79,7 +79,7 @@ def _refuse(connection: ClientConnection, session_id: int, why: str) -> None:
 
 
 class Handshake:
-    """Opens and resumes the sessions of one front end, and answers four-letter words."""
+    """Handles the start of each client connection: opens or resumes its session, or answers a four-letter word."""
 
     def __init__(
         self,
@@ -96,7 +96,7 @@ class Handshake:
         hooks: Hooks,
         owner: tuple[int, int],
     ) -> None:
-        """Create the handler. `owner` is the member number (a worker uses its parent's) and the process's random id."""
+        """`owner` identifies this process in session ownership tokens: (its server's member number, a random id)."""
         self._state = state
         self._availability = availability
         self._backend = backend
@@ -156,7 +156,7 @@ class Handshake:
         return data[4 + length :]
 
     def answer_probe(self, first_bytes: bytes) -> bytes:
-        """Return the reply if `first_bytes` are a member asking whether this port is its cluster's; else no bytes."""
+        """Answer a member that probes this port to learn which cluster it serves. Return b"" for any other input."""
         return probe_response(first_bytes, lambda: self._backend.cluster_id)
 
     def _run_word(self, connection: ClientConnection, data: bytes) -> None:
@@ -268,7 +268,10 @@ class Handshake:
             _refuse(connection, 0, "this server takes no writes now")
 
     def _on_id_assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
-        """Register the connection under its new session id, replacing any earlier id. An id of 0 rejects it."""
+        """Note the id of the session that a connection waits for. If the id is 0, close the connection instead.
+
+        A proxy gets another id when it changes its upstream server. That id replaces the one in `earlier_ids`.
+        """
         if earlier_ids:
             self._opening.pop((earlier_ids.pop(), self._first_attach), None)
         if session_id:
@@ -278,16 +281,16 @@ class Handshake:
             _refuse(connection, 0, "no session id was assigned")
 
     def open_unconnected(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """Propose a session for an HTTP API client, and return whether it was accepted. `assigned` gets its id."""
+        """Propose a session for an HTTP API client, and pass its id to `assigned`. Return False if not proposed."""
         return self._open_session(self._first_attach, timeout_ms, assigned)
 
     def _next_attach(self, attach: int) -> int:
         return next_attach(attach, self._number, self._mark)
 
     def _is_own(self, attach: int) -> bool:
-        """Return whether this server or one of its workers issued `attach`, a session ownership token.
+        """Return whether `attach`, the token by which a connection owns a session, is from this server or its workers.
 
-        All proxies share one member number, so they are told apart by the random process id in the token.
+        The token holds a member number and a random process id. The id tells proxies apart, as they share one number.
         """
         is_sibling = (attach_mark(attach) ^ self._mark) >> SIBLING_BITS == 0
         return attach_member(attach) == self._number and (self._number != AT_A_PROXY or is_sibling)
@@ -295,8 +298,8 @@ class Handshake:
     def session_created(self, session_id: int, attach: int, error: int) -> None:
         """Handle an applied createSession: track the session, and complete the handshake if its client waits here.
 
-        An error means a duplicate command or a reused id, and the client retries. A member can reuse an id if its clock
-        was set back and it did not know of its latest sessions.
+        `attach` identifies the client's connection. An error means a duplicate command or a reused id, and the client
+        retries. A member can reuse an id if its clock was set back while its tree lacked the last sessions it opened.
         """
         state = self._state
         if error:
@@ -319,9 +322,9 @@ class Handshake:
         self._opening[session.id, attach] = connection
 
     def session_attached(self, session_id: int, attach: int, error: int) -> None:
-        """Handle an applied command that resumes a session, whichever server its client is connected to.
+        """Handle an applied command that moves a session to a new connection, which the token `attach` identifies.
 
-        On success the session moves to the new connection. On an error, that connection is rejected.
+        Every server calls this. The one that has the new connection completes its handshake, or rejects it on an error.
         """
         state = self._state
         self.resumes.attached(session_id)
@@ -346,11 +349,11 @@ class Handshake:
         self._complete(live, session.password, "resumed")
 
     def _detach(self, live: LiveSession, connection: ClientConnection, attach: int) -> None:
-        """Detach a session from its old connection, after a new connection has taken the session over.
+        """Close a session's old connection, or limit it to reads, because a new one (`attach`) has taken the session.
 
-        If the new connection is at another server, the old one may still read, as in ZooKeeper. It also keeps the
-        session alive, because the client may not know of the takeover. For example, the client may have given up on a
-        partitioned member, whose proposal to resume the session was committed later.
+        The old connection stays open if it has no pending requests and the new one is at another server, as in
+        ZooKeeper. It then still keeps the session alive, because the client may not know of the takeover: an attempt to
+        resume that it abandoned at a partitioned member can be committed later.
         """
         live.connection = None
         connection.forbid_writes()
@@ -366,7 +369,7 @@ class Handshake:
         connection.finish()
 
     def _complete(self, live: LiveSession, password: bytes, how: str) -> None:
-        """Complete the handshake of the connection that now owns the session, if it is still waiting at this server."""
+        """Send the connect response if the session's new connection is waiting here. `how` is a verb for the log."""
         connection = self._opening.pop((live.session_id, live.attach), None)
         if connection is None or connection.state is not OPENING:
             return

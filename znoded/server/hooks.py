@@ -1,4 +1,4 @@
-"""The callbacks through which features, such as tenants and migration, plug into a front end."""
+"""The callbacks through which optional features, such as tenants and migration, take part in serving clients."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ GRANTED_ONCE: Verdict = (GRANTED, None, b"", UNLIMITED)
 class TreeObserver:
     """Base class for callbacks on changes of the tree. Subclasses override only the methods that they need.
 
-    `Delivery.apply_batch` calls the first four methods, in this order.
+    Each batch of commands triggers `committed`, `internal_applied`, `before_replies` and `after_replies`, in order.
     """
 
     def committed(self, first_index: int, commands: list[bytes]) -> None:
@@ -39,7 +39,7 @@ class TreeObserver:
         """Called after a batch is applied, before its replies are sent."""
 
     def after_replies(self, commands: list[bytes]) -> None:
-        """Called after a batch's replies and notifications are sent."""
+        """Called after a batch of `commands` is applied and its replies and watch notifications are sent."""
 
     def state_replaced(self) -> None:
         """Called after the tree was loaded from a checkpoint or a snapshot."""
@@ -54,7 +54,7 @@ class TreeObserver:
 class Observers:
     """An ordered list of the `TreeObserver`s to call when the tree changes.
 
-    `committed`, `before_replies` and `after_replies` list the observers' methods of that name, without the no-op ones.
+    The attributes `committed`, `before_replies` and `after_replies` are lists of the methods to call for that event.
     """
 
     def __init__(self, *observers: TreeObserver) -> None:
@@ -81,7 +81,7 @@ class Observers:
 
 
 class Migration(Listener, Protocol):
-    """The front end's interface to a live migration, during which ZooKeeper may order the writes."""
+    """What the code that serves clients needs from a live migration, while ZooKeeper still commits the writes."""
 
     def confirm(self, then: Callable[[bool], None]) -> None:
         """Call `then(True)` once all writes that ZooKeeper has committed are applied here; False on failure."""
@@ -91,18 +91,18 @@ class Router(Protocol):
     """Routes each connection to a cell, at a proxy that serves several cells (clusters)."""
 
     def serve(self, received: Received) -> None:
-        """Pass the input of each connection to the cell that serves that connection."""
+        """Serve each connection's input in `received`, using the cluster that the connection is routed to."""
 
     def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
-        """Move a new connection and its first bytes to another cell if it belongs there. Return True if moved."""
+        """Reroute a new connection and its first bytes if it belongs to another cluster. Return True if rerouted."""
 
     def admits(self, connection: ClientConnection) -> bool:
-        """Return whether a connection is still routed to the right cell, and close it if not."""
+        """Return whether a connection still belongs to the cluster that it was routed to, and close it if not."""
 
 
 @dataclass(frozen=True)
 class Hooks:
-    """The callbacks through which a front end calls features: tenants, migration and routing."""
+    """The callbacks through which the code that serves clients calls into tenants, migration and proxy routing."""
 
     #: The observers of the tree. A feature that starts later adds itself.
     observers: Observers

@@ -34,7 +34,7 @@ class Limiter:
         quota_allows: Callable[[Iterable[bytes], bool], bool],
         clock_s: Callable[[], float],
     ) -> None:
-        """Create the limiter. `quota_allows(paths, are_restored)` checks new watches against the tenants' quotas."""
+        """`quota_allows(paths, is_after_reconnect)` returns whether tenants' quotas allow watches on `paths`."""
         self._state = state
         self._availability = availability
         self._backend = backend
@@ -51,7 +51,7 @@ class Limiter:
     def is_over_outstanding_limit(self, connection: ClientConnection) -> bool:
         """Return whether reading from a connection must pause because too many requests are pending.
 
-        The server-wide limits pause only connections that have at least their equal share pending.
+        A server-wide limit is divided equally among the connections, and pauses only those that have used their part.
         """
         limits, backend = self._state.limits, self._backend
         pending, pending_bytes = len(connection.pending or ()), connection.waiting_bytes
@@ -85,17 +85,17 @@ class Limiter:
         return self._max_writes - backend.outstanding, limits.outstanding_bytes - backend.outstanding_bytes
 
     def share_of_writes(self, connection: ClientConnection) -> tuple[int, int]:
-        """Return how many requests and bytes a connection may have pending once the server-wide limit is reached.
+        """Return how many requests and bytes one connection may have pending while the server has too many writes.
 
-        Connections get equal shares of the adaptive limit on writes. The HTTP API's connection carries the writes of
-        many clients, so its share is taken from the full `limits.outstanding` instead.
+        The server's limit on writes in flight adapts to the load, up to `limits.outstanding`, and is divided equally
+        among connections. The HTTP API's connection serves many clients, so it gets a share of that maximum instead.
         """
         limits, connections = self._state.limits, max(1, len(self._state.admission))
         writes = limits.outstanding if connection.is_own else self._max_writes
         return writes // connections, limits.outstanding_bytes // connections
 
     def may_watch(self, connection: ClientConnection, paths: Iterable[bytes], are_restored: bool = False) -> bool:
-        """Return whether the limits let a connection add watches on `paths`. Paths that it already watches are free."""
+        """Return whether the watch limits and quotas let a connection watch `paths`. Only new paths are counted."""
         state = self._state
         added, count, size_bytes = state.watches.usage_with(paths, connection)
         if count > state.limits.watches_per_session:
@@ -110,7 +110,7 @@ class Limiter:
         return False
 
     def admit_login(self, connection: ClientConnection, gained: Identities) -> bool:
-        """Account for a login's memory and return True. If memory is short, close the connection and return False.
+        """Reserve memory for the identities `gained` by a login. If there is none, disconnect and return False.
 
         Closing makes the client try other servers, which an AuthFailed reply would not.
         """
@@ -139,7 +139,7 @@ class Limiter:
             log.warn("limits.{limit} reached by {host}: {effect}", limit=limit, host=host, effect=effect)
 
     def report(self) -> None:
-        """Log and count recent throttling, and the writes that the tree's limits rejected. Call this once a second."""
+        """Log and count the limits that have throttled clients or rejected writes. Call this once a second."""
         self._free_memory()  # a growing tree lowers the clients' memory limit
         throttled, self._throttled = self._throttled, {}
         for limit, host in throttled.items():
@@ -159,9 +159,9 @@ class Limiter:
                 self.hit(limit, "a client", effect, count - self.hits[limit])
 
     def _report_window(self) -> None:
-        """Log and count a hit of `limits.outstanding` if writes in flight were at their limit in two calls in a row.
+        """Log and count a hit of `limits.outstanding` if writes were throttled at this report and the previous one.
 
-        Once is not enough: the limit adapts to the load, so any burst reaches it briefly before it has grown.
+        Once is not enough: the effective limit starts low and grows with the load, so any burst reaches it briefly.
         """
         host, self._host_at_window = self._host_at_window, ""
         is_full = bool(host) and self._backend.outstanding >= self._max_writes and not self._availability.has_storm

@@ -49,14 +49,14 @@ class Ports:
     async def open(
         self, kind: str, endpoints: Sequence[str], factory: Any, poller: SocketPoller, balancers: Balancers | None
     ) -> list[Listener]:
-        """Listen on the endpoints, and return their listeners. Raises CannotListenError or TlsFilesError."""
+        """Return a listener on each endpoint; `kind` is "plain" or "tls". Raises CannotListenError, TlsFilesError."""
         listeners = await listen_all(self._reactor, endpoints, factory, framed=True, balancers=balancers)
         for listener in listeners:
             self.opened(label_of(kind, listener.endpoint), listener, poller)
         return listeners
 
     def opened(self, label: str, listener: Listener, poller: SocketPoller) -> None:
-        """Hand a new listener's plain sockets to the poller, which accepts their connections."""
+        """Let `poller` accept a new listener's connections, unless its endpoint needs more than a plain socket."""
         for port in listener.ports if is_plain_socket(listener.endpoint) else ():
             poller.take_over(port)
 
@@ -98,7 +98,7 @@ class Listeners:
         return self.close()
 
     def resume(self) -> Deferred[None]:
-        """Open the ports that `withhold` kept closed. Fails with CannotListenError or TlsFilesError."""
+        """Open the client ports, as after `withhold` closed them. Fails with CannotListenError or TlsFilesError."""
         self._is_withheld = False
         return Deferred.fromCoroutine(self._opening()) if self._opening else succeed(None)
 

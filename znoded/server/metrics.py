@@ -102,7 +102,7 @@ def handshake_metrics(handshake: Handshake, resumes: Resumes) -> Iterator[Metric
 
 
 def session_metrics(sessions: SessionTracker, leases: Leases) -> Iterator[Metric]:
-    """Yield the metrics of live sessions, lapsed leases and expiries."""
+    """Yield the counts of live and expired sessions, and of clients disconnected for lack of leader contact."""
     yield gauge("global_sessions", len(sessions), "sessions", "Live sessions of the whole cluster", PARENT)
     yield gauge("local_sessions", 0, "", "Always 0: there are no local sessions", PARENT)
     yield counter("session_leases_lapsed", leases.lapsed_count, "connections", "Closed for a lapsed lease", SUM)
@@ -110,7 +110,7 @@ def session_metrics(sessions: SessionTracker, leases: Leases) -> Iterator[Metric
 
 
 def batching_metrics(gate: ReadGate | None, coalescer: ReadCoalescer, policy: BatchPolicy | None) -> Iterator[Metric]:
-    """Yield the time spent waiting for larger batches of requests, and whether SCHED_BATCH is on."""
+    """Yield how long the server has delayed requests in order to batch them, and whether it runs with SCHED_BATCH."""
     yield batch_delay("read", gate.delay.total_s if gate else 0.0)
     yield batch_delay("poll", coalescer.slept_s)
     is_on = policy is not None and policy.is_on
@@ -118,7 +118,7 @@ def batching_metrics(gate: ReadGate | None, coalescer: ReadCoalescer, policy: Ba
 
 
 def batch_delay(kind: str, total_s: float) -> Metric:
-    """Return the counter of the time spent in one kind of batching delay."""
+    """Return the metric of the time spent waiting to batch more requests. `kind` labels the place, such as "read"."""
     return counter(
         "batch_delay_seconds", total_s, "seconds", "Time spent waiting for larger batches", PARENT, kind=kind
     )

@@ -48,7 +48,7 @@ class ApiConnections(Protocol):
     connections_count: int
 
     def movable(self) -> Sequence[Sheddable]:
-        """Return the connections that can be closed without losing a position in a lock's queue."""
+        """Return the connections that are safe to close: no client on them would lose its place in a lock's queue."""
 
 
 class Shedding:
@@ -69,7 +69,7 @@ class Shedding:
 
     @property
     def _fault(self) -> str:
-        """The reason why this member should neither gain nor shed clients; empty if there is none."""
+        """Why this member cannot take part in moving clients (draining, no leader, no writes); empty if it can."""
         if self._availability.is_draining:
             return DRAINING
         if self._availability.rejects_clients or not self._backend.reaches_leader:
@@ -89,7 +89,7 @@ class Shedding:
         return [each for each in sessions if each is not None and each.timeout_ms >= min_timeout_ms]
 
     def _count(self, request: Any) -> dict[str, Any]:
-        """Handle a count request: return the connection counts, and a random sample of the movable sessions."""
+        """For `znoded rebalance`: return the connection counts, and a sample of sessions that can safely move."""
         connections, api = self._connections(), self.api
         sessions = self._movable(connections, request["min_timeout_ms"])
         groups = [each for each in sessions if not each.ephemerals], [each for each in sessions if each.ephemerals]
@@ -102,7 +102,7 @@ class Shedding:
         }
 
     def _shed(self, request: Any) -> dict[str, Any]:
-        """Handle a shed request: drain the listed sessions' connections, and a number of HTTP API connections."""
+        """For `znoded rebalance`: gradually close the requested client connections, and return which were chosen."""
         if self._fault:
             return {"sessions": [], "api_connections": 0}
         wanted, api = set(request["sessions"]), self.api
@@ -116,9 +116,9 @@ class Shedding:
         return {"sessions": [each.session_id for each in clients], "api_connections": len(chosen) - len(clients)}
 
     def tick(self) -> None:
-        """If this member's health is failing, disconnect its clients so that they move to other servers.
+        """If this member is rated as failing (bad network, or lagging), disconnect its clients so that they move.
 
-        Each session is disconnected only once: a client that comes back has no other server.
+        Each session is disconnected only once: if its client comes back, it probably cannot reach any other server.
         """
         grade = self._backend.grade
         if grade < UNFIT:

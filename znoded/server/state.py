@@ -1,4 +1,4 @@
-"""The data that the parts of one front end share: configuration, tree, sessions, watches and connections."""
+"""The data shared by the code that serves a cluster's clients: configuration, tree, sessions, watches, connections."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ class ServerState:
     def track_sessions(self) -> None:
         """Start tracking the sessions of a recovered tree. Each gets a full timeout, since no client could connect.
 
-        Sessions created during log replay are tracked already, but may have moved to another connection since.
+        Sessions created during log replay are tracked already; for those, update which connection owns them.
         """
         now_ms = self.monotonic_ms()
         for session in self.tree.sessions.values():
@@ -121,10 +121,10 @@ class ServerState:
         self.admission.abort(lambda connection: connection.state is not NEW)
 
     def next_session_id(self) -> int:
-        """Return an unused session id: the member's number, 40 bits of the clock and a 16-bit counter (protocol 1.6).
+        """Return an unused session id: the member's number, 40 bits of the clock and a 16-bit counter.
 
-        The id also exceeds the last one in the tree. Otherwise a clock set back across a restart could give an ended
-        session's id, and so its password, to another client.
+        The id also exceeds every id that the tree has recorded for this member. Otherwise a clock set back across a
+        restart could give an ended session's id, and so its password, to another client.
         """
         by_clock = (wall_ms() & (1 << 40) - 1) << 16
         last = self.tree.session_numbers.get(self.number, 0)

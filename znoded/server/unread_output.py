@@ -46,9 +46,9 @@ class UnreadOutput:
         self._is_check_scheduled = False
 
     def add(self, connection: ClientConnection, size_bytes: int) -> None:
-        """Add to a blocked connection's unsent bytes.
+        """Count more output for a connection whose socket is full.
 
-        If the total of all connections is far over the limit, close this connection, unless it has only just blocked.
+        If it had unsent output before, and the server's total exceeds `MAX_EXCESS` times the limit, disconnect it.
         """
         was_blocked = connection in self._blocked
         self._blocked.setdefault(connection, _Unread(0)).size_bytes += size_bytes
@@ -64,7 +64,7 @@ class UnreadOutput:
             self.wake_next()
 
     def wait(self, then: Callable[[], None]) -> None:
-        """Call `then` once unread output is below the limit. `then` must produce its output and call `wake_next`."""
+        """Call `then` once the server's unsent output is below `limits.unread_bytes`. It must call `wake_next`."""
         self._waiting.append(then)
 
     def wake_next(self) -> None:
@@ -81,7 +81,7 @@ class UnreadOutput:
             self._reactor.callLater(CHECK_S, self._check)
 
     def _check(self) -> None:
-        """If unread output is at its limit, disconnect all slow readers at once, so other clients need not wait."""
+        """If unsent output is at the server's limit, which delays all large reads, disconnect the slow readers."""
         self._is_check_scheduled = False
         if not self.is_full:
             return

@@ -106,9 +106,9 @@ class CertificateExpiry:
         return sorted(each for each in found if each.end_s - now_s < NOTICE_S)[:MAX_DEADLINES]
 
     def _ca_deadlines(self, used: set[x509.Certificate]) -> Iterator[Deadline]:
-        """Yield the expiry date of each CA in use that expires soon, unless its file also holds a renewed certificate.
+        """Yield the expiry date of each trusted CA certificate that is in use, expires soon and has not been renewed.
 
-        In each file, the CA that expires last is skipped, since the file's own expiry metric covers it.
+        The CA that expires last in each CA file is left out, since `metrics` already reports its date for that file.
         """
         for path, cas in self._trusted.items():
             for ca in (each for each in cas if each.not_valid_after_utc.timestamp() - time.time() < NOTICE_S):
@@ -120,9 +120,9 @@ class CertificateExpiry:
                         yield deadline(what, ca.issuer, ca.not_valid_before_utc, ca.not_valid_after_utc)
 
     def _crl_deadlines(self, revocations: Revocations, cas: set[x509.Certificate]) -> Iterator[Deadline]:
-        """Yield the expiry date of each CA's newest revocation list, per scope (set of certificates covered).
+        """Yield the expiry date of the newest revocation list of each of `cas`, per set of certificates covered.
 
-        A ca.crl that no `crl` setting names is skipped, since its expiry causes no rejections.
+        A list file counts only if a `crl` setting names it, since the expiry of any other file rejects no client.
         """
         files = {f"in {path!r}": lists for path, lists in revocations.by_file().items() if path in self._list_files}
         for (place, lists), ca in product((files | {"at its URL": revocations.downloaded()}).items(), cas):
@@ -154,9 +154,9 @@ class CertificateExpiry:
 
 
 def deadline_metrics(clients: Clients) -> Iterator[Metric]:
-    """Yield a metric for each certificate or CRL that expires soon in this process or its workers, and a count.
+    """Yield the expiry time of each certificate or CRL that soon expires in this process or its workers.
 
-    `mntr` shows only the count of those due for renewal, since its keys cannot hold a certificate's subject.
+    Also yield how many of them are already due for renewal. `mntr` shows only that: its keys cannot hold a subject.
     """
     found = sorted(set(clients.deadlines()).union(*(each.deadlines for each in clients.reports.values())))
     first, now_s = {each.what: each for each in reversed(found[:MAX_DEADLINES])}.values(), time.time()

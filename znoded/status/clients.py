@@ -85,7 +85,7 @@ class Clients:
         yield from self._with_workers(self._own_metrics())
 
     def histograms(self) -> dict[str, Histogram]:
-        """Return the read and write latency histograms for the web page."""
+        """Return the request latency histograms for the admin web page, under the keys "reads" and "writes"."""
         latencies = self._with_workers(self._latencies())
         return {f"{each.labels['kind']}s": each.value for each in latencies if isinstance(each.value, Histogram)}
 
@@ -119,7 +119,7 @@ class Clients:
             _add(self._ended_metrics, (each for each in report.metrics if each.kind is not Kind.GAUGE))
 
     def report(self) -> Report:
-        """Build this worker's client statistics for its parent. Send them at once: they share objects that change."""
+        """Build a worker's client statistics for its parent process. Serialize them at once: they are not copies."""
         stats = RequestStats()
         stats.add(self._stats)
         summed = [metric for metric in self._own_metrics() if metric.workers is SUM]
@@ -127,9 +127,9 @@ class Clients:
         return Report(*counts, stats, summed, self._namespaces.take_reads(), self.deadlines())
 
     def lists_for(self, query: str) -> Lists:
-        """List this worker's connections or watches for `query`, a four-letter word such as `cons` or `wchc`.
+        """List this worker process's connections or watches for `query`, a four-letter word such as `cons` or `wchc`.
 
-        Send the result at once: it shares objects that keep changing.
+        Serialize the result for the parent process at once: it refers to objects that keep changing.
         """
         rows = list(map(self._row, self._connections)) if query == "cons" else []
         if query not in ("wchc", "wchs"):

@@ -13,10 +13,10 @@ builds. Route handlers get the survey in `front_end_handlers`. A query starts a 
   raising ValueError, TypeError or LookupError.
 - Equal queries at about the same time share one round and its answers, so do not modify an answer. Where possible,
   filter the answers for a caller instead of putting the caller's details into the query.
-- At a proxy of several cells, each cell has its own survey.
+- A proxy in front of several clusters has a separate survey for each.
 
-A query from above (another member, or the upstream) is forwarded to the proxies and workers below. Any other query is
-forwarded to all neighbours but its sender. So each process gets it once, and the answers return the same way.
+Each process forwards a query to the processes connected to it (its "neighbours"), except the sender. A member does not
+forward another member's query to members. So each process gets it once, and the answers return the same way.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Reply(NamedTuple):
 
 
 class Place(Enum):
-    """A neighbour's relation to this process. ABOVE is another member, or a proxy's upstream."""
+    """What a connected process is to this one: a fellow member or its upstream (ABOVE), its PROXY, or its WORKER."""
 
     ABOVE = auto()
     PROXY = auto()
@@ -107,7 +107,7 @@ class Neighbour(NamedTuple):
 
 @dataclass
 class _Topic:
-    """The handler of one topic, and the state that limits its rate."""
+    """One kind of cluster-wide query: its handler, and the state that limits how often it is sent or accepted."""
 
     answer: Callable[[Any], Any]
     members_only: bool
@@ -122,7 +122,7 @@ class _Topic:
 
 
 class _Round(NamedTuple):
-    """A query in flight: the answers so far, the neighbours yet to answer, and the completion callback."""
+    """A cluster-wide query in flight: the answers so far, the processes yet to answer, and whom to call then."""
 
     rows: list[Row]
     missing: dict[Hashable, Neighbour]
@@ -131,7 +131,7 @@ class _Round(NamedTuple):
 
 
 class ClusterSurvey:
-    """Sends, forwards and answers cluster-wide queries for one process. It has no background activity."""
+    """Asks every process of the cluster a question, such as for its load, and forwards and answers such queries."""
 
     def __init__(
         self, reactor: Reactor, name: Callable[[], str], member: int | None, neighbours: Callable[[], list[Neighbour]]
@@ -149,17 +149,17 @@ class ClusterSurvey:
     def on(
         self, topic: str, answer: Callable[[Any], Any], *, members_only: bool = False, is_paced: bool = True
     ) -> None:
-        """Register `answer(query)` as this process' handler for a topic.
+        """Register `answer(query)` as this process' handler for the cluster-wide queries named `topic`.
 
-        A topic with side effects must be `members_only`: only members send it, to members and their workers. `is_paced`
-        limits the rate of the topic's broadcasts. Turn it off only if they use no connection that carries the Raft log.
+        Set `members_only` if they have side effects: proxies then neither send nor get them. `is_paced` limits how
+        often they are broadcast. Turn it off only if they never share a connection with Raft log replication.
         """
         self._topics[topic] = _Topic(answer, members_only, is_paced)
 
     async def ask(self, topic: str, query: Any, timeout_ms: int = TIMEOUT_MS) -> list[Reply]:
-        """Send a query to all processes, and return one reply for each within a few seconds.
+        """Send a query to the `topic` handler of every member, proxy and worker, and return one reply per process.
 
-        This never fails. If too many queries are waiting, the only reply has the error `BUSY`.
+        This takes a few seconds at most, and never fails. If too many queries wait, the only reply is the error `BUSY`.
         """
         waiting, text = self._topics[topic].waiting, json.dumps(query, sort_keys=True)
         assert len(text) <= MAX_QUERY_BYTES, "the others would drop it"
@@ -173,7 +173,7 @@ class ClusterSurvey:
         return await replies
 
     def received(self, source: Neighbour, message: bytes) -> None:
-        """Handle a query or an answer from a neighbour. An invalid message is dropped."""
+        """Answer a cluster-wide query from the connected process `source`, or collect its answers. Drops garbage."""
         self._silent.discard(source.key)
         match decode(message):
             case SurveyRequest() as request:
@@ -182,7 +182,7 @@ class ClusterSurvey:
                 self.add_rows(source.key, number, rows)
 
     def add_rows(self, key: Hashable, number: int, rows: list[Row]) -> None:
-        """Add the answers from neighbour `key` to the query with this `number`, if it is still waiting for them."""
+        """Collect `rows`, the answers to query `number` from the connected process `key`, unless they are late."""
         if (pending := self._rounds.get(number)) and key in pending.missing:
             pending.rows.extend(self._fix_names(pending.missing.pop(key), rows))
             if not pending.missing:
@@ -192,7 +192,7 @@ class ClusterSurvey:
                 self._shorten_timeout(pending)
 
     def drop_neighbour(self, key: Hashable) -> None:
-        """Stop waiting for a neighbour whose process has exited, and leave it out of the results."""
+        """Stop waiting for answers from the connected process `key`, which has exited. No error is reported."""
         for number in list(self._rounds):
             self.add_rows(key, number, [])
 
@@ -235,9 +235,9 @@ class ClusterSurvey:
             self._begin(request.topic, request.query, timeout_ms, source, reply)
 
     def _rejection(self, source: Neighbour, topic: _Topic | None) -> str:
-        """Return why a query is rejected, or "" to accept it.
+        """Return why a cluster-wide query from the connected process `source` is rejected, or "" to accept it.
 
-        A query on an unknown topic is rejected instead of forwarded, since that topic might be restricted to members.
+        `topic` is None for an unknown kind of query. That is not even forwarded, since it might be for members only.
         """
         if topic is None:
             return TOO_OLD
@@ -278,7 +278,7 @@ class ClusterSurvey:
             each.send(message)
 
     def _shorten_timeout(self, pending: _Round) -> None:
-        """Shorten a query's timeout if it waits only for neighbours that have been silent since they missed a query."""
+        """Shorten a query's timeout if all processes yet to answer seem hung: they missed an earlier query too."""
         if (
             pending.missing.keys() <= self._silent
             and pending.timer.getTime() > self._reactor.seconds() + SILENT_TIMEOUT_S
@@ -312,7 +312,7 @@ class ClusterSurvey:
         return next(iter(self._fix_names(neighbour, [Row(neighbour.name, neighbour.member, "", why)])))
 
     def _fix_names(self, sender: Neighbour, rows: list[Row]) -> Iterable[Row]:
-        """Set the process names in `rows`: a worker does not know its name, and a proxy must not pose as a member."""
+        """Correct who `sender`'s answers are from: a worker does not know its name, and a proxy may not be a member."""
         if sender.place is Place.WORKER:
             return [row._replace(name=f"{self._name()} {sender.name}", member=self._member) for row in rows[:1]]
         if sender.place is Place.PROXY:

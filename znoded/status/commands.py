@@ -23,8 +23,8 @@ NO_SIZES = (-1, -1, -1)
 class Command:
     """One admin command, served at `/commands/NAME` under each of `names`. The first is its primary name.
 
-    `word` is the equivalent four-letter word. With `shows_paths`, the command is served only if that word is allowed.
-    With `has_lines`, the response includes the word's text.
+    `word` is the equivalent four-letter word, and `has_lines` adds that word's output to the response. A command that
+    `shows_paths` of znodes ignores ACLs, so it is served only if the configuration allows `word`.
     """
 
     names: tuple[str, ...]
@@ -35,10 +35,7 @@ class Command:
     has_lines: bool = False
 
     def is_allowed(self, words: Words) -> bool:
-        """Return whether the command is enabled.
-
-        A command that shows paths ignores ACLs, so it is enabled only if its four-letter word is allowed.
-        """
+        """Return True, unless the command reveals znode paths and its equivalent four-letter word is disabled."""
         return not self.shows_paths or words.is_allowed(self.word.encode())
 
     def run(self, words: Words) -> Answer:

@@ -33,7 +33,7 @@ class Directory:
         survey.on(TOPIC, lambda _query: None if server.backend.is_proxy else self._own_entry())
 
     def identity(self) -> Entry:
-        """Return the cluster id (empty before joining), the member number, and the leader and migration status."""
+        """Return this server's cluster id ("" before joining), member number, `has_leader` and `is_migrating`."""
         server = self._server
         return {
             "cluster_id": self._cluster_id(),
@@ -53,7 +53,7 @@ class Directory:
         return {**own, "members": [each for number, each in members.items() if number != own["member"]]}
 
     def _likely_members(self, own: Entry) -> dict[int, Entry]:
-        """Guess the members' listeners while there is no leader, from the `server.N` lines and this member's ports."""
+        """Without a leader, guess each member's addresses from its `server.N` line and this member's `own` ports."""
         ensemble = self._server.backend.ensemble() if self._server.serving and not own["has_leader"] else None
         members = {}
         for peer in ensemble.peers if ensemble else ():
@@ -63,7 +63,7 @@ class Directory:
         return members
 
     def answer(self, with_members: bool, then: Callable[[bytes], None]) -> None:
-        """Call `then` with the result of `describe` as JSON, to answer a request on a client port."""
+        """Call `then` with JSON of this server's cluster id and addresses, and all members' if `with_members`."""
         Deferred.fromCoroutine(self.describe(with_members)).addCallback(lambda entry: then(json.dumps(entry).encode()))
 
     async def _refresh(self) -> None:

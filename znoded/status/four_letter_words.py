@@ -1,4 +1,4 @@
-"""ZooKeeper's four-letter words: monitoring commands such as `ruok` on the client port (protocol facts 1.7).
+"""ZooKeeper's four-letter words: monitoring commands such as `ruok` on the client port.
 
 The output matches ZooKeeper 3.9.5 line by line, since tools parse it with regular expressions.
 """
@@ -88,7 +88,7 @@ class Words:
         return first_bytes in self._known
 
     def ask(self, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
-        """Run a four-letter word or a discovery request, and call `then` with the response, possibly later."""
+        """Answer a four-letter word, or the CLI's request for the cluster's addresses, by calling `then`."""
         if self.directory and (request := word + argument) in (IDENTITY_REQUEST, MEMBERS_REQUEST):
             # `conf` lists members too
             self.directory.answer(request == MEMBERS_REQUEST and self.is_allowed(b"conf"), then)

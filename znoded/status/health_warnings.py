@@ -35,7 +35,7 @@ class HealthWarning(NamedTuple):
 
 
 class ServerMetrics(NamedTuple):
-    """The `mntr` values of one member or proxy. `error` says why a connected server reported none."""
+    """The `mntr` values of one member or proxy. If the server is up but gave no values, `error` says why."""
 
     name: str
     values: Mapping[str, object]
@@ -63,7 +63,7 @@ class ServerMetrics(NamedTuple):
         return self.number(key) / limit if (limit := self.number(limit_key)) > 0 else 0
 
     def smallest_voter(self) -> str:
-        """Return the name of the voter whose memory sets the tree's limit; empty if unknown or standalone."""
+        """Return the voter with the least memory, which caps the tree's size; "" if unknown or standalone."""
         number = self.values.get("tree_memory_limit_member")
         return "" if number is None or self.values.get("server_state") == "standalone" else f"member {number}"
 
@@ -149,7 +149,7 @@ def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
 def _missing_lists(servers: Sequence[ServerMetrics]) -> Iterator[str]:
     """Yield a warning for each trusted CA without a revocation list.
 
-    The metric's key holds the CA's subject, percent-encoded with `_` in place of `%`.
+    Servers report one `mntr` key per such CA, which holds its subject, percent-encoded with `_` in place of `%`.
     """
     for key in sorted({key for each in servers for key in each.values if key.endswith(_NO_LIST)}):
         subject = "".join(filter(str.isprintable, unquote(key.removesuffix(_NO_LIST).replace("_", "%"))))
@@ -168,8 +168,8 @@ def _disk(server: ServerMetrics) -> Iterator[str]:
 def _memory(newest: ServerMetrics, servers: Sequence[ServerMetrics]) -> Iterator[str]:
     """Yield warnings that the tree has nearly filled the memory available to it.
 
-    `newest` is the leader, or else the server with the largest tree. It reports the limit of the voter with the least
-    memory, even if that voter is down. A warning about that limit replaces those about individual voters.
+    `newest` is the leader, or else the server with the largest tree. Its metrics show the memory of the smallest voter,
+    even if that voter is down. If the tree nearly fills that memory, the other voters get no warnings of their own.
     """
     if (share := newest.share("tree_memory_bytes", "tree_memory_limit_bytes")) >= NEARLY_FULL:
         yield (

@@ -46,7 +46,7 @@ class ServerStatus:
         self._sources += sources
 
     def register_in_mntr(self, source: MetricSource) -> None:
-        """Add a metric source to `mntr` only. Use this for a source that `/metrics` exports by another route."""
+        """Add a metric source to `mntr` only. Use this if `/metrics` gets the same values from elsewhere."""
         self.register(lambda: (replace(metric, has_znoded_name=False) for metric in source()))
 
     def metrics(self) -> Iterator[Metric]:
@@ -121,7 +121,7 @@ class ServerStatus:
         return self.state.tree.options.history_bytes
 
     def is_public(self, path: bytes) -> bool:
-        """Return whether a path may be shown to anonymous callers, that is, no tenant role restricts reading it."""
+        """Return whether a path may be shown without a login: it is not in a tenant that limits who may read it."""
         return self.state.tree.roles_let_read(path, ())
 
     def ephemerals(self) -> Iterable[tuple[int, Collection[bytes]]]:

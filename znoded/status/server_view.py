@@ -40,7 +40,7 @@ class Ensemble:
 
 
 class LiveView(Protocol):
-    """A read-only view of a connection's session."""
+    """A read-only view of an open session's timeout and of the last contact with its client."""
 
     @property
     def timeout_ms(self) -> int: ...
@@ -50,7 +50,7 @@ class LiveView(Protocol):
 
 
 class ConnectionView(Protocol):
-    """A read-only view of a client connection. `live` is None and `session_id` 0 until it has a session."""
+    """A read-only view of a client connection. `live` is its session, or None until the handshake is complete."""
 
     @property
     def host(self) -> str: ...
@@ -82,7 +82,7 @@ class ConnectionView(Protocol):
     def last_op(self) -> int: ...
     @property
     def last_xid(self) -> int:
-        """The xid of the last ordinary request; negative before the first."""
+        """The xid of the last request. It is negative before the handshake, and for reserved xids such as a ping's."""
 
     @property
     def last_zxid(self) -> int: ...
@@ -165,7 +165,7 @@ class BackendView(Protocol):
 
     @property
     def proposal_sizes(self) -> tuple[int, int, int] | None:
-        """The (last, smallest, largest) command size in bytes; None unless this member leads a cluster."""
+        """The (last, smallest, largest) size in bytes of the commands applied as leader; None on a non-leader."""
 
     @property
     def last_checkpoint(self) -> tuple[int, int] | None:
@@ -191,4 +191,4 @@ class BackendView(Protocol):
         """Return the latency histograms that the web page draws, by name. Call this only while serving."""
 
     def metrics(self) -> Iterable[Metric]:
-        """Return the back end's metrics. Call this only while serving."""
+        """Return the metrics of the Raft replica or a proxy's upstream link. Call this only after startup."""

@@ -43,7 +43,7 @@ def measured_operations(timings: Timings, stats: ServerStats, config: Config) ->
 
 
 def measured_requests(stats: ServerStats, config: Config) -> list[TimedOperation]:
-    """Return the kinds of request that any server logs when they are slow. A proxy monitors only these."""
+    """Return the thresholds and histograms for logging slow reads and writes, at members and proxies alike."""
     request_ms = config.logging.slow_request_ms
     return [
         TimedOperation("read", stats.reads, request_ms, "check for elections, network delay and CPU starvation"),
@@ -52,9 +52,9 @@ def measured_requests(stats: ServerStats, config: Config) -> list[TimedOperation
 
 
 class SlowLog:
-    """Periodically logs a warning for each operation of `measured()` whose recent duration exceeded its threshold.
+    """Periodically logs a warning if an fsync, request or other operation has taken longer than its threshold.
 
-    `measured` is called anew for each check, because startup may replace an operation's histogram.
+    `measured()` lists the kinds of operation. It is called for each check, because startup may replace a histogram.
     """
 
     def __init__(self, reactor: Reactor, measured: Callable[[], Iterable[TimedOperation]]) -> None:

@@ -17,7 +17,7 @@ _ANSWERS_BYTES = MESSAGE_BYTES - (256 << 10)
 
 
 class SurveyRequest(NamedTuple):
-    """A cluster-wide query, with `query` as JSON text. The sender waits `timeout_ms` for `Rows` with this `number`."""
+    """A query to all processes of the cluster. `number` is its id, which responses repeat; `query` is JSON text."""
 
     number: int
     topic: str
@@ -26,7 +26,7 @@ class SurveyRequest(NamedTuple):
 
 
 class Row(NamedTuple):
-    """One process' reply in transit. `answer` is unparsed JSON, or empty if there is an error."""
+    """One process's answer to a cluster-wide query, as forwarded. `answer` is unparsed JSON; empty on an error."""
 
     name: str
     member: int | None
@@ -48,7 +48,10 @@ def encode_request(request: SurveyRequest) -> bytes:
 
 
 def encode_rows(number: int, rows: Iterable[Row]) -> bytes:
-    """Encode a survey response. Answers beyond the size limit become errors; rows that still do not fit are dropped."""
+    """Encode the response to the cluster-wide query with the id `number`. Each row is one process's answer.
+
+    If the message gets too large, further answers are replaced by short errors, and finally left out altogether.
+    """
     parts: list[str] = []
     size_bytes = 64
     for row in rows:
@@ -63,7 +66,7 @@ def encode_rows(number: int, rows: Iterable[Row]) -> bytes:
 
 
 def decode(message: bytes) -> SurveyRequest | Rows | None:
-    """Parse a survey message, or return None if it is invalid. Extra fields from later releases are ignored."""
+    """Parse a cluster-wide query or a response to one; None if invalid. Fields from later releases are ignored."""
     try:
         fields = json.loads(message) if len(message) <= MESSAGE_BYTES else None
     except (ValueError, RecursionError):

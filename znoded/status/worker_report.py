@@ -47,7 +47,7 @@ class ConnectionRow(NamedTuple):
 
 
 class Watcher(NamedTuple):
-    """A connection with data watches. `paths` is filled only for `wchc` and `wchp`."""
+    """One client's data watches: its session id and, only for `wchc` and `wchp`, the paths that it watches."""
 
     session_id: int
     paths: list[bytes]
@@ -56,7 +56,7 @@ class Watcher(NamedTuple):
 class Lists(NamedTuple):
     """The connections and watches that a worker lists for a four-letter word.
 
-    If it watches too many paths to send, `paths` is empty and `uncompared_count` is their number.
+    `paths` has the watched paths. If there are too many to send, it is empty and `uncompared_count` is their number.
     """
 
     connections: list[ConnectionRow]

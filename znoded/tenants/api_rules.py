@@ -1,4 +1,4 @@
-"""Enforces tenants' rate limits and watch quotas in the HTTP API, and explains errors caused by roles or moves."""
+"""Enforces tenants' rate limits and watch quotas in the HTTP API, and tells clients why a tenant denied access."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class ApiRules:
     async def charge(self, call: Call, operation: str, request: Fields, identities: Identities) -> None:
         """Charge a call to the rate limits of the tenants it touches. Wait for tokens, or raise rate_limited.
 
-        A transaction costs as much as its longer branch, and at least one token per tenant. Lock releases always pass.
+        A transaction pays for the longer of `then` and `else`, at least one token per tenant. Lock releases never wait.
         """
         tenancy = self._tenancy
         paths = Counter(request[field].encode() for field in PATH_FIELDS if field in request)
@@ -67,13 +67,13 @@ class ApiRules:
             request["timeout_ms"] = max(0, request["timeout_ms"] - int(waited_s * 1000))
 
     def charge_root_range(self, call: Call, items: list[Fields], identities: Identities) -> Deferred[float]:
-        """Charge a range read of / as one read to each tenant in the result. May fail with rate_limited."""
+        """Charge a range read of / to the rate limit of each tenant in `items`. Fires with the seconds waited."""
         by_top = {item["key"].split("/")[1]: item["key"].encode() for item in items}
         costs = self._tenancy.costs(READ, Counter(by_top.values()), identities)
         return Deferred.fromCoroutine(self._take_tokens(call, costs, identities))
 
     async def _take_tokens(self, call: Call, costs: Costs, identities: Identities) -> float:
-        """Wait for rate tokens, in the same queue as ZooKeeper clients, and return the seconds waited."""
+        """Wait until the tenants' rate limits allow a call with these `costs`, and return the seconds waited."""
         flow = "HTTP", identities, call.channel
         for _, bucket in costs:
             if bucket.level < 1:
@@ -118,7 +118,7 @@ class ApiRules:
         on_end(ended)
 
     def explain(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError:
-        """Return a more specific error for a no_auth caused by a tenant's move or a missing role, else `error`."""
+        """Return `error`, or a clearer one if access was denied by a tenant's roles or its move between clusters."""
         if error.code != "no_auth":
             return error
         key = str(error.body["key"])
@@ -143,7 +143,7 @@ async def _wait_for_claims(claims: list[Claim]) -> None:
 
 
 def _can_wait(call: Call) -> bool:
-    """Return whether the memory limits allow a throttled call to wait."""
+    """Return whether a rate-limited call may wait, given the memory that waiting and running calls already hold."""
     site, waiting_bytes = call.channel.site, call.channel.throttled_bytes
     if site.bodies_bytes > site.bodies_limit_bytes // 2:
         return waiting_bytes + call.size_bytes <= SMALL_BYTES
@@ -151,7 +151,7 @@ def _can_wait(call: Call) -> bool:
 
 
 def _rate_limited(costs: Costs, flow: Flow) -> errors.ApiError:
-    """Build the rate_limited error, naming the rate limit for which the client (`flow`) would wait longest."""
+    """Build the rate_limited error, naming the token bucket in `costs` at which the client would wait longest."""
     usage, bucket = max(costs, key=lambda key: key[1].wait_s(flow))
     limit = "reads_per_second" if bucket is usage.reads else "writes_per_second"
     return errors.rate_limited(text_of(usage.name), limit, bucket.rate, bucket.wait_s(flow))

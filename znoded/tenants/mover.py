@@ -1,10 +1,11 @@
-"""Drives a tenant's move between two clusters. It stores nothing: each step follows from their move records.
+"""Drives a tenant's move between two clusters. It stores nothing: each cluster records the move's phase.
 
     source: freeze                      release, drain              purge
     target:         receive, load, verify               activate
 
-The release is the point of no return. Each step carries the state that it expects, so a concurrent or late step is
-either correct or refused. After a refusal, the mover rereads both records: `here` (source) and `there` (target).
+Release gives the tenant up, and is the point of no return. Drain waits for the tenant's lock holders to time out.
+Each step carries the state that it expects, so a concurrent or late step is either correct or refused. After a
+refusal, the mover rereads both clusters' records of the move: `here` (source) and `there` (target).
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ class StepRefused(MoveFailed):
 
 
 class Unreachable(MoveFailed):
-    """A cluster did not respond. The step may still take effect."""
+    """A cluster did not respond to a request of a tenant's move. The request may still take effect."""
 
 
 class Cluster(Protocol):
@@ -39,22 +40,22 @@ class Cluster(Protocol):
     url: str
 
     def call(self, route: str, **fields: object) -> Any:
-        """Call a route and return its JSON response. Raises StepRefused, Unreachable or another MoveFailed."""
+        """POST `fields` to /tenant-move/`route` and return the JSON response. Raises MoveFailed or a subclass."""
 
 
 class Progress(Protocol):
-    """Reports a move's progress to the operator."""
+    """Shows the operator the progress of a tenant's move between clusters."""
 
     def say(self, text: str) -> None: ...
 
     def copied(self, done: int, total: int) -> None: ...
 
     def waiting(self, text: str) -> None:
-        """Report what the move is waiting for, then sleep briefly."""
+        """Tell the operator what the tenant's move is waiting for, then sleep briefly."""
 
 
 class View(NamedTuple):
-    """One cluster's view of a tenant, as returned by the `status` route. `cell` is the cluster's id."""
+    """What one cluster (id `cell`) reports about a tenant: how far its move has got, and what could prevent one."""
 
     cell: str
     obstacle: str
@@ -69,14 +70,14 @@ class View(NamedTuple):
 
 
 def view_of(cluster: Cluster, name: str) -> View:
-    """Fetch a cluster's view of tenant `name` with a linearizable read."""
+    """Ask a cluster for the state of tenant `name` and of its move between clusters, with a linearizable read."""
     response = cluster.call("status", name=name)
     response["placement"] = Placement.of_json(response["placement"])
     return View(*(response[key] for key in View._fields))
 
 
 def take_step(cluster: Cluster, route: str, name: str, placement: Placement, **fields: object) -> Any:
-    """Run one step of a tenant's move on `cluster`. It is refused if `placement`, the move record, is out of date."""
+    """Run the step `route` of a tenant's move on `cluster`. It is refused if the state `placement` is out of date."""
     return cluster.call(
         route, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields}
     )
@@ -95,7 +96,7 @@ class Mover:
         self._checksum = ""
 
     def run(self) -> tuple[Placement, Placement]:
-        """Run the move to completion, and return the source's and the target's final records. Raises MoveFailed."""
+        """Move the tenant, and return its final state at the source and at the target cluster. Raises MoveFailed."""
         source, target = self._read_views()
         if source.cell == target.cell:
             raise MoveFailed(f"{self._source.url} and {self._target.url} are the same cluster")
@@ -130,7 +131,7 @@ class Mover:
         Aborter(self._name, self._source, self._target, self._progress).run(move_id)
 
     def _give_up(self, placement: Placement, refusal: StepRefused) -> MoveFailed:
-        """Abort a move that cannot succeed, so that its tenant is not left frozen. Returns the error to raise."""
+        """Abort a tenant's move that cannot succeed, so that it is not left read-only. Return the error to raise."""
         if placement.phase is not Phase.FROZEN:
             return refusal
         self._abort(placement.move_id)
@@ -178,7 +179,7 @@ class Mover:
         return source, target
 
     def _check(self, source: View, target: View) -> None:
-        """Raise MoveFailed if the move is bound to fail. Runs before the tenant is frozen."""
+        """Before writes are stopped, raise MoveFailed if the tenant cannot move, as when the target lacks room."""
         name, url = self._name, self._target.url
         for cluster, view in (self._source, source), (self._target, target):
             if view.obstacle:
@@ -247,9 +248,10 @@ class Mover:
         self._progress.copied(there.total, there.total)
 
     def _switch(self, here: Placement, there: Placement) -> None:
-        """Verify the target's copy of the tenant, and take the next step. `here` and `there` are the two move records.
+        """Verify the target cluster's copy of the tenant, and then hand the tenant over. This takes two calls.
 
-        First the source (`here`) gives the tenant up. On a later call, the target (`there`) makes it writable.
+        In the first, the source gives the tenant up. In the second, the target makes it writable. `here` and `there`
+        are the move's state at the source and at the target.
         """
         name = self._name
         expected = here.checksum if here.has_left else take_step(self._source, "survey", name, here)["checksum"]
@@ -268,9 +270,9 @@ class Mover:
         self._progress.say(f"{name} is writable at {self._target.url}")
 
     def _drain(self, here: Placement) -> None:
-        """Wait until no client can still believe that it holds one of the tenant's locks at the source.
+        """Wait until no client of the cluster that the tenant leaves can still believe that it holds a lock in it.
 
-        That is when the sessions with ephemerals in the tenant, and the tenant's lock-delays, have all expired.
+        That is when all sessions with ephemerals in the tenant have expired, and any delays on their locks have passed.
         """
         while here.phase is Phase.RELEASED:
             left = take_step(self._source, "drain", self._name, here)
@@ -289,9 +291,9 @@ class Mover:
 
 
 class Aborter:
-    """Aborts a tenant's move.
+    """Aborts a tenant's move from the cluster `source` to the cluster `target`.
 
-    Either cluster may be None, or the target unreachable, if the other cluster's move record is enough to decide.
+    One of them may be None, or the target unreachable, if the other's state shows that aborting is safe.
     """
 
     def __init__(
@@ -307,7 +309,7 @@ class Aborter:
         self.unreachable: Unreachable | None = None
 
     def run(self, move_id: int | None = None) -> None:
-        """Abort the move `move_id`, by default the one currently in progress. Raises MoveFailed."""
+        """Abort the tenant's move with the id `move_id`, by default the one in progress. Raises MoveFailed."""
         source, target = self._read_views()
         if move_id is None:
             move_id = source.placement.move_id if source else target.placement.move_id if target else 0
@@ -333,7 +335,7 @@ class Aborter:
         return view_of(self._source, self._name), None
 
     def _next_step(self, source: View | None, target: View | None, move_id: int) -> bool:
-        """Take one step of the abort. Returns False if none was left."""
+        """Make the tenant writable at its old cluster, or delete its copy at the new one. False if neither is due."""
         if source is not None and source.placement.move_id == move_id and not source.placement.is_aborted:
             if source.placement.phase is Phase.FROZEN or source.placement.has_left:
                 self._abort_at_source(source, target)
@@ -387,9 +389,9 @@ class Aborter:
 
 
 def _read_views(name: str, source: Cluster, target: Cluster) -> tuple[View, View]:
-    """Return the source's and the target's views of a tenant, as they both were at one moment.
+    """Return the state of tenant `name` at the source and at the target cluster, as both were at one moment.
 
-    The source is read before and after the target. That suffices, as a record never returns to an earlier value.
+    The source is read before and after the target. That suffices, as a move's state never returns to an earlier value.
     """
     before = view_of(source, name)
     while True:
@@ -400,12 +402,12 @@ def _read_views(name: str, source: Cluster, target: Cluster) -> tuple[View, View
 
 
 def _is_pair(source: View, target: View) -> bool:
-    """Return whether `target` is where the source last moved the tenant, even if a restore gave it a new cluster id."""
+    """Given two clusters' states of a tenant, return whether `target` is the destination of `source`'s last move."""
     return target.placement.move_id == source.placement.move_id or target.cell == source.placement.peer_cell
 
 
 def _has_arrived(source: View, target: View) -> bool:
-    """Return whether the source's last move made the tenant writable at the target, even if it has since left."""
+    """Return whether the tenant's last move from `source` reached `target`, even if the tenant has since moved on."""
     here, there = source.placement, target.placement
     if there.move_id == here.move_id:
         return there.phase is Phase.SETTLED and not there.is_aborted
@@ -413,7 +415,7 @@ def _has_arrived(source: View, target: View) -> bool:
 
 
 def _is_abandoned(source: View, target: View) -> bool:
-    """Return whether the target holds a leftover copy from an aborted move."""
+    """Return whether the target cluster holds a leftover copy of the tenant, from a move that was aborted."""
     here, there = source.placement, target.placement
     if there.phase is not Phase.INCOMING:
         return there.phase is Phase.DISCARDING

@@ -1,7 +1,7 @@
-"""Proposes the steps of a tenant move, and handles their effects on this server's clients.
+"""Proposes the commands that move a tenant to another cluster, and handles their effects on this server's clients.
 
-At the source, sessions with watches or ephemerals in the tenant end. At the target, clients that were watching for its
-znodes get creation events.
+At the old cluster, sessions with watches or ephemerals in the tenant end. At the new cluster, clients that were
+watching for the tenant's znodes get creation events.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _CREATED = int(EventType.NODE_CREATED)
 
 
 class TenantMoves(TreeObserver):
-    """Proposes the steps of a move, and acts on each one right after it is applied."""
+    """Proposes the commands that move a tenant between clusters, and disconnects or notifies affected clients."""
 
     def __init__(self, state: ServerState, availability: Availability, backend: Backend) -> None:
         self._state = state
@@ -42,9 +42,9 @@ class TenantMoves(TreeObserver):
         self._waiting: dict[int, Deferred[int]] = {}
 
     def submit(self, op: int, step: Step) -> Deferred[int] | None:
-        """Propose a step and return a Deferred of its error code, or None if the log accepts no proposals.
+        """Propose the command `op` of a tenant's move, with the arguments `step`. Return a Deferred of its error code.
 
-        The Deferred may never fire, so add a timeout.
+        The Deferred may never fire, so add a timeout. Returns None instead if the log accepts no proposals.
         """
         token = secrets.randbits(62) + 1
         applied: Deferred[int] = Deferred(lambda _cancelled: self._forget(token))
@@ -58,7 +58,7 @@ class TenantMoves(TreeObserver):
         del self._waiting[token]
 
     def internal_applied(self, op: int, command: bytes, error: int) -> None:
-        """Handle an applied move command: update the affected clients, and fire the Deferred from `submit`."""
+        """After a command of a tenant's move is applied, disconnect or notify clients, and fire its Deferred."""
         if op not in commands.INTERNAL_OPS:
             return
         _, _, token, _, _, identities_bytes = HEAD.unpack_from(command)
@@ -100,9 +100,9 @@ class TenantMoves(TreeObserver):
         ]
 
     def _end_watchers(self, name: bytes) -> None:
-        """End the sessions that watch a departing tenant, since no watch event could describe the move.
+        """End the sessions with watches in a tenant that leaves this cluster, since no watch event can tell them that.
 
-        A client that only watches an ancestor such as / recursively is disconnected, but keeps its session.
+        A client whose only such watch is a recursive one above the tenant, as on /, is merely disconnected.
         """
         watches = self._watches_of(name)
         end_clients(self._backend, {watcher for watcher, path, _ in watches if not is_above_tenants(path)})

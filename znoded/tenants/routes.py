@@ -43,7 +43,7 @@ MAX_TEXT_CHARACTERS = 1024
 
 
 class Moves:
-    """Handles the /tenant-move routes. `cell_id()` is the cluster's unique id; a restored copy has another."""
+    """Handles the HTTP routes by which the CLI moves a tenant between clusters. `cell_id()` is this cluster's id."""
 
     def __init__(
         self, reads: Reads, moves: TenantMoves, propose: Callable[[list[bytes]], bool], cell_id: Callable[[], str]
@@ -71,7 +71,7 @@ class Moves:
         return placement.move_id == move_id and (is_loaded or placement.phase in (Phase.FROZEN, Phase.RELEASED))
 
     async def status(self, call: Call) -> Answer:
-        """Return the tenant's move record, and this cluster's id, zxid, free space and any obstacle to a move."""
+        """Return how far a tenant's move between clusters has got, and this cluster's id, zxid and free space."""
         tree, name = self._tree, (await self._read_step(call)).name
         placement, occupied = tree.moves.of(name), occupied_path(tree, name)
         return {
@@ -90,7 +90,7 @@ class Moves:
     async def survey(self, call: Call) -> Answer:
         """Return a tenant's znode count, size, largest znode and checksum.
 
-        If the request has no `move_id`, clients may still be writing to the tenant, so the results are estimates.
+        They are exact for the move `move_id`, which has stopped writes to the tenant. Without one they are estimates.
         """
         step = await self._read_step(call)
         manifest = await (self._manifest(step) if step.move_id else self._build_manifest(step.name))
@@ -104,7 +104,7 @@ class Moves:
         }
 
     async def piece(self, call: Call) -> Answer:
-        """Return a batch of the tenant's znodes in base64, starting at the index `number` in the request."""
+        """Return the next batch of a moving tenant's znodes in base64, parents first, skipping the first `number`."""
         step = await self._read_step(call)
         payload, count = (await self._manifest(step)).piece(step.number)
         return {"payload": base64.b64encode(payload).decode(), "znodes": count}
@@ -130,7 +130,7 @@ class Moves:
         return manifest
 
     async def drain(self, call: Call) -> Answer:
-        """Start expiring the sessions with ephemerals in a tenant that was handed over, and report how many remain."""
+        """Start expiring the sessions with ephemerals in a tenant that left this cluster; report how many remain."""
         step, tree = await self._read_step(call), self._tree
         key = step.name, step.move_id
         if not self._has_copy(*key) or tree.moves.of(step.name).phase is not Phase.RELEASED:
@@ -144,7 +144,7 @@ class Moves:
         return {"sessions": len(session_ids), "timeout_ms": timeout_ms, "delayed_locks": delayed}
 
     async def step(self, call: Call) -> Answer:
-        """Commit the move step that the route names (see `STEPS`), and return the tenant's new move record."""
+        """Commit one command of a tenant's move between clusters, such as "freeze", and return the move's state."""
         op = STEPS[call.name]
         step, tree = await self._read_step(call), self._tree
         if why := why_no_moves(tree):  # an older member must never get the command

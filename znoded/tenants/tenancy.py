@@ -1,7 +1,7 @@
 """Tracks tenants' request rates and watch counts, which servers share through reports instead of the log.
 
 A report has a row per tenant: its name, the reads and writes since the last report, and its watch count. A row with an
-empty name identifies, in the reads field, the process that sent the following rows.
+empty name is a header: in place of a read count, it holds the id of the process that sent the following rows.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ Costs = Counter[tuple[Usage, Bucket]]
 
 
 class Tenancy(TreeObserver):
-    """Enforces tenants' rate limits and watch quotas at one server. `share` broadcasts a usage report."""
+    """Enforces tenants' rate limits and watch quotas at one server. It sends its usage to the others via `share`."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class Tenancy(TreeObserver):
         self._policies_zxid = 0
 
     def of(self, tenant: Tenant) -> Usage:
-        """Return the tenant's `Usage`, creating it or updating its rates to the current policy if needed."""
+        """Return a tenant's rate-limit buckets and watch counts, created or updated to match its current policy."""
         usage = self.usage.get(tenant.name)
         if usage is None:
             usage = self.usage[tenant.name] = Usage(tenant.name)
@@ -99,12 +99,12 @@ class Tenancy(TreeObserver):
         return usage
 
     def activate(self, usage: Usage) -> None:
-        """Schedule refills and usage reports for a tenant's buckets. Call this after taking tokens."""
+        """Start refilling a tenant's rate-limit buckets and reporting its usage. Call this after taking tokens."""
         self.active.add(usage)
         self._start()
 
     def costs(self, perm: int, paths: Counter[bytes], identities: Identities) -> Costs:
-        """Return the rate tokens, by bucket, for accessing `paths` with `perm`. Accesses that roles deny are free."""
+        """Count the rate-limit tokens needed for `paths`, by tenant and bucket. Accesses that roles deny are free."""
         tenants = self._state.tree.tenants
         costs: Costs = Counter()
         for path, count in paths.items():
@@ -119,7 +119,10 @@ class Tenancy(TreeObserver):
         return costs
 
     def claim(self, costs: Costs, flow: Flow) -> list[Claim]:
-        """Request rate tokens from each bucket, in the client's queue `flow`. Return the claims that have to wait."""
+        """Take the rate-limit tokens in `costs` from the tenants' buckets. Return the claims not granted at once.
+
+        Those wait at their buckets in the queue named `flow`, which identifies the client.
+        """
         for usage, _ in costs:
             self.activate(usage)
         claims = [bucket.claim(flow, count) for (_, bucket), count in costs.items()]
@@ -129,7 +132,7 @@ class Tenancy(TreeObserver):
         self.before_replies()
 
     def before_replies(self) -> None:
-        """Update the token buckets after policy changes, and log the secret scanner's findings."""
+        """After commands are applied, adopt changed rate limits, and log writes that seemed to contain secrets."""
         tenants = self._state.tree.tenants
         if tenants is None:
             return
@@ -233,7 +236,7 @@ class Tenancy(TreeObserver):
         self.active -= {usage for usage in self.active if _is_full(usage.reads) and _is_full(usage.writes)}
 
     def reported(self, sender: int, report: bytes) -> None:
-        """Handle another server's usage report: charge its requests to local buckets and store its watch counts."""
+        """Take another server's report of tenants' usage: charge its requests to rate limits, note its watches."""
         tenants, now_ms = self._state.tree.tenants, self._state.monotonic_ms()
         reader = Reader(report)
         with suppress(JuteError):
@@ -259,14 +262,14 @@ class Tenancy(TreeObserver):
 
 
 def from_sender(sender: int, report: bytes) -> bytes:
-    """Prefix a usage report with its sender's id, for forwarding. An id already in the report takes precedence."""
+    """Prefix a report of tenants' usage with its sender's id, for forwarding. A prefix that it already has wins."""
     return encode_buffer(b"") + _ROW.pack(sender, 0, 0) + report
 
 
 def is_charged(tenants: Tenants, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:
-    """Return whether a request counts against the tenant's rate, which it does if the tenant's roles might allow it.
+    """Return whether a request counts against the tenant's rate limit. Requests that its roles deny do not.
 
-    A write might be a sequential create, which appends to `path`, so the roles for such a longer name are tried too.
+    A write also counts if the roles allow `path` with a suffix, since it may be a sequential create.
     """
     return tenants.grants(tenant, perm, path, identities) or (
         perm != READ and tenants.grants(tenant, perm, path + b"\0", identities)
@@ -290,7 +293,7 @@ def _unreported(bucket: Bucket | None) -> int:
 
 
 def _take_count(bucket: Bucket | None) -> int:
-    """Return the number of tokens used since the last report, and mark them as reported."""
+    """Return the rate-limit tokens used since the last report to the other servers, and mark them as reported."""
     if bucket is None:
         return 0
     count, bucket.reported = _unreported(bucket), bucket.served

@@ -37,9 +37,10 @@ _unpack_int = INT.unpack_from
 
 @dataclass(slots=True)
 class _Held:
-    """The rate tokens that a throttled connection is waiting for.
+    """The state of a connection that waits for a tenant's rate limit.
 
-    Once granted, `claims` pay for its next `count` requests to `paid_at`: a token bucket, or `_MULTIS` for a multi.
+    `claims` are its requests for tokens. Once they are granted, its next `count` requests are paid for. `paid_at` says
+    which requests qualify: those that are charged to that token bucket or, if it is `_MULTIS`, a multi.
     """
 
     claims: list[Claim]
@@ -152,7 +153,7 @@ class Throttle:
             connection.stop_reading()
 
     def _resume(self) -> bool:
-        """Resume connections that got their tokens, and answer the others' pings. Return whether any still wait."""
+        """Resume connections that the rate limit now allows, and answer the others' pings. True if any still wait."""
         self._leases.enforce()
         now_ms = self._state.monotonic_ms()
         is_keep_alive_due = now_ms - self._kept_alive_ms >= KEEP_ALIVE_MS

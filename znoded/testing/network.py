@@ -42,11 +42,11 @@ class Network:
         self._servers.append(server)
 
     def slow_down(self, pairs: list[tuple[int, int]], delay_s: float) -> None:
-        """Delay the traffic of each (source, target) pair by `delay_s`, relaying at most one socket read per delay."""
+        """Delay each chunk of data between these (source, target) pairs by `delay_s`. This limits throughput too."""
         self.delays_s.update(dict.fromkeys(pairs, delay_s))
 
     def cut(self, pairs: list[tuple[int, int]], how: Cut) -> None:
-        """Cut the connections of each (source, target) pair of members, replacing any earlier cut."""
+        """Refuse or stall (`how`) the connections of these (source, target) pairs, and lift all other cuts."""
         self._cuts = dict.fromkeys(pairs, how)
         for link in list(self._links):
             link.enforce()
@@ -104,7 +104,7 @@ class _Link:
             self._parse_hello()
 
     def _parse_hello(self) -> None:
-        """Identify the connecting peer once its hello is complete, and connect it to the target unless cut off."""
+        """Learn from its first bytes which member is connecting, then relay it unless the test has cut that link."""
         if len(self._hello) < HELLO.size:
             return
         if self._source is None:
@@ -137,7 +137,7 @@ class _Link:
             self.far.close()
 
     def lost(self) -> None:
-        """Close both ends after either has disconnected, unless a silent cut hides the disconnect."""
+        """Close both sockets after either has disconnected, unless a simulated partition is stalling this link."""
         if self.is_silent:
             return
         self.near.close()

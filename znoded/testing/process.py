@@ -35,7 +35,7 @@ class Process:
     """Runs a znoded server as a subprocess, with its files in `directory`. A `with` block starts and stops it.
 
     `toml` is the server's configuration, except for the data directory and the client and admin listeners, which this
-    class sets. A forked process can use the server's addresses, but cannot control it.
+    class sets. If the test process forks, the child can connect to the server, but cannot stop or restart it.
     """
 
     def __init__(self, directory: Path, toml: str = "", port: int | None = None, admin_port: int | None = None) -> None:

@@ -1,4 +1,4 @@
-"""ACLs: permission checks, validation, sharing of equal ACLs, and redaction of ids (protocol facts 6)."""
+"""ACLs: permission checks, validation, sharing of equal ACLs, and redaction of password hashes."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def indexed_identities(identities: Identities) -> Identities:
 
 
 class _Rights:
-    """An index of the permissions that an ACL grants to each identity. Its results must match `allowed`."""
+    """An index of the permissions that an ACL grants to each identity. It must agree with the function `allowed`."""
 
     __slots__ = ("_by_id", "_by_network", "_last", "_world_perms")
 
@@ -139,7 +139,7 @@ class _Rights:
         return self._last[1]
 
     def _granted_to_many(self, identities: ManyIdentities) -> int:
-        """Return the granted permission bits, by iterating over the entries or the identities, whichever are fewer."""
+        """Return the permission bits that the ACL grants to `identities`, looping over the shorter of the two."""
         if len(identities) <= sum(map(len, self._by_id.values())):
             return self._granted_to_each(identities)
         perms = self._granted_to_each(identities.addresses)
@@ -202,8 +202,8 @@ def allowed(acl: Acls | None, perms: int, identities: Collection[Identity]) -> b
 def fix_acl(acl: Acls | None, identities: Iterable[Identity], options: TreeOptions, level: int = CURRENT) -> Acls:
     """Validate a requested ACL, drop its duplicates, and expand its `auth` entries to the sender's identities.
 
-    Raises Refused (INVALID_ACL, or QUOTA_EXCEEDED for too many entries), or JuteError if a required id is null
-    (protocol facts 6.3, 6.4, 1.1).
+    Schemes newer than the cluster's feature `level` are not accepted. Raises Refused (INVALID_ACL, or QUOTA_EXCEEDED
+    for too many entries), or JuteError if an entry's id is null. See docs/internals/protocol.md, 6.3 and 6.4.
     """
     fixed: list[Acl] = []
     for entry in dict.fromkeys(acl or ()):
@@ -252,7 +252,7 @@ def _address_matches(address_text: bytes, acl_id: bytes) -> bool:
 
 
 def redacted(acl: Acls) -> Acls:
-    """Return the ACL without its password hashes, as getACL shows it to clients without ADMIN (protocol facts 6.5)."""
+    """Return the ACL without its password hashes, as getACL shows it to clients without ADMIN."""
     return tuple(
         Acl(perms, scheme, shown_id(scheme, acl_id or b"") + b":x" if scheme_of(scheme).has_hash else acl_id)
         for perms, scheme, acl_id in acl
@@ -267,7 +267,7 @@ def shown_id(scheme: bytes | None, name: bytes) -> bytes:
 def public_id(scheme: bytes | None, name: bytes) -> bytes | None:
     """Return an ACL id without its password hash, so that it is safe to log or show.
 
-    Returns None for digest credentials without a colon: the user part of their id is then the whole secret.
+    Returns None if a digest login lacked the colon of `user:password`, since its user name is then the password.
     """
     if not scheme_of(scheme).has_hash:
         return name
@@ -312,7 +312,7 @@ class SharedAcls:
         self._options: TreeOptions | None = None
 
     def resolve(self, acl: Acls | None, identities: Identities, options: TreeOptions, level: int) -> Acls | None:
-        """Return the ACL to store for a requested ACL; None for the open ACL. Caches `fix_acl` and raises like it."""
+        """Validate a requested ACL, with caching, and return the ACL to store; None if it is open. Raises Refused."""
         key = id(acl), identities  # without `level`: a new level always comes with a new options object
         known = self._requested.get(key) if options is self._options else None
         if known is None:
@@ -329,7 +329,7 @@ class SharedAcls:
         return shared.znodes if shared else 0
 
     def stored(self, acl: Acls) -> Acls | None:
-        """Return the form of `acl` that a znode stores: None if open, else the equal pooled ACL or `indexed(acl)`."""
+        """Return the object that a znode stores for `acl`: None if it is open, and the pool's copy if it has one."""
         if acl == OPEN_ACL:
             return None
         shared = self._by_acl.get(acl)

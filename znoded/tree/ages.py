@@ -17,10 +17,10 @@ SAMPLES_LIMIT = 4096
 
 
 class Ages:
-    """Records when this process applied each zxid, to find a change's minimum age. `now_ms` is always monotonic.
+    """Records when this process applied each zxid, to tell how old a change is at least. `now_ms` is monotonic.
 
-    A change from before the first sample also counts as old if its wall clock timestamp says so, with `skew_ms` of
-    margin. Otherwise, a member that restarts more often than a znode's TTL would never expire that znode.
+    For a change from before this process started, its wall clock timestamp is trusted too, with `skew_ms` of margin.
+    Otherwise, a member that restarts more often than a znode's TTL would never expire that znode.
     """
 
     def __init__(self, zxid: int, now_ms: int, skew_ms: int) -> None:
@@ -43,13 +43,13 @@ class Ages:
         return self._zxids[count - 1] if count else -1
 
     def is_older(self, now_ms: int, wall_ms: int, zxid: int, time_ms: int, age_ms: int) -> bool:
-        """Return whether the change at `zxid`, with the timestamp `time_ms`, is certainly older than `age_ms`."""
+        """Return whether the change at `zxid`, stamped `time_ms`, is surely over `age_ms` old, even if clocks err."""
         if zxid <= self.newest_older_than(age_ms, now_ms):
             return True
         return zxid <= self.recovered_zxid and wall_ms - time_ms > age_ms + self._skew_ms
 
     def _thin_out(self, now_ms: int) -> None:
-        """Drop old samples to save memory, such that no age is underestimated by more than the fraction `PRECISION`."""
+        """Drop old (zxid, time) samples to save memory. Ages may then be too low by the fraction `PRECISION`."""
         times_ms, kept = self._times_ms, [0]
         for index in range(1, len(times_ms) - 1):
             next_ms = times_ms[index + 1]

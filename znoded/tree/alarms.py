@@ -36,7 +36,7 @@ def encode(alarms: Iterable[Alarm]) -> bytes:
 
 
 def decode(record: bytes) -> dict[bytes, Alarm]:
-    """Decode the result of `encode` into alarms by subject. Raises JuteError."""
+    """Decode the result of `encode` into alarms, keyed by the name of the process that diverged. Raises JuteError."""
     return {alarm.subject: alarm for alarm in Reader(record).vector(_read_one, _MIN_ALARM_BYTES) or ()}
 
 
@@ -50,7 +50,7 @@ def clear_command(time_ms: int, alarms: Iterable[Alarm]) -> bytes:
 
 
 def is_new(tree: Tree, subject: bytes) -> bool:
-    """Return whether an alarm for `subject` would be stored: it has none yet, and the limit is not reached."""
+    """Return whether to store an alarm for the process `subject`: it has none, and `ALARMS_LIMIT` is not reached."""
     return subject not in tree.alarms and len(tree.alarms) < ALARMS_LIMIT
 
 

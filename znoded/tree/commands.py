@@ -7,7 +7,7 @@ A client's request is stored as it was sent, without its header. The op is a `Co
 server itself proposes three of ZooKeeper's ops, with these records:
 
     createSession     int timeout_ms, buffer password or null (then derived from the cluster's secret)
-    closeSession      with EXPIRY_SEQUENCE: long term; refused unless the attach and the term are still current
+    closeSession      long term (an expiry; refused if the session's connection or the Raft term has changed since)
     deleteContainer   ustring path, long mzxid, long pzxid; refused unless the znode still has these zxids
 """
 
@@ -35,9 +35,10 @@ FLOW_KEY = slice(TIME_BYTES, TIME_BYTES + 2 * LONG.size)
 
 @unique
 class Command(IntEnum):
-    """The ops that znoded adds to ZooKeeper's. Each has its stored number and the lowest feature level that allows it.
+    """The ops that znoded adds to ZooKeeper's. Each has its op code in the log, and the feature level it needs.
 
-    The server never accepts these ops from a client. The comments describe each op's record.
+    A feature level is a cluster-wide version number that keeps new ops away from members too old for them. The server
+    never accepts these ops from a client. The comments describe each op's record.
     """
 
     level: Level
@@ -113,10 +114,10 @@ T = TypeVar("T")
 def encode_command(
     time_ms: int, session: int, attach: int, sequence: int, op: int, identities: bytes, record: bytes
 ) -> bytes:
-    """Encode a request as a log entry for the tree to apply.
+    """Encode a request, whose body is `record`, as a log entry for the tree to apply.
 
-    `time_ms` is wall clock time. `attach` identifies the session's connection, and `sequence` numbers that connection's
-    commands. `identities` is the sender's identities as an encoded vector, or empty for internal ops.
+    `time_ms` is wall clock time. `attach` tells the session's successive connections apart, and `sequence` numbers the
+    commands of one connection. `identities` is the sender's encoded identities; empty for the server's own commands.
     """
     return HEAD.pack(time_ms, session, attach, sequence, op, len(identities)) + identities + record
 

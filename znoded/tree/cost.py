@@ -81,16 +81,16 @@ class _PendingWrite(NamedTuple):
 
 
 class CommandCosts:
-    """Estimates how many bytes each command will process. Counts large values that are proposed but not yet applied."""
+    """Estimates how many bytes applying a command will process, allowing for large values still being written."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._pending: OrderedDict[int, _PendingWrite] = OrderedDict()
 
     def are_light(self, commands: Iterable[bytes]) -> bool:
-        """Return whether all commands are so small that limiting the number of writes in flight also bounds their cost.
+        """Return whether all commands are so cheap to apply that it is enough to limit their number, not their size.
 
-        Closing a session always counts as light: the cost was charged when its ephemerals were created.
+        Closing a session always counts as cheap: that work was accounted for when its ephemerals were created.
         """
         has_large = self._tree.largest_bytes > SMALL_BYTES or (self._pending and self._has_pending())
         for command in commands:
@@ -104,7 +104,7 @@ class CommandCosts:
         return True
 
     def of(self, command: bytes) -> int:
-        """Estimate the bytes that a command processes if it succeeds. Remember its large values for later estimates."""
+        """Estimate the bytes that applying a command copies. Note its large values, which later commands may copy."""
         _, session_id, attach, sequence, op, identities_bytes = HEAD.unpack_from(command)
         at, has_pending = HEAD_BYTES + identities_bytes, self._has_pending()
         if op == _MULTI and len(command) <= SMALL_BYTES and self._tree.largest_bytes <= LARGE_BYTES and not has_pending:
@@ -126,7 +126,7 @@ class CommandCosts:
         return cost_bytes
 
     def of_txn(self, request: TxnRequest) -> int:
-        """Return the cost in bytes of a transaction that is not encoded yet, excluding the request's own size."""
+        """Estimate the work to apply an HTTP API transaction, in bytes of existing znodes that it reads or copies."""
         operations = list(self._txn_operations(request))
         return max(OPERATION_BYTES * len(operations), self._touched_together(operations))
 
@@ -150,7 +150,7 @@ class CommandCosts:
                 yield from ((DELETE, path, 0) for path in session.ephemerals or ())
 
     def _txn_operations(self, request: TxnRequest) -> Iterator[tuple[int, bytes, int]]:
-        """Yield (op, path, bytes written) for a transaction's compares and for the operations of both branches."""
+        """Yield (op, path, bytes written) for all that an HTTP API transaction may do, whichever branch it takes."""
         yield from ((CHECK, b"", 0) for _ in request.compares or ())
         levels = 0
         for each in (*(request.then or ()), *(request.otherwise or ())):
@@ -161,14 +161,14 @@ class CommandCosts:
                 yield _CREATE, path, 0
 
     def _touched_bytes(self, op: int, path: bytes) -> int:
-        """Return the size of the existing znodes that an operation copies or adds to the history; double for setACL."""
+        """Return the size of the existing znodes that one write has to rewrite or save in the change history."""
         touched_bytes = 0 if op in _CREATES else self._znode_bytes(path)
         if op in _CHILD_OPS:
             return touched_bytes + self._znode_bytes(parent_of(path))
         return 2 * touched_bytes if op == _SET_ACL else touched_bytes
 
     def _touched_together(self, operations: list[tuple[int, bytes, int]]) -> int:
-        """Return the total size of the znodes touched. A written znode counts once, and a read znode once per read."""
+        """Return the total size of the znodes that `operations` use: once if written, and once more for each read."""
         paths = {path for op, path, _ in operations if op not in (CHECK, _GET_DATA)}
         paths.update(parent_of(path) for op, path, _ in operations if op in _CHILD_OPS)
         read = [path for op, path, _ in operations if op == _GET_DATA]
@@ -192,7 +192,7 @@ class CommandCosts:
             self._pending.popitem(last=False)
 
     def _has_pending(self) -> bool:
-        """Return whether a large write is in flight, after dropping the writes that have been applied."""
+        """Return whether any write of a large value is proposed but not yet applied. Forgets the applied ones."""
         pending = self._pending
         while pending and self._is_applied(next(iter(pending.values()))):
             pending.popitem(last=False)

@@ -1,4 +1,4 @@
-"""Creating znodes: all modes of create, create2, createContainer and createTTL (protocol facts 5)."""
+"""Creating znodes: all modes of create, create2, createContainer and createTTL (see docs/internals/protocol.md)."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def create_node(
 ) -> tuple[bytes, bytes]:
     """Create a znode, and return its final path and encoded Stat. `data` is a jute buffer; `acl` None is the open ACL.
 
-    Raises JuteError, or Refused with ZooKeeper's order of checks (protocol facts 3).
+    Raises JuteError or Refused. The checks run in ZooKeeper's order, so that clients get the same error code.
     """
     if flags not in _PLAIN_FLAGS or ttl_ms is not None:
         _check_ttl(tree, flags, ttl_ms)
@@ -171,7 +171,7 @@ def create_node(
 
 
 def check_limits(tree: Tree, path: bytes, owner: int) -> None:
-    """Refuse a create that exceeds a limit in `TreeOptions`."""
+    """Raise Refused if a create exceeds a limit in `TreeOptions`. `owner` is an ephemeral's session id, or 0."""
     for limit in tree.options.exceeded_by_create(tree, path, owner):
         tree.refusals[limit] += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED, f"limits.{limit}", getattr(tree.options, limit))

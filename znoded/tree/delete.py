@@ -48,7 +48,7 @@ def delete(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
 
 
 def delete_node(tree: Tree, path: bytes, version: int) -> None:
-    """Delete a znode if it has `version` (-1: any). Raises Refused, with ZooKeeper's precedence (protocol facts 3)."""
+    """Delete a znode if it has `version` (-1: any). Raises Refused, with the error that ZooKeeper would give."""
     above, slash, _ = path.rpartition(b"/")
     if not slash or NUL in path or path in RESERVED:
         raise Refused(ErrorCode.BAD_ARGUMENTS)

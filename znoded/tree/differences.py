@@ -26,7 +26,7 @@ class State(NamedTuple):
 
 
 def differences(first: State, second: State) -> Iterator[str]:
-    """Yield a line of text for each difference that the writes between the two zxids do not explain."""
+    """Yield a line for each difference between two copies of the state, except in znodes written since the older."""
     older, newer = (first, second) if first.zxid <= second.zxid else (second, first)
     for table, what in _BY_PATH.items():
         one, other = first.tables[table], second.tables[table]

@@ -39,7 +39,7 @@ class Alarms:
             self._store()
 
     def clear(self, seen: list[Alarm]) -> bool:
-        """Propose to clear these alarms, which stay in `raised` until that is applied. Return False if rejected."""
+        """Propose to clear these alarms; return False if the log takes no writes. They stay raised until applied."""
         if self._tree.alarms and not self._backend.propose([alarms.clear_command(wall_ms(), seen)]):
             return False
         for alarm in seen:
@@ -51,7 +51,7 @@ class Alarms:
             self._retry.cancel()
 
     def _store(self) -> None:
-        """Propose the unreplicated alarms, with retries: a proposal can be lost, as when a proxy loads a snapshot."""
+        """Propose the alarms that only this process knows of. Repeat until they are applied: proposals get lost."""
         self.stop()
         self._unstored = {key: alarm for key, alarm in self._unstored.items() if alarms.is_new(self._tree, key)}
         if not self._unstored:

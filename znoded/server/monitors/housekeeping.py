@@ -80,15 +80,18 @@ class Housekeeping:
             self._next_sweep_step = None
 
     def _end_delays(self) -> None:
-        """Delete the znodes whose lock-delay has ended. Followers only time the delays, in case they become leader."""
+        """At the leader, delete the lock znodes that were kept for a delay after their holder's session expired.
+
+        Followers time these delays too, in case they become leader.
+        """
         over = self._delays.expired(self._state.tree, self._state.monotonic_ms(), SWEEPS_PER_ROUND)
         if self._availability.ends_sessions:
             self._propose_sweeps(over)
 
     def _sample_ages(self) -> None:
-        """Record the applied zxid with the time, expire old history, and record which watchers are up to date.
+        """Note when the current zxid was reached, drop old history, and record which clients have all their events.
 
-        Every member samples, so that the next leader knows the age of each TTL node without trusting a clock.
+        Every member notes this on its monotonic clock, so that a new leader can age TTL znodes without a wall clock.
         """
         state = self._state
         ages = self._ages
@@ -106,9 +109,9 @@ class Housekeeping:
             self._sweep_step(list(reversed(self._state.tree.kinds)), SWEEPS_PER_ROUND)
 
     def _sweep_step(self, unseen: list[bytes], limit: int) -> None:
-        """Check the next chunk of `unseen`, propose to delete up to `limit` expired znodes, and schedule the next step.
+        """Check a chunk of the container and TTL znodes in `unseen`, and propose to delete up to `limit` expired ones.
 
-        Setting the wall clock forward after startup does not age TTL znodes.
+        Schedules itself for the next chunk. A TTL does not end early if the wall clock is set forward after startup.
         """
         self._next_sweep_step = None
         if not self._availability.ends_sessions:
@@ -121,7 +124,7 @@ class Housekeeping:
             self._next_sweep_step = self._reactor.callLater(SWEEP_PAUSE_S, self._sweep_step, unseen, limit - len(found))
 
     def _propose_sweeps(self, candidates: list[tuple[bytes, int, int]]) -> bool:
-        """Propose the deletion of each candidate znode. Stop and return False at the first rejected proposal."""
+        """Propose to delete each expired znode, given as (path, mzxid, pzxid). Return False at the first failure."""
         time_ms = wall_ms()
         return all(self._backend.propose([sweep_node(time_ms, *candidate)]) for candidate in candidates)
 
@@ -130,7 +133,7 @@ class Housekeeping:
             self.tree_monitor.check()
 
     def _run_checks(self) -> None:
-        """Report limit hits, check the tree, and close connections that timed out or whose login was revoked."""
+        """Log exceeded limits and quotas, and close the connections that timed out or whose login was revoked."""
         state = self._state
         state.client_log.end_period()
         self._limiter.report()

@@ -1,6 +1,6 @@
-"""Disconnects the clients of a member that has no leader or has stalled, so that they try another member.
+"""Disconnects the clients of a member that has no leader or lags far behind, so that they try another member.
 
-Without a leader, clients that use serializable (local) reads may stay until their lease lapses; see `Leases`.
+Without a leader, clients that use serializable (local) reads may stay for half their session timeout; see `Leases`.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class LeaderMonitor:
         self._stall = ""
 
     def start(self) -> None:
-        """Restart the no-leader timer when the member begins to serve, so that recovery time does not count."""
+        """Count the time without a leader from now, so that a slow startup does not get clients disconnected."""
         self._leaderless_since_ms = self._state.monotonic_ms()
 
     def check(self, now_ms: int) -> None:

@@ -1,4 +1,4 @@
-"""Tracks the memory limit of a process, and warns when its trees approach it."""
+"""Tracks the memory limit of a process, and warns when the znodes that it holds approach that limit."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ WARNING_SHARE, REARM_SHARE = 0.8, 0.7
 
 
 class MemoryMonitor:
-    """Polls the process's memory limit, and warns when the trees have nearly used up their part of it.
+    """Polls the process's memory limit, and warns when the znode trees (one per cluster served) come close to it.
 
     `read_limit()` returns the limit, or None if the check is disabled. It may raise OSError.
     """

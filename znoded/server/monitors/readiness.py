@@ -19,7 +19,7 @@ class Readiness:
     def __init__(
         self, reactor: Reactor, confirm: Callable[[Callable[[bool], None]], None], missing: Callable[[], str]
     ) -> None:
-        """Create the check. `confirm` is `ReadGate.confirm`, and `missing()` explains why a read is not confirmed."""
+        """`confirm(callback)` makes a linearizable read. `missing()` returns the reason to report if that fails."""
         self._reactor = reactor
         self._confirm = confirm
         self._missing = missing
@@ -44,6 +44,6 @@ class Readiness:
             result.callback(text)
 
     def _give_up(self, result: Deferred[str]) -> None:
-        """Report "not ready" to a probe that timed out. The read stays in flight, and later probes wait for it."""
+        """Answer a timed-out probe with "not ready". Its linearizable read stays in flight for later probes."""
         self._waiting = [each for each in self._waiting if each[0] is not result]
         result.callback(self._missing())

@@ -57,7 +57,7 @@ class TreeMonitor:
         self._exceeded = 0
 
     def check(self) -> None:
-        """Check the next chunk of quotas and, when due, the sequence counters. Log a warning for each problem."""
+        """Warn of exceeded quotas and of sequence counters that will soon wrap. Each call checks only a portion."""
         now_ms = self._monotonic_ms()
         if now_ms >= self._repeat_at_ms:
             self._warned, self._repeat_at_ms = {}, now_ms + REPEAT_MS
@@ -67,7 +67,7 @@ class TreeMonitor:
         self._check_quotas()
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the sequence counter and quota metrics. As in ZooKeeper, the label `key` names a top-level znode."""
+        """Yield the highest counter for sequential znodes, and the quota metrics by top-level znode (label `key`)."""
         self.check()
         yield gauge("sequence_number_max", self._highest_counter, "creates", "The highest sequence counter", PARENT)
         yield gauge("quotas_exceeded", self._exceeded, "quotas", "Quotas with a usage above a limit", PARENT)

@@ -69,7 +69,7 @@ class Answers:
     def read_and_watch(self, connection: ClientConnection, op: int, path: bytes, has_role: int = False) -> SplitReply:
         """Read a znode and set a one-shot watch on it. An exists request also watches a missing znode.
 
-        As in ZooKeeper, a watch on the empty path does not watch the root, and never fires.
+        A true `has_role` skips the tenant role check. As in ZooKeeper, a watch on the empty path never fires.
         """
         if not (has_role or self._tree.roles_let_read(path, connection.identities)):
             return ErrorCode.NO_AUTH, b"", b""
@@ -84,7 +84,7 @@ class Answers:
         return reply
 
     def _read(self, op: int, connection: ClientConnection, record: bytes) -> SplitReply:
-        """Handle exists, getData or getChildren. Decodes by hand for speed: every read behind a write comes here."""
+        """Handle exists, getData or getChildren. Decodes by hand for speed: reads queued after writes come here."""
         path_end = INT.size + int.from_bytes(record[: INT.size])  # unsigned, so a null path (-1) fails the check
         if path_end >= len(record):
             raise JuteError("a read without a path or a watch flag")
@@ -179,7 +179,7 @@ def _watch_path(path: bytes | None) -> bytes:
 
 
 def _require_path(path: bytes | None) -> bytes:
-    """Return `path`, or raise JuteError if it is null. An empty path means the root (protocol facts 2)."""
+    """Return `path`, which may be empty to mean the root. Raises JuteError if it is null."""
     if path is None:
         raise JuteError("a null path")
     return path

@@ -109,7 +109,7 @@ _unpack_request, _pack_reply = REQUEST_WITH_PATH.unpack_from, REPLY.pack
 
 
 class Pipeline:
-    """Serves the requests of all connections of one front end."""
+    """Parses the requests of ZooKeeper clients, answers reads and proposes writes, keeping each session's order."""
 
     def __init__(
         self,
@@ -169,11 +169,11 @@ class Pipeline:
     ) -> None:
         """Parse and serve the input of each connection, then send all replies together.
 
+        The other arguments are for input that was put aside earlier. Such input does not keep its session alive.
         `confirmed`: every command committed before the input arrived is applied here, so reads need not wait.
-        `held_s`: how long the input waited for the leader's confirmation and in the request queue.
-        `from_lane`: the scheduler queue that the input has just left. Its first request is not queued again, unless it
-        is expensive and has yet to wait in the queue for its op.
-        `was_held`: the input waited for another reason. Input that has waited anywhere does not keep its session alive.
+        `held_s`: how long the input has waited, for the latency metrics.
+        `from_lane`: the scheduler queue in which it waited because the server was busy.
+        `was_held`: it waited for something else, such as a rate limit.
         """
         clock, tree, load, gate, batch = self._scheduler.clock, self._tree, self._load, self.gate, self._batch
         ends_s = clock() + self._scheduler.left_s
@@ -313,8 +313,8 @@ class Pipeline:
     ) -> bool:
         """Hold a long-silent session's input until the leader confirms that the session is alive. Return True if held.
 
-        After a silence of more than half its timeout, the session may already be expiring at the leader. Input that the
-        leader has confirmed passes, unless it has itself waited for more than half the timeout.
+        After a silence of more than half its timeout, the session may already be expiring at the leader. If the
+        leader's confirmation also took more than half the timeout, the input is held for another one.
         """
         if self.gate is None:
             return False
@@ -326,17 +326,17 @@ class Pipeline:
         return False
 
     def _count_if_unread(self, connection: ClientConnection, size_bytes: int) -> None:
-        """If the client's socket is full, count reply bytes against the server-wide limit on unread output only."""
+        """Count reply bytes as unread output if the client's socket is full, so that the limits on it apply."""
         if connection.is_blocked:
             connection.waiting_bytes += size_bytes
             self.unread.add(connection, size_bytes)
 
     def _waits_for_writes(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> bool:
-        """Return whether to leave the request in `data[start:end]` unparsed until its session's writes are answered.
+        """Return True if the request in `data[start:end]` must not be parsed until its session's writes are answered.
 
-        A read that is parsed behind a write is answered when that write is applied, however busy the server is. So
-        connections share `MAX_QUEUED_READS` such reads, in proportion to their writes in flight. A large read counts at
-        its full cost even if its reply is cached, since the cache entry may be gone by then.
+        A read that is parsed after a write must be answered as soon as that write is applied, however busy the server
+        is. To bound that work, a connection may queue only its share of `MAX_QUEUED_READS`, in proportion to its writes
+        in flight. A large read counts as many reads, even if its reply is cached now: the cache may drop it.
         """
         if op in WAITS_ALONE:
             return True
@@ -359,7 +359,8 @@ class Pipeline:
     ) -> Hashable:
         """Return the scheduler queue in which the request in `data[start:end]` must wait, or None to serve it now.
 
-        An expensive request waits even if there is time left, when others with its op are already queued.
+        `is_late` means that this reactor iteration has used up its time budget. Even before that, an expensive request
+        queues behind others with the same op. `from_lane` is the queue that `data` has just left, if any.
         """
         is_overloaded = is_late or self.unread.is_full
         if connection.is_own or not (is_overloaded or self._scheduler.is_waiting(op)):
@@ -379,12 +380,12 @@ class Pipeline:
         return "bulk" if len(data) - start > BULK_BYTES else "small"
 
     def _cost_of(self, connection: ClientConnection, op: int, record: bytes) -> int:
-        """Estimate the cost of a large read, in units of one small read, assuming that its reply is not cached."""
+        """Estimate a read's CPU cost from the size of its reply, as a number of small reads. Ignores any caching."""
         bytes_per_read = LIST_BYTES_PER_READ if op in LISTS else DATA_BYTES_PER_READ
         return 1 + reply_bytes(self._tree, op, record, connection.session_id) // bytes_per_read
 
     def _share_to_encode(self, op: int, record: bytes) -> float:
-        """Return the fraction of a large read's reply that must be encoded entry by entry, rather than copied."""
+        """Return the fraction of a read's reply that is slow to build: list items that have no cached encoding."""
         if op in CHILD_READS:
             return self._tree.child_lists.share_to_encode(record[INT.size : -1] or b"/")
         return op in LISTS
@@ -443,7 +444,7 @@ class Pipeline:
         self.serve([(connection, rest[4 + length :])], was_held=True)
 
     def _flush_replies(self, served: list[Served], started: float, held_s: float) -> None:
-        """Send the replies of each served connection, record their latency, and pause connections that are stalled."""
+        """Send the replies that `serve` produced, record their latency, and stop reading from backed-up clients."""
         latency_ms = (time.monotonic() - started) * 1000
         zxid = self._tree.zxid
         all_answered = 0
@@ -474,7 +475,7 @@ class Pipeline:
         self.refuse(connection, xid, ErrorCode.BAD_ARGUMENTS)
 
     def _answer(self, connection: ClientConnection, xid: int, op: int, record: bytes) -> None:
-        """Serve a request on the slow path: anything but a batched write or a simple read that is answered at once."""
+        """Serve a request that the fast paths in `serve` do not: a login, a read that follows a write, and so on."""
         if op == PING and connection.is_logged_in and not connection.pending and connection.listener is None:
             connection.put(_pack_reply(REPLY_HEADER_BYTES, PING_XID, self._tree.zxid, 0))
             return
@@ -535,7 +536,7 @@ class Pipeline:
             send(connection, xid, record)
 
     def _sender_of(self, answer: Answer, op: int | None = None) -> Send:
-        """Wrap a request handler in a function that queues its reply. With `op`, requests count in load statistics."""
+        """Return a function that runs the handler `answer` and buffers its reply. With `op`, it samples load too."""
         load, sampler = self._load, self._load.requests
 
         def send(connection: ClientConnection, xid: int, record: bytes) -> None:
@@ -575,7 +576,8 @@ class Pipeline:
     def answer_waiting(self, connection: ClientConnection, despite_block: bool = False) -> None:
         """Reply to a connection's pending requests, up to the next write that is not applied yet.
 
-        Stops when the socket is full, unless `despite_block` says that the session's next write is about to be applied.
+        A full socket postpones the rest, unless `despite_block` is set. Set it just before applying the session's next
+        write: the reads that were sent before that write must not see it.
         """
         pending = connection.pending
         while pending and connection.state is OPEN:
@@ -689,7 +691,7 @@ def _next_command(connection: ClientConnection, xid: int, op: int, record: bytes
 
 
 def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:
-    """Queue a reply frame that was built in advance."""
+    """Buffer a reply frame that was built in advance. `xid` is unused, but is part of the `Send` signature."""
     connection.put(frame)
 
 

@@ -1,4 +1,4 @@
-"""Defers requests to a later reactor iteration, and keeps the sessions of deferred or paused connections alive."""
+"""Defers the requests that a busy server has no time for, and keeps the waiting clients' sessions alive meanwhile."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Serve = Callable[[Received, bool, float, Hashable], None]
 
 
 class HeldPings:
-    """Answers the pings in a connection's buffered input out of order. Clients match them by their reserved xid."""
+    """Answers a connection's pings ahead of its waiting requests. That is safe, since pings have a reserved xid."""
 
     __slots__ = ("_connection", "_searched", "_walked", "mark")
 
@@ -45,10 +45,10 @@ class HeldPings:
         self._walked = self._searched = 0
 
     def answer(self, zxid: int, is_due: bool) -> bool:
-        """Reply to the buffered pings, and return whether any reply was sent.
+        """Reply to the pings among a connection's waiting requests, and return whether any reply was sent.
 
-        `is_due` means that the client needs a reply soon or it will time out. A paused connection, whose pings are
-        still unread in its socket, then gets one ping reply even if no ping is buffered.
+        `is_due` means that the client needs a reply soon or it will time out. If the server has stopped reading from
+        the socket, and so cannot see new pings, the client then gets one ping reply anyway.
         """
         connection = self._connection
         count = self._take() or int(is_due and not connection.is_reading and not connection.is_blocked)
@@ -60,7 +60,7 @@ class HeldPings:
         return bool(count)
 
     def _take(self) -> int:
-        """Remove the pings from the buffer and return their number. Parsing stops at the last possible ping."""
+        """Remove the ping frames from the connection's buffered input, and return how many there were."""
         buffered = self._connection.buffered
         assert buffered is not None
         last = buffered.rfind(_PING, self._searched)
@@ -110,7 +110,7 @@ class RequestQueue:
     ) -> None:
         """Queue `data` and the connection's later input in the scheduler queue `lane`, to be passed to `serve` later.
 
-        `confirmed` means that the reads in `data` need no further confirmation. `held_s` is the time already waited.
+        `confirmed` means that `data` has passed the leader's read-index check. `held_s` is the time already waited.
         """
         now_ms = self._state.monotonic_ms()
         connection.buffer(data, UNTIL_CONFIRMED)
@@ -129,7 +129,7 @@ class RequestQueue:
             self._paused.pop(connection, None)
 
     def touch_if_active(self, connection: ClientConnection, live: LiveSession, now_ms: int) -> None:
-        """Refresh the session's timeout, unless the kernel reports that no data has arrived since the last refresh."""
+        """Restart the session's timeout if its client may have sent new data, judging by the kernel's TCP timers."""
         age_ms = silent_ms(connection.transport) if connection.has_backlog else None
         if age_ms is None or now_ms - age_ms >= max(live.contact_ms, live.late_ms):
             self._state.sessions.touch(live, now_ms)

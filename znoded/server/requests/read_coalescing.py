@@ -1,10 +1,8 @@
 """Read coalescing: during a burst, a member that woke up for only a few requests sleeps briefly to batch more.
 
-A wake-up costs as much as several reads, and on a saturated machine it takes the CPU from the clients. Network cards
-coalesce interrupts for the same reason. There is no sleep with only a few clients, however fast they send, or when the
-member has enough work.
-
-A burst is many connections sending at about the same time. This module also reports its start and end.
+A burst is many connections sending at about the same time. A wake-up costs as much as several reads, and on a saturated
+machine it takes the CPU from the clients. Network cards coalesce interrupts for the same reason. There is no sleep with
+only a few clients, however fast they send, or when the batches are large already.
 """
 
 from __future__ import annotations
@@ -31,9 +29,10 @@ class ReadCoalescer:
     def __init__(
         self, serve: Callable[[Received], None], has_answered_all: Callable[[], bool], on_burst: Callable[[bool], None]
     ) -> None:
-        """Wrap `serve`. `has_answered_all()` returns whether no read or write of this member's clients is pending.
+        """Wrap `serve`, the handler of client input, so that it gets larger batches while many clients send at once.
 
-        `on_burst` is called with True when a burst starts, and by `expire_burst` with False when it has ended.
+        `on_burst` is called with True when such a burst starts, and with False when it has ended. `has_answered_all()`
+        returns whether no read or write is pending; only then may the process sleep.
         """
         #: The total time slept.
         self.slept_s = 0.0
@@ -46,7 +45,7 @@ class ReadCoalescer:
         self._burst_until_s = 0.0
 
     def serve(self, received: Received) -> None:
-        """Serve a batch of input. Then sleep briefly if the batch was small and a burst is in progress."""
+        """Serve a batch of input. If it was small while many clients are active, sleep so that the next is larger."""
         self._serve(received)
         now_s = time.monotonic()
         if now_s >= self._counts_until_s:
@@ -64,7 +63,7 @@ class ReadCoalescer:
             self.slept_s += time.monotonic() - now_s
 
     def expire_burst(self) -> None:
-        """Report the end of a burst. A timer calls this, since no request may follow the burst."""
+        """Call `on_burst(False)` if many clients were sending at once, but have stopped. Call this from a timer."""
         if self._is_in_burst and time.monotonic() >= self._burst_until_s + BURST_END_S:
             self._is_in_burst = False
             self._on_burst(False)

@@ -1,10 +1,10 @@
 """The read gate makes reads linearizable: each waits until all commands committed before it arrived are applied here.
 
-Reads are confirmed in rounds, at the cost of one request to the leader per round. While one round is in flight, the
-next collects reads. Input that follows a held read is held too, so that a connection's requests keep their order.
+One read-index request to the leader (a "round") confirms many reads. While one round is in flight, the next collects
+reads. Input that follows a held read is held too, so that a connection's requests keep their order.
 
-A client that gets a reply, such as a lock holder, may rely on a full session timeout from when it sent the request. So
-the active sessions are reported to the leader before each round.
+The active sessions are reported to the leader before each round, so that it restarts their timeouts. A client that gets
+a reply, such as a lock holder, can thus rely on a full session timeout from when it sent the request.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ class ReadGate:
         report: Callable[[], None],
         delays: bool,
     ) -> None:
-        """Create a gate that passes confirmed input to `serve`, which is `Pipeline.serve`.
+        """Create a gate that passes held requests to `serve` once the leader has confirmed that this server is current.
 
-        `confirm` is `Backend.confirm_reads`. `report` sends the active sessions to the leader. If `delays` is false, a
-        round never waits for more readers.
+        `confirm(callback)` makes that read-index request, and `report()` first sends the leader the active sessions.
+        `delays` allows a short wait before the request, so that more reads can share it.
         """
         self.delay = DelayTimer(reactor.seconds)
         self._delays = delays
@@ -60,7 +60,7 @@ class ReadGate:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no connection is waiting at the gate."""
+        """Whether no connection has reads that wait for the leader's confirmation."""
         return not self._collecting and not self._in_flight
 
     def hold(self, connection: ClientConnection, data: bytes) -> None:
@@ -71,7 +71,7 @@ class ReadGate:
         self._collecting.append(connection)
 
     def start_round(self) -> None:
-        """Request confirmation of all held reads, unless a round is in flight or more readers are expected."""
+        """Send one read-index request for all waiting reads, unless one is in flight or the batch may still grow."""
         if not self._collecting or self._in_flight:
             return
         is_ready = self._readers.is_ready(len(self._collecting))

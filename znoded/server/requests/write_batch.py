@@ -1,4 +1,4 @@
-"""Turns write requests into commands, and proposes those that arrive together in one call."""
+"""Turns write requests into log commands, and proposes the writes that arrived together as one batch."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _pack_head = HEAD.pack
 
 
 class WriteBatch:
-    """Collects the writes of one pipeline pass. The pipeline proposes the batch before any other command."""
+    """Collects the writes in one batch of client input. To keep order, propose them before any other command."""
 
     def __init__(self, backend: Backend, limiter: Limiter, limits: Limits) -> None:
         #: The commands that are not proposed yet.
@@ -29,7 +29,7 @@ class WriteBatch:
         self._now_ms = self._free = self._free_bytes = 0
 
     def add(self, connection: ClientConnection, xid: int, op: int, record: bytes, received_s: float) -> bool:
-        """Add a write to the batch, and return whether the limits allow another write from this connection."""
+        """Add a write, and return whether the limits on pending requests let this connection send another."""
         if not self.commands:
             self._now_ms = wall_ms()
             self._free, self._free_bytes = self._limiter.write_capacity()

@@ -1,10 +1,10 @@
 """Expires timed-out sessions at the leader, by a session clock that stops during outages.
 
-The clock shows the last time at which the cluster could both commit commands and confirm reads. It waits for the full
-round trip of a session report, because clients also lose their leases when every confirmation is late.
+The clock shows the last time at which the cluster could both commit commands and confirm reads. Reads matter because a
+server disconnects its clients when the leader confirms reads too slowly, and those clients must not expire for it.
 
 A proposed expiry cannot be withdrawn, and all reads wait for it. So when sessions are due, the leader first proposes a
-no-op (the "probe"), and expires them at a later check, once the clock has passed the time of the probe.
+no-op (the "probe"), and expires them at a later check, once the clock shows that the cluster has worked since.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class SessionClock:
         reactor: Reactor,
         has_unapplied: Callable[[], bool],
     ) -> None:
-        """Create the clock. `has_unapplied()` returns whether the log has unapplied entries from any proposer."""
+        """`has_unapplied()` returns whether the Raft log has any entries that are not applied yet."""
         self._state = state
         self._sessions = state.sessions
         self._availability = availability
@@ -87,7 +87,7 @@ class SessionClock:
         self._probed_ms = now_ms if is_probing else None
 
     def _advance(self, now_ms: int) -> int:
-        """Advance the session clock to when the cluster last made progress, and return the step in ms."""
+        """Move the expiry clock up to the last time that commits and reads both worked. Return the step in ms."""
         zxid, before_ms = self._state.tree.zxid, self._time_ms
         if self._backend.writable and (zxid != self._checked_zxid or not self._has_unapplied()):
             self._committed_ms = now_ms

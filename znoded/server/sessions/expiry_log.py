@@ -31,7 +31,7 @@ log = Logger()
 
 
 class ExpiryLog:
-    """Records the client address of each session, reports it to the leader, and logs it when the session expires."""
+    """Tracks each session's client address and shares it with the leader, to name it in the log on expiry."""
 
     def __init__(self, reactor: Reactor, backend: Backend, tree: Tree) -> None:
         self._log = RateLimitedLog.about(log, reactor, "expired sessions", LINES_PER_MINUTE)
@@ -48,7 +48,7 @@ class ExpiryLog:
             self._new.append(live)
 
     def report_new(self, connections: Iterable[ClientConnection]) -> None:
-        """Send the leader the addresses of new clients, or of all `connections` if the leader has changed."""
+        """Send the leader the addresses of clients that connected since the last call. A new leader gets them all."""
         new, self._new = self._new, []
         if not self._may_report:
             self._reported_term = None
@@ -60,11 +60,11 @@ class ExpiryLog:
 
     @property
     def _may_report(self) -> bool:
-        """Whether there is a remote leader to send addresses to. Below feature level 2 it would not understand them."""
+        """Whether another server is the leader and can be sent client addresses, which needs feature level 2."""
         return not self._backend.leads and self._backend.reaches_leader and self._tree.level >= Level.ONE_ENGINE
 
     def report(self, sessions: Iterable[LiveSession | None]) -> None:
-        """Send the leader the client addresses of these sessions, except those already sent in this term."""
+        """Send the leader these sessions' client addresses, once per term, so that it can log them on expiry."""
         backend = self._backend
         if not self._may_report:
             return
@@ -79,7 +79,7 @@ class ExpiryLog:
             backend.send_to_leader(ADDRESSES + b"".join(entries))
 
     def expired(self, live: LiveSession, own_number: int) -> None:
-        """Log an applied session expiry, if this server decided it (`live.closing`) or served the client."""
+        """Log that a session expired, if this server (member `own_number`) proposed that or served its client."""
         member = attach_member(live.attach)
         has_address = bool(live.address) and live.address_attach == live.attach
         if not live.closing and (member != own_number or (member == AT_A_PROXY and not has_address)):
@@ -96,7 +96,7 @@ class ExpiryLog:
 
 
 def addresses_in(report: bytes) -> list[tuple[int, int, str]]:
-    """Decode an address report into tuples of session id, attach (ownership token) and client address."""
+    """Decode the client addresses that a server sent the leader into (session id, connection's token, address)."""
     entries = []
     at = len(ADDRESSES)
     while at + _ENTRY.size <= len(report):

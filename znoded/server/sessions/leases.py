@@ -2,11 +2,11 @@
 
 Only the leader expires sessions, so every process reports its active sessions to the leader, and requests a
 linearizable read after each report. The back end delivers both in that order, and calls `report_again` before it
-retries a read whose report may be lost. A confirmed read therefore proves that the leader has the report and that, when
-it was sent, no newer leader had been elected and no session with a valid lease had expired.
+retries a read whose report may be lost. A confirmed read therefore proves that the leader has the report. It also
+proves that at the report's send time, no newer leader existed and no session with a valid lease had expired.
 
-A client's lease lasts for half of its session timeout from that time. The other half covers the silence before the
-report, so a request after a longer silence is not answered until it is confirmed itself (see the pipeline).
+A client may stay connected for half its session timeout from that send time: this is its lease. The other half allows
+for the client's silence before the report. After a longer silence, its next request waits for a read of its own.
 
 A client that is silent for nearly its whole timeout is disconnected (see `SilenceTimer`). Its packets may be lost while
 watch events still reach it, and clients take any frame as proof that their session is alive. Meanwhile another process
@@ -56,7 +56,7 @@ class SilenceTimer:
         self._slots: dict[int, tuple[list[LiveSession], Any]] = {}
 
     def watch(self, live: LiveSession) -> None:
-        """Schedule the next silence check for a session that is connected to this process."""
+        """Set a timer that disconnects a session's client if it stays silent for nearly its session timeout."""
         slot_ms = silent_at_ms(live, self._backend.standalone) // SLOT_MS * SLOT_MS + SLOT_MS
         if slot_ms == live.silence_slot_ms and slot_ms in self._slots:
             return
@@ -67,7 +67,6 @@ class SilenceTimer:
         self._slots[slot_ms][0].append(live)
 
     def stop(self) -> None:
-        """Cancel all scheduled silence checks."""
         slots, self._slots = self._slots, {}
         for _, timer in slots.values():
             timer.cancel()
@@ -98,12 +97,12 @@ log = Logger()
 
 
 def lease_ms(timeout_ms: int) -> int:
-    """Return the lease duration: how long a client may stay connected after the last confirmed session report."""
+    """Return how long a client may stay connected while the leader does not confirm that its session is alive."""
     return max(timeout_ms // 2, MIN_LEASE_MS)
 
 
 class Leases:
-    """Reports this process's active sessions to the leader, and closes the connections whose lease has lapsed."""
+    """Reports active sessions to the leader, and disconnects clients when the leader stops confirming the reports."""
 
     def __init__(
         self,
@@ -114,7 +113,7 @@ class Leases:
         sessions: SessionTracker,
         connections: Iterable[ClientConnection],
     ) -> None:
-        """Create the tracker. Each report clears `sessions.unreported`. `connections` may be closed while iterated."""
+        """`sessions` has the active sessions to report. `connections` must allow closing one during iteration."""
         self._reactor = reactor
         self._clock_ms = clock_ms
         self._backend = backend
@@ -140,33 +139,32 @@ class Leases:
         self._shortest_ms = self._first_lapse_ms = _NEVER
 
     def stop(self) -> None:
-        """Cancel the timers."""
         self._silence.stop()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 
     @property
     def unconfirmed_ms(self) -> int:
-        """How long this process has been waiting for any confirmation from the leader; 0 if it is not waiting."""
+        """How long this process has waited for the leader to confirm a report of active sessions; 0 if it is not."""
         return 0 if self._waiting_since_ms is None else self._clock_ms() - self._waiting_since_ms
 
     # ---- reports
 
     def report(self) -> None:
-        """Send the leader the sessions active since the last report, so it has them before confirming the next read."""
+        """Tell the leader which sessions were active here since the last report, so that it does not expire them."""
         if self._unreported and not self._backend.leads:
             self._send_report(self._take_unreported())
 
     def report_last(self) -> None:
-        """Send the leader the final session report at shutdown, so that clients have a full timeout to reconnect."""
+        """At shutdown, report the active sessions once more, so that their timeouts restart before they reconnect."""
         self.report()
         self._backend.send_to_leader(report_of((), self._id, END_OF_TIME_MS))
 
     def report_again(self) -> None:
-        """Resend the unconfirmed session reports, which may be lost after a leader change or a reconnect.
+        """Report again the active sessions that the leader may have missed, after a leader change or a reconnect.
 
-        Reports older than their session's timeout are dropped, since they protect no client. Otherwise a process that
-        keeps reconnecting, and gets nothing confirmed, would keep its former clients' locks alive for ever.
+        A session is left out if its report is older than its timeout. Otherwise a process that keeps reconnecting, and
+        never gets a report confirmed, would keep its former clients' locks alive for ever.
         """
         self._take_unreported()
         now_ms = self._clock_ms()
@@ -176,10 +174,10 @@ class Leases:
         self._send_report(self._unconfirmed)
 
     def renew(self, is_regular: bool = False) -> None:
-        """Renew the leases: send a session report, even an empty one, and request a read that confirms it.
+        """Report the active sessions to the leader, and ask it to confirm that, so that clients may stay connected.
 
-        `is_regular` marks the periodic call. To save messages, its confirmation waits for the leader's next heartbeat,
-        if all leases are long enough and no earlier confirmation is outstanding.
+        The confirmation is a linearizable read. To save messages, the periodic call (`is_regular`) lets it wait for the
+        leader's next heartbeat, unless a session timeout is too short for that or an earlier read is unanswered.
         """
         self._send_report(self._take_unreported())
         uplink = self._uplink
@@ -224,7 +222,10 @@ class Leases:
     # ---- connections
 
     def admit(self, connection: ClientConnection, live: LiveSession) -> bool:
-        """Start the lease of a connection whose handshake is completing. Return False if it has already lapsed."""
+        """Start checking that the leader keeps a newly connected session alive. Return False if it is too late.
+
+        It is too late if the handshake took half the session timeout, and the leader confirmed nothing meanwhile.
+        """
         self._silence.watch(live)
         live.reporter = None
         if self._backend.standalone:
@@ -234,17 +235,17 @@ class Leases:
         return has_lease
 
     def covers(self, timeout_ms: int) -> bool:
-        """Return whether the leader's last confirmation is recent enough to serve a client with this session timeout.
+        """Return whether the leader has confirmed this process's active sessions within half of this session timeout.
 
-        A new process has one lease duration to get its first confirmation.
+        Only then may such a client be served. A new process is given that much time to get its first confirmation.
         """
         age_ms = self._clock_ms() - self.confirmed_ms if self.confirmed_ms else self.unconfirmed_ms
         return self._backend.standalone or age_ms < lease_ms(timeout_ms)
 
     def _track_lease(self, connection: ClientConnection, timeout_ms: int, until_ms: int) -> bool:
-        """Return whether a connection's lease lasts beyond `until_ms`.
+        """Return whether a client with this session timeout may stay past `until_ms` if the leader confirms no more.
 
-        If so, update the shortest lease and the earliest lease end of all connections.
+        If so, include its deadline in the bounds that decide when `enforce` next scans the connections.
         """
         lapse_ms = self.lapse_ms(connection, timeout_ms)
         if lapse_ms <= until_ms:
@@ -254,7 +255,10 @@ class Leases:
         return True
 
     def lapse_ms(self, connection: ClientConnection, timeout_ms: int) -> int:
-        """Return when a connection's lease ends. Its committed handshake counts as a confirmed session report."""
+        """Return when to close a connection unless the leader confirms again that its session is alive.
+
+        That is half a session timeout after the last confirmation. The committed handshake counts as one.
+        """
         return max(self.confirmed_ms, connection.accepted_ms) + lease_ms(timeout_ms)
 
     @property
@@ -262,9 +266,10 @@ class Leases:
         return max(self.confirmed_ms + self._shortest_ms, self._first_lapse_ms)
 
     def enforce(self) -> None:
-        """Close the connections whose lease has lapsed. No connection is scanned while confirmations arrive in time.
+        """Disconnect each client for which the leader has not confirmed, in half a session timeout, that it is alive.
 
-        Also call this before each batch of requests: a process that was paused reads its sockets before timers run.
+        This is cheap while the leader responds. Call it before each batch of requests too: a process that was paused
+        reads its sockets before its timers run.
         """
         if self._shortest_ms == _NEVER:
             return  # no connection has a lease, as on a standalone server
@@ -288,7 +293,7 @@ class Leases:
             )
 
     def _enforce_and_rearm(self) -> None:
-        """Close the connections whose lease has lapsed, and set the timer for the next lapse."""
+        """Disconnect the clients whose sessions the leader has not confirmed in time, and schedule the next check."""
         self.enforce()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()

@@ -24,7 +24,7 @@ MAX_OUTAGES = 4
 
 @dataclass
 class Reporter:
-    """The times of a process's last session report: its arrival at the leader, and its sending (sender's clock)."""
+    """The leader's record of a process that reports active sessions: when its last report arrived and was sent."""
 
     arrived_ms: int
     sent_ms: int = 0
@@ -60,7 +60,7 @@ class LiveSession:
 
     @property
     def silent_since_ms(self) -> int:
-        """The time from which the leader counts this session's timeout: the last contact or clock restart."""
+        """The start of this session's timeout: the last contact with its client, or the end of a later outage."""
         return max(self.contact_ms, self.restarted_ms)
 
 
@@ -74,7 +74,7 @@ class SessionTracker:
     def __init__(
         self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True, cut_off_ms: int = 0
     ) -> None:
-        """Create an empty tracker. `cut_off_ms` is how long a server keeps its clients if the leader is silent."""
+        """`cut_off_ms` is how long other servers may go on serving sessions after they lose the leader."""
         self.step_ms = int(report_interval_ms(tick_ms))
         self._cut_off_ms = cut_off_ms + 3 * self.step_ms  # a step each to request, to time out and to close
         self._reporters: WeakValueDictionary[int, Reporter] = WeakValueDictionary()
@@ -99,7 +99,7 @@ class SessionTracker:
         return iter(self._sessions.values())
 
     def add(self, session_id: int, timeout_ms: int, now_ms: int, attach: int) -> LiveSession:
-        """Start tracking a session, with a full timeout from `now_ms`."""
+        """Start timing a session for expiry, with a full timeout from `now_ms`. `attach` names its connection."""
         live = LiveSession(session_id, timeout_ms, now_ms, attach)
         self._sessions[session_id] = live
         self._put(live)
@@ -109,7 +109,7 @@ class SessionTracker:
         """Record contact with a session's client, which restarts its timeout.
 
         If a connected client was silent for over half its timeout, the leader may expire the session before it learns
-        of this contact. So outside the leader, such a contact counts only once the leader has confirmed a request.
+        of this contact. So other processes only note it in `late_ms`, until the leader confirms the session is alive.
         """
         self.unreported.add(live.session_id)
         is_late = now_ms - live.contact_ms > live.timeout_ms >> 1
@@ -127,9 +127,9 @@ class SessionTracker:
             live.contact_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
 
     def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
-        """Delay the expiry of sessions that another server may be serving without having reported them yet.
+        """Delay the expiry of sessions whose clients may be active at another server without the leader knowing yet.
 
-        That server's lease, which lets it keep answering the clients, is assumed to have begun at `confirmed_ms`.
+        That server can answer them for up to half a session timeout after `confirmed_ms`, so their timeouts start then.
         """
         unknown = Reporter(confirmed_ms)
         for live in sessions:
@@ -147,7 +147,7 @@ class SessionTracker:
             self._put(live)  # its old bucket would be too late
 
     def remove(self, session_id: int) -> LiveSession | None:
-        """Stop tracking an ended session, and return it. Its bucket entry is dropped when the bucket comes due."""
+        """Stop tracking an ended session, and return it, or None if it is unknown."""
         self.unreported.discard(session_id)
         return self._sessions.pop(session_id, None)
 
@@ -167,7 +167,7 @@ class SessionTracker:
         return ended
 
     def has_due(self, now_ms: int) -> bool:
-        """Return whether any session has timed out at `now_ms`. If so, `_overdue` ends with such a session."""
+        """Return whether any session has timed out at `now_ms`. If so, the last item of `_overdue` is one of them."""
         self._empty_buckets(now_ms)
         while self._overdue:
             live = self._overdue[-1]
@@ -179,7 +179,7 @@ class SessionTracker:
         return False
 
     def suspend_expiry(self) -> None:
-        """Drop the expiry buckets to save time while another process expires sessions. `has_due` rebuilds them."""
+        """Stop indexing sessions by deadline, to save CPU while this process is not the leader. `has_due` resumes."""
         self._keeps_buckets = False
         self._buckets.clear()
         self._overdue.clear()
@@ -203,9 +203,9 @@ class SessionTracker:
     def restart_clock(self, now_ms: int, stopped_ms: int | None = None) -> bool:
         """Give sessions a full timeout again after an outage, and return whether that saved an overdue session.
 
-        With `stopped_ms`, the outage's length, a session is skipped if the outage was short relative to its timeout, or
-        if it was silent through `MAX_OUTAGES` outages. The time of last contact is unchanged, since another process may
-        be timing the client's silence.
+        If `stopped_ms`, the outage's length, is given, two kinds of session get no more time: those whose timeout is
+        much longer than the outage, and those that have already stayed silent through `MAX_OUTAGES` outages. This sets
+        `restarted_ms`, not `contact_ms`, since another process may be timing the client's silence.
         """
         has_saved = False
         for live in self._sessions.values():
@@ -233,9 +233,9 @@ class SessionTracker:
     def _deadline_ms(self, live: LiveSession) -> int:
         """Return when a session may expire: one timeout after the last request that any server may have answered.
 
-        A server may answer a client without first telling the leader, for half a timeout after the last contact. If the
-        server's reports stopped within that time, the timeout starts when it must have disconnected the client: when
-        the lease lapsed or it gave up on the leader. Proxies relay reports at once, so they add no time.
+        That is normally the last request that the leader knows of. But a server that loses the leader can go on
+        answering the client for up to half a timeout. So if the client's server stopped reporting to the leader, count
+        from when it must have disconnected the client. Proxies relay reports at once, so they add no time.
         """
         since_ms, reporter, half_ms = live.silent_since_ms, live.reporter, live.timeout_ms // 2
         if reporter and reporter.sent_ms + live.reporter_offset_ms <= live.contact_ms + half_ms:

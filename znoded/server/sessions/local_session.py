@@ -59,7 +59,6 @@ class LocalTransport:
         self.accepts_input = True
 
     def connect(self, connection: ClientConnection) -> None:
-        """Attach `connection` to this transport."""
         self.connection = connection
         connection.makeConnection(self)  # type: ignore[no-untyped-call]
 
@@ -178,11 +177,11 @@ class LocalSession:
         self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
-        """Start the timer that opens a session as soon as the server accepts clients."""
+        """Open the server's internal session as soon as it accepts clients, and keep that session open."""
         self._timer.start(TICK_S)
 
     def stop(self) -> None:
-        """Stop the timer, and close the connection."""
+        """Close the internal session's connection, and stop reconnecting."""
         self._timer.stop()
         if self._transport is not None:
             self._transport.loseConnection()
@@ -254,7 +253,7 @@ class LocalSession:
         return write
 
     def _send(self) -> None:
-        """Send queued writes until the connection pauses. Each is parsed at once, with its HTTP client's identities."""
+        """Pass queued writes to the server, each with its HTTP client's identities, until it applies backpressure."""
         while self._waiting and self._is_open and self._transport is not None and self._transport.accepts_input:
             write = self._take()
             self._sent.append(write)

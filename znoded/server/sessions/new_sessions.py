@@ -24,7 +24,7 @@ STEP_S = 0.02
 def propose_session(
     state: ServerState, backend: Backend, attach: int, timeout_ms: int, assigned: Callable[[int], None]
 ) -> bool:
-    """Propose a new session, pass its id to `assigned`, and return whether it was accepted. See `OpenSession`."""
+    """Propose a new session for the connection `attach`, and pass its id to `assigned`. False if not proposed."""
     if len(state.sessions) >= state.limits.sessions:
         return False
     session_id = state.next_session_id()
@@ -79,7 +79,7 @@ class NewSessions:
         self._waiting.pop(connection, None)
 
     def displace(self) -> ClientConnection | None:
-        """Close and return the newest queued connection, if any, to free a slot for a client that may be resuming."""
+        """Close and return the last connection that waits for a new session, if any, to make room for another."""
         if not self._waiting:
             return None
         connection, _ = self._waiting.popitem()

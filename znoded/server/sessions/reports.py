@@ -21,12 +21,12 @@ def report_interval_ms(tick_ms: int) -> float:
 def report_of(session_ids: Collection[int], sender: int, sent_ms: int) -> bytes:
     """Encode a report to the leader that these sessions are active. `sender` is the reporting process's random id.
 
-    `sender` follows the session ids, so znoded 0.6 and older take it for the id of an unknown session.
+    `sender` is encoded like one more session id, so that znoded 0.6 and older ignore it as an unknown session.
     """
     return struct.pack(f">{len(session_ids)}qq", *session_ids, sender) + sent_ms.to_bytes(7)
 
 
 def read_report(report: bytes) -> tuple[tuple[int, ...], int, int]:
-    """Decode a report into session ids, the sender's random id and its send time; both 0 from znoded 0.6 and older."""
+    """Decode a report of active sessions into (ids, sender, send time). Up to znoded 0.6, the last two are 0."""
     ids = struct.unpack_from(f">{len(report) // 8}q", report)
     return (ids[:-1], ids[-1], int.from_bytes(report[-7:])) if ids and len(report) % 8 == 7 else (ids, 0, 0)

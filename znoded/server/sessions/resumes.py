@@ -31,7 +31,7 @@ log = Logger()
 
 
 class Resumes:
-    """Tracks the clients that are waiting to resume a session, and updates `Availability.has_storm`."""
+    """Tracks the clients that wait to resume a session, and detects when very many reconnect at once (a storm)."""
 
     def __init__(self, state: ServerState, availability: Availability, leases: Leases, reactor: Reactor) -> None:
         self._state = state
@@ -53,9 +53,9 @@ class Resumes:
     def admit(self, connection: ClientConnection, live: LiveSession, timeout_ms: int, is_writable: bool) -> bool:
         """Register an authenticated request to resume a session, and return whether it may proceed.
 
-        Outside a reconnect storm, it may not if the leader's last confirmation is too old to keep the client connected.
-        The first attempt is reported to the leader at once, so that the session does not expire while it is resumed.
-        Retries are not reported: a client whose attempts all fail must not keep its session alive.
+        It may not if this server has been out of touch with the leader for half the session timeout, except in a
+        reconnect storm. If the log `is_writable`, a client's first attempt restarts its session's timeout at the
+        leader. Retries do not: a client whose attempts all fail must not keep its session alive.
         """
         has_lease = self._leases.covers(timeout_ms)
         if not has_lease and not self._storm_covers(live, self._state.monotonic_ms()):
@@ -71,9 +71,9 @@ class Resumes:
         return True
 
     def _storm_covers(self, live: LiveSession, now_ms: int) -> bool:
-        """Return whether a session may stay alive while its client waits to resume it in a reconnect storm.
+        """Return whether to keep a session alive while its client waits to resume it among very many others.
 
-        This lasts for one session timeout after the last resume that counted as contact.
+        This holds during a reconnect storm, for one session timeout after any client's first attempt was last admitted.
         """
         return self._availability.has_storm and now_ms - self._contact_ms < live.timeout_ms
 
@@ -82,7 +82,7 @@ class Resumes:
         self._waiting.pop(connection, None)
 
     def confirm(self, confirm: Callable[[Callback], None], then: Callback) -> None:
-        """Call `then` with the result of the read barrier `confirm`. Calls in one reactor iteration share a barrier."""
+        """Run `confirm`, a read-index check, once per reactor iteration, and tell `then` whether it succeeded."""
         self._unconfirmed.setdefault(confirm, []).append(then)
         self._send_soon()
 
@@ -127,7 +127,7 @@ class Resumes:
         self._reactor.callLater(min(STORM_WINDOW_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._check)
 
     def _check(self) -> None:
-        """During a reconnect storm, keep the waiting clients' sessions alive, and detect the end of the storm."""
+        """While very many clients wait to resume their sessions, keep those alive, and detect when that is over."""
         now_ms = self._state.monotonic_ms()
         for connection, live in self._waiting.items():
             if not connection.has_ended and self._storm_covers(live, now_ms):

@@ -11,7 +11,7 @@ from znoded.server.state import ServerState
 
 
 class UnconnectedSessions:
-    """Opens the HTTP API's sessions, and reports their activity to the leader."""
+    """Opens and keeps alive the sessions of HTTP API clients, which are not tied to any connection."""
 
     def __init__(self, state: ServerState, handshake: Handshake, leases: Leases, expiry_log: ExpiryLog) -> None:
         self._state = state
@@ -21,7 +21,7 @@ class UnconnectedSessions:
         self._expiry_log = expiry_log
 
     def opened(self, session_id: int, address: str) -> None:
-        """Record the first contact with a new session, and its client's address for the expiry log."""
+        """Start the timeout of a newly opened session, and note its client's address to log if it expires."""
         if (live := self._state.sessions.get(session_id)) is not None:
             live.reporter = None
             self._expiry_log.connected(live, address)

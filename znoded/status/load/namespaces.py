@@ -25,7 +25,7 @@ IDLE_S = 3600
 
 @dataclass(slots=True)
 class Usage:
-    """The read and write sizes under one top-level znode. `recent` counts its samples, and is halved periodically."""
+    """The count and size of reads and writes under one top-level znode. `recent` is a decaying count of both."""
 
     reads: Summary = field(default_factory=Summary)
     writes: Summary = field(default_factory=Summary)
@@ -47,7 +47,7 @@ class Namespaces:
         self._age_s = 0.0
 
     def of(self, path: bytes) -> Usage | None:
-        """Count a sampled, successful request and return its namespace's `Usage`; None for "/", as in ZooKeeper."""
+        """Count a request that the caller sampled, and return the `Usage` of its top-level znode; None for "/"."""
         name = path[1:].partition(b"/")[0]
         return self._count_samples(name, 1) if name else None
 
@@ -86,7 +86,7 @@ class Namespaces:
         return True
 
     def end_period(self, elapsed_s: float) -> None:
-        """Advance time by `elapsed_s`, halving the recent sample counts once per `HALF_LIFE_S`."""
+        """Let `elapsed_s` pass. The counts that rank top-level znodes by activity halve every `HALF_LIFE_S`."""
         self._needed = 0
         self._age_s += elapsed_s
         if self._age_s >= HALF_LIFE_S:
@@ -100,13 +100,13 @@ class Namespaces:
     # ---- between a worker and its parent, which alone decides on the series
 
     def take_reads(self) -> dict[bytes, Usage]:
-        """Return the usage of each namespace that was read since the last call, and reset all counts."""
+        """Return the usage of each top-level znode that clients have read under since the last call, and reset it."""
         taken = {name: usage for name, usage in {**self._by_name, OTHER: self._other}.items() if usage.reads.count}
         self._by_name, self._other = {}, Usage()
         return taken
 
     def add_reads(self, taken: dict[bytes, Usage]) -> None:
-        """Add a worker's read counts. Its writes are not added: this process counts them when it applies them."""
+        """Add a worker's reads, by top-level znode, to this process's totals. Writes are counted here anyway."""
         for name, usage in taken.items():
             self._count_samples(name, usage.recent).reads += usage.reads
 

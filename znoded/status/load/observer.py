@@ -1,7 +1,7 @@
 """Records the sampled requests and watch events of one process, for the metrics and for `znoded top`.
 
-Reads are observed when they are answered, and writes when they are applied. As in ZooKeeper, every process counts a
-write in its metrics. Only the client's own process adds it to the recording for `znoded top`.
+Reads are observed when they are answered, and writes when they are applied. As in ZooKeeper, every process that applies
+a write counts it in its metrics. For `znoded top`, only the process that the client is connected to does.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Operation = tuple[bool, bytes, int]
 
 
 class Load:
-    """Samples one process' reads, writes and watch events, each separately so that many reads hide no rare write."""
+    """Samples a process's reads, writes and watch events. Each has its own rate, so rare writes are still seen."""
 
     def __init__(self, tree: Tree, clock: Callable[[], float], random: Random) -> None:
         self._tree = tree
@@ -64,7 +64,7 @@ class Load:
     def answer(self, query: Any) -> Any:
         """Handle a query from `znoded top` that starts or ends a load measurement, and return the answer.
 
-        If that starts the recording, raise the sampling rate: a short interval needs more samples than the metrics do.
+        While any measurement runs, more requests are sampled: a short interval needs more samples than the metrics do.
         """
         was_recording = bool(self.recording.slices)
         answer = self.recording.answer(query)
@@ -87,7 +87,7 @@ class Load:
         return self.plain_reads.gap
 
     def request(self, client: Client, op: int, record: bytes) -> None:
-        """Record a request that the `requests` sampler picked. Ordinary writes go through `command` instead."""
+        """Count a sampled request in the load statistics. Most writes are counted when applied, not here."""
         if op in _WRITES or op == Op.RECONFIG:
             self.writes(client, _operations(op, record), self.requests.take())
             return
@@ -96,7 +96,7 @@ class Load:
             self.read(client, each, path or b"", weight)
 
     def read(self, client: Client, op: int, path: bytes, weight: int) -> None:
-        """Record a sampled read. As in ZooKeeper, its size is the path, the Stat, and the value or child names."""
+        """Count a sample that stands for `weight` reads. Its size is that of the path, Stat, and data or children."""
         tree, size_bytes = self._tree, len(path)
         node = tree.nodes.get(path) if op in _PATH_READS else None
         is_open = tree.tenants is None and path not in tree.acls
@@ -114,9 +114,9 @@ class Load:
     # ---- writes
 
     def command(self, command: bytes, client: Client | None) -> None:
-        """Record an applied command that the `commands` sampler picked. `tree.events` must still hold its events.
+        """Count a sampled, just applied command in the write metrics. `tree.events` must still hold its events.
 
-        `client` is the sender if it is connected to this process. It is needed only during a recording.
+        With `client`, its sender at this process, the write also counts for a running `znoded top` measurement.
         """
         nodes, commands = self._tree.nodes, self.commands
         weight = commands.take()
@@ -133,7 +133,7 @@ class Load:
                 usage.writes.observe(len(path) + (data_bytes_of(node) if node else 0), weight)
 
     def writes(self, client: Client, operations: Sequence[Operation], weight: int) -> None:
-        """Add the operations of a sampled write, successful or not, to the recording if one is active."""
+        """If `znoded top` is measuring, count the operations of a sample that stands for `weight` write requests."""
         if self.recording.slices:
             operations, weight = self.commands.parts_of(operations, weight)
             for is_check, path, value_bytes in operations:
@@ -143,9 +143,9 @@ class Load:
     # ---- watch events
 
     def events(self, paths: Sequence[bytes], watchers: Sequence[Client], header_bytes: int = 0) -> None:
-        """Sample the watch events sent to each of `watchers` for each of `paths`. Call this only while recording.
+        """Sample the watch events sent to each of `watchers` for each of `paths`. Call only while `znoded top` runs.
 
-        `header_bytes` is the length of a prefix to strip from each path.
+        `paths` may be whole notification frames, in which the path follows `header_bytes` of header.
         """
         for index, weight in self._events.sample_batch(len(paths) * len(watchers)):
             path = paths[index % len(paths)][header_bytes:]
@@ -177,7 +177,7 @@ def _operations(op: int, record: bytes) -> list[Operation]:
 
 
 def _operation(op: int, fields: Sequence[Any], record: bytes) -> Operation:
-    """Build an `Operation` from one op's parsed `fields`, in the layout that `multi_ops` produces."""
+    """Return (is only a check, path, value length) for one op, from its `fields` parsed out of `record`."""
     path = fields[0] or b""
     if op in _CREATES:
         return False, path + SEQUENCE if fields[3] in _SEQUENTIAL_FLAGS else path, len(fields[1]) - INT.size

@@ -54,7 +54,7 @@ class _Slice(NamedTuple):
 
 
 class Recording:
-    """Records load by client and path, in time slices that go back to the start of the oldest running measurement."""
+    """Counts requests by client and path while `znoded top` measures, in time slices that measurements share."""
 
     def __init__(self, clock: Callable[[], float], random: Random) -> None:
         self._clock = clock
@@ -65,7 +65,7 @@ class Recording:
         self._marks: dict[str, tuple[float, float]] = {}
 
     def add(self, client: Client, path: bytes, counts: Counts) -> None:
-        """Add `counts` for `client` and `path` (b"" if the request has none). Call this only during a measurement."""
+        """Add `counts` (reads, writes, bytes, events) for a client and path. Call only while `znoded top` runs."""
         if len(path) > PATH_BYTES:
             path = parent_of(path[:PATH_BYTES]).rstrip(b"/") + b"/" + ANY if path[:1] == b"/" else b""
         login = ", ".join(login_texts(client.identities))[:LOGIN_CHARACTERS]
@@ -73,7 +73,7 @@ class Recording:
         add_to(self.slices[-1].rows, (who, path), counts)
 
     def end_period(self, now_s: float) -> None:
-        """Start a new time slice, and drop expired measurements and the slices that no measurement needs any more."""
+        """Start a new time slice of request counts, and drop the slices that no running `znoded top` still needs."""
         if not self.slices:
             return
         self._marks = {name: times for name, times in self._marks.items() if times[1] > now_s}
@@ -96,8 +96,8 @@ class Recording:
     def answer(self, query: Any) -> Any:
         """Handle the query that starts or ends a load measurement.
 
-        `{"mark", "interval_s"}` sets a mark, a named start time. `{"since", "path"}` returns the rows of a subtree
-        since that mark, or None if the mark is unknown.
+        A query with the keys "mark" and "interval_s" saves the current time under a name. One with "since" (that name)
+        and "path" returns the subtree's request counts by client and path since then, or None for an unknown name.
         """
         now_s = self._clock()
         if "mark" in query:

@@ -1,4 +1,4 @@
-"""Rows of load counts by client and path, and their unbiased downsampling."""
+"""Tables of request counts by client and path, and a way to shrink such a table without biasing its sums."""
 
 from __future__ import annotations
 
@@ -57,9 +57,9 @@ def downsample(rows: dict[Key, Counts], limit: int, random: Random) -> dict[Key,
 
 
 def _threshold(shares: Mapping[Key, float], limit: int) -> float:
-    """Return the share of the load from which a row is always kept when downsampling to `limit` rows.
+    """Return the cutoff for shrinking a table of request counts to `limit` rows, as a share of the total load.
 
-    A smaller row is kept with probability share / threshold, and all the probabilities add up to `limit`.
+    Rows at or above it are always kept, and others with probability share / cutoff. The probabilities sum to `limit`.
     """
     rest = sum(shares.values())
     for share in sorted(shares.values(), reverse=True):

@@ -35,12 +35,12 @@ class Sampler:
         self._spent = self._estimate = 0
 
     def is_due(self) -> bool:
-        """Count one item, and return whether to sample it by calling `take`."""
+        """Count one item, such as a request, and return whether to sample it. If so, the caller must call `take`."""
         self.gap -= 1
         return self.gap <= 0
 
     def take(self) -> int:
-        """Sample the current item: return its weight, and draw the gap to the next sample."""
+        """Take the sample that is due: return how many items it stands for, and choose when the next is due."""
         weight = self._stride
         self._estimate += weight
         self._spent += 1
@@ -54,10 +54,7 @@ class Sampler:
         return weight
 
     def parts_of(self, parts: Sequence[T], weight: int) -> tuple[Sequence[T], int]:
-        """Sample the parts of an item, such as a multi's operations. Return (chosen parts, weight of each).
-
-        Each part counts as one item when the sampling rate is adapted.
-        """
+        """Sample the parts of a sample, such as a multi's ops. Return (chosen parts, how many each stands for)."""
         if len(parts) > MAX_PARTS:
             step = ceil(len(parts) / MAX_PARTS)
             indexes = (start + self._random.randrange(step) for start in range(0, len(parts), step))
@@ -70,7 +67,7 @@ class Sampler:
         return chosen, weight * step
 
     def sample_batch(self, count: int) -> Iterator[tuple[int, int]]:
-        """Advance over `count` items, and yield (index, weight) for each sampled item."""
+        """Sample among `count` items at once. Yield each sample's index, and how many items it stands for."""
         index = -1
         while index + self.gap < count:
             index += self.gap
@@ -83,7 +80,7 @@ class Sampler:
         self._draw()
 
     def end_period(self, elapsed_s: float, is_detailed: bool = False) -> None:
-        """Adapt the sampling rate to the load of the period that ended. An overlong period is treated as idle."""
+        """Adapt the sampling rate to the load in the last `elapsed_s`. `is_detailed` asks for more samples."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
         self._stride = ceil(count / (DETAILED_SAMPLES if is_detailed else SAMPLES)) if count > EXACT else 1
         self._spent = self._estimate = 0

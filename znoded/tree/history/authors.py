@@ -1,7 +1,7 @@
 """The author of a change: the client or the server event that caused it.
 
-An author is encoded as a byte for the cause, the session id or 0, and an optional vector of identities. An unknown
-author is empty: authors are stored only from feature level 5.
+An author is encoded as a byte for the cause, the session id or 0, and an optional vector of identities. Empty bytes
+mean that it is unknown, as for changes from before the cluster was upgraded to store authors (feature level 5).
 """
 
 from __future__ import annotations
@@ -55,12 +55,12 @@ encode_author = _HEAD.pack
 
 
 def with_cause(author: bytes, cause: Cause, session_id: int) -> bytes:
-    """Return an encoded author with its cause and session replaced, keeping its identities."""
+    """Return `author`, the encoded record of who made a change, with another reason and session but the same logins."""
     return _HEAD.pack(cause, session_id) + author[_HEAD.size :]
 
 
 def client_author(session_id: int, identities: bytes) -> bytes:
-    """Encode the author of a client's command from its session and its encoded identities."""
+    """Encode who sent a client's command, for the change history: its session, and its identities without secrets."""
     return encode_author(Cause.CLIENT, session_id) + _without_secrets(identities)
 
 

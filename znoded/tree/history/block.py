@@ -1,12 +1,12 @@
-"""History blocks: runs of consecutive changes, held in columns, either as recorded or packed into bytes.
+"""The change history is stored in blocks of consecutive znode changes. A serialized ("packed") block holds, in order:
 
-packed  int count, int length of the paths, int length of the ACLs
-        longs: revisions · longs: times in ms · ints: lengths of the znodes before, then after · a byte each: kinds
-        shorts: 0 or the 1-based index of an ACL in the list, omitted without ACLs · paths with NULs between them
-        ACLs, each as int length and vector of entries · 32 bytes of the parent's Stat for each creation and deletion
-        znodes before · znodes after, each of which may be omitted if the next change of its path has it
-        from level 5: short count of authors, short count of lifetimes · authors, each as int length and bytes
-        shorts: the index of each change's author, omitted for a single author · each lifetime as short index and long
+- Three ints: the number of changes, the length of the paths, and the length of the ACLs.
+- One array per field, with an item per change: revision (long), time in ms (long), length of the znode before (int) and
+  after (int), kind (byte), 0 or the ACL's 1-based index (short; omitted without ACLs), and path (NUL-separated).
+- The distinct ACLs (int length, vector), then 32 bytes of the parent's Stat for each creation and deletion.
+- The znodes before each change, then after. One after may be omitted if the next change of its path has it.
+- From feature level 5, who made each change, and the TTLs: two shorts that count the authors and the TTLs, the distinct
+  authors (int length, bytes), each change's author index (short; omitted for one author), the TTLs (short index, long).
 """
 
 from __future__ import annotations
@@ -63,14 +63,14 @@ _CHANGES_PER_REPEAT = 4
 
 
 def kept_acl(acl: Acls | None) -> Acls | None:
-    """Return the ACL to record in the history: `acl` itself or, if it is too long, an ACL that denies everyone."""
+    """Return the ACL to store with a past change: `acl` or, if it exceeds `MAX_ACL_BYTES`, one that denies everyone."""
     if acl is None or size_bytes(acl) <= MAX_ACL_BYTES:
         return acl
     return NOBODY
 
 
 def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, list[bytes]]:
-    """Pack a block's ACLs. Return the column of ACL indexes, and the encoded distinct ACLs in pieces."""
+    """Encode the ACLs of a series of changes. Return each change's ACL number, and the distinct ACLs as chunks."""
     ids = list(map(id, acls))  # each object is hashed once, however many changes share it
     by_id = dict(zip(ids, acls, strict=True))
     distinct = [acl for acl in dict.fromkeys(by_id.values()) if acl is not None]
@@ -101,9 +101,10 @@ def _pack_authors(authors: Sequence[bytes], lifetimes: Sequence[int | None]) -> 
 
 
 class Touched(NamedTuple):
-    """The paths that a history block affects, in three disjoint groups.
+    """The paths that a block of consecutive znode changes affects, in three disjoint groups.
 
-    `absent` znodes did not exist before the block, and `changed` znodes did. `of_children` only gained or lost a child.
+    `absent` znodes did not exist before it. `changed` znodes did, and changed themselves. The rest, `of_children`, only
+    gained or lost a child.
     """
 
     absent: Collection[bytes]
@@ -112,7 +113,7 @@ class Touched(NamedTuple):
 
 
 class Block:
-    """A searchable run of changes in revision order, built from records. Methods address a change by its index."""
+    """A series of consecutive znode changes in the history, searchable by path or revision, and read by index."""
 
     def __init__(self, records: Sequence[Record]) -> None:
         self.revisions: Sequence[int]
@@ -123,9 +124,10 @@ class Block:
         self.kinds = bytes(kinds)
 
     def pack(self, with_authors: bool = True) -> list[bytes]:
-        """Serialize the block as byte strings to concatenate, so that large values are not copied.
+        """Serialize these changes as byte strings to concatenate, so that large values are not copied.
 
-        `with_authors` also stores who made each change, and whether its znode had a TTL or was a container.
+        `with_authors` selects the newer format, which adds who made each change, and which znodes were TTL or
+        container.
         """
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
@@ -141,10 +143,10 @@ class Block:
         return [head, *columns, self.kinds, numbers, *path_list, *acl_list, parent_ends, *nodes, authors]
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
-        """Return the znode after each change, as it is to be stored. If paths repeat often, some are left empty.
+        """Return the new znode value to store for each change, or empty bytes where it need not be stored.
 
-        Only each path's last value is then stored, since the others can be rebuilt from the path's next change. With
-        `changes_quotas` all are stored, because a quota's usage znode also changes without a history record.
+        A change's new value is the old value of the next change to that path, so it is omitted if many paths repeat.
+        With `changes_quotas` all are stored, because a quota's usage znode also changes without a history record.
         """
         count = len(self.paths)
         if changes_quotas or len(self._distinct_paths) > count - count // _CHANGES_PER_REPEAT:
@@ -160,7 +162,7 @@ class Block:
 
     @cached_property
     def parents(self) -> list[bytes]:
-        """For each change, the parent's path if the change is a creation or deletion, and otherwise empty bytes."""
+        """The parent path of each znode change in this block that is a creation or deletion; b"" for other changes."""
         return [
             parent_of(path) if kind in (CREATED, DELETED) else b""
             for kind, path in zip(self.kinds, self.paths, strict=True)
@@ -175,7 +177,7 @@ class Block:
         return _first(self._indexes, path, start)
 
     def find_child_change(self, path: bytes, start: int) -> int | None:
-        """Return the index of the first creation or deletion of a child of `path` at or after `start`, or None."""
+        """Return the index of the first change from `start` on that creates or deletes a child of `path`, or None."""
         return _first(self._child_indexes, path, start)
 
     # Indexed by path, because an unpacked block holds all changes of a revision and can be very long.
@@ -199,27 +201,27 @@ class Block:
         return value
 
     def after(self, index: int) -> bytes:
-        """Return the znode as it was after a change; empty for a deletion."""
+        """Return the znode's encoded data and Stat after the change at `index`; empty for a deletion."""
         value: bytes = self._afters[index]
         return value
 
     def acl(self, index: int) -> Acls | None:
-        """Return the znode's ACL before a change, or its first ACL for a creation. None is the open ACL."""
+        """Return the znode's ACL before the change at `index`, or its first for a creation. None means unrestricted."""
         value: Acls | None = self._block_acls[index]
         return value
 
     def parent_end(self, index: int) -> bytes:
-        """Return the end of the parent's Stat (cversion to pzxid) as it was before a creation or deletion."""
+        """Return cversion to pzxid of the parent's Stat, before the change at `index` created or deleted a child."""
         value: bytes = self._parent_ends[index]
         return value
 
     def author(self, index: int) -> bytes:
-        """Return the encoded author of a change."""
+        """Return who made the change at `index`: its cause, session and logins, encoded as in `authors.py`."""
         value: bytes = self._authors[index]
         return value
 
     def lifetime(self, index: int) -> int | None:
-        """Return the znode's TTL in ms before a change, 0 if it was a container, or None if it was neither."""
+        """Return the TTL in ms that the change at `index` found on its znode: 0 for a container, None for no TTL."""
         value: int | None = self._lifetimes[index]
         return value
 
@@ -244,9 +246,9 @@ class Block:
         return Touched(absent, others, parents.difference(first_kinds))
 
     def events(self, after: int, acls: dict[bytes, Acls | None]) -> Iterator[tuple[int, int, bytes, Acls | None]]:
-        """Yield the watch events after revision `after`, newest first, as (revision, type, path, ACL to check).
+        """Yield the watch events of these changes after revision `after`, newest first: (revision, type, path, ACL).
 
-        `acls` maps paths to their ACLs at the end of the block, and is rewound in place as events are yielded. Child
+        `acls` maps paths to their ACLs after the last change. It is modified to undo each change that is passed. Child
         events are yielded only for parents in `acls`, because the ACLs of other parents are unknown.
         """
         for index in range(len(self.paths) - 1, self.first_after(after) - 1, -1):
@@ -262,7 +264,7 @@ class Block:
 
 
 class PackedBlock(Block):
-    """A block in its packed form; the columns are unpacked as they are needed."""
+    """Reads a series of znode changes from the bytes that `Block.pack` produced, decoding most fields on demand."""
 
     def __init__(self, data: bytes) -> None:
         count, paths_bytes, acls_bytes = _HEAD.unpack_from(data)

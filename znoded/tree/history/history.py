@@ -128,7 +128,7 @@ class RangeSlice(NamedTuple):
 
 
 class _Unsorted(Exception):
-    """Raised when a range read reaches a znode with too many children to sort within one slice."""
+    """Raised when a range read reaches a znode with too many children to sort without blocking the reactor."""
 
     def __init__(self, parent: bytes) -> None:
         super().__init__(f"{len(parent)} bytes of a path whose children are many")
@@ -160,22 +160,23 @@ class History:
         return self.log.oldest
 
     def record(self, kind: int, path: bytes, before: bytes, after: bytes, acl: Acls | None, end: bytes = b"") -> None:
-        """Append a change to the history, with the zxid, time and author of the command that is being applied.
+        """Append a znode's change to the history, with the zxid, time and author of the command being applied.
 
-        `before` and `after` are the znode, or empty. `end` is the parent's old Stat, cversion to pzxid (see `Record`).
+        `kind` is a `ChangeKind`. `before` and `after` are the encoded znode, or empty if it is missing. `acl` is its
+        old (or first) ACL. For a creation or deletion, `end` is the part of the parent's old Stat that this changes.
         """
         tree = self._tree
         lifetime = tree.kinds.get(path) if before else None
         self.log.add((tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime))
 
     def acl_changed(self, revision: int) -> None:
-        """Remember `revision` as the latest ACL change. This is tracked here because a setACL updates no Stat zxid."""
+        """Note that some znode's ACL changed at `revision`. Reads of the past need this: no Stat zxid shows it."""
         self.last_acl_revision = revision
 
     # ---- times
 
     def expire(self, now_ms: int, aged_revision: int) -> None:
-        """Drop changes past their retention (see `HistoryLog.expire`), and mark the tree dirty if any were dropped."""
+        """Drop the changes that are past the retention period, but none after `aged_revision`."""
         oldest = self.oldest
         with suppress(Unreadable):  # the next call retries
             self.log.expire(now_ms, aged_revision)
@@ -232,7 +233,7 @@ class History:
         return mzxid_of(live) <= revision and self.last_acl_revision <= revision
 
     def _reconstruct(self, path: bytes, revision: int, touches: Iterable[Touch]) -> PastNode | None:
-        """Reconstruct a znode at `revision` from the blocks in `touches`. Returns None if it did not exist then."""
+        """Return a znode as it was at `revision`, or None. `touches` locates its later changes in the history."""
         live = self._tree.nodes.get(path)
         end = b""
         for touch in touches:
@@ -294,7 +295,7 @@ class History:
     def _candidates(
         self, prefix: bytes, revision: int, start_after: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]
     ) -> Iterator[Touch]:
-        """Yield, sorted by path, the paths in the range that exist now or were changed after `revision`."""
+        """Yield, in order, the paths under `prefix` after `start_after` that exist or changed after `revision`."""
         low = start_after + b"\0" if start_after else b""
         exact = self.log.touches(max(low, prefix), prefix + b"\0", revision)
         below = prefix.rstrip(b"/")
@@ -321,7 +322,7 @@ class History:
                 heappush(waiting, (first, children))
 
     def _children(self, path: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[bytes]:
-        """Return, sorted, the children of `path` whose subtrees can hold paths from `low` on. Raises _Unsorted."""
+        """Return the sorted children of `path`, except those whose whole subtree sorts before `low`."""
         children = self._tree.children.get(path)
         if not children:
             return iter(())
@@ -372,7 +373,7 @@ class History:
         return changes
 
     def changes_of(self, revision: int, path: bytes, is_wanted: Callable[[bytes], bool]) -> Iterator[list[Change]]:
-        """Yield the changes of one revision in small batches, last change first. `previous` holds only the Stat.
+        """Yield the changes of one revision in small batches, last first. Old values have only their Stat, no data.
 
         `is_wanted` filters the paths at or below `path`. The tree may change between batches.
         Raises Compacted or Unreadable during iteration.
@@ -394,7 +395,7 @@ class History:
         self.check(revision - 1)
 
     def may_have_protected(self, after: int, is_wanted: Callable[[bytes], bool]) -> bool:
-        """Return whether any path that `is_wanted` accepts may have been given an ACL since the revision `after`.
+        """Return whether any path that `is_wanted` accepts may have got a restrictive ACL since the revision `after`.
 
         To stay cheap, this reads only a few blocks of the history, and returns True when in doubt.
         """
@@ -407,9 +408,9 @@ class History:
         return False
 
     def deletions_below(self, parent: bytes, revision: int) -> Iterator[Deletion] | None:
-        """Return the recorded deletions of children of `parent` after `revision`, newest first.
+        """Return the deletions of children of `parent` after the zxid `revision` that the history has, newest first.
 
-        Returns None if the scan would exceed DELETION_SCAN_BYTES. Raises Unreadable, also during iteration.
+        Returns None if that means reading over DELETION_SCAN_BYTES. A failed disk read raises Unreadable, even later.
         """
         keys = self.log.blocks_about([parent], revision, DELETION_SCAN_BYTES)
         if keys is None:
@@ -424,10 +425,10 @@ class History:
     def since(
         self, revision: int, paths: Collection[bytes] = (b"/",), identities: Identities = ()
     ) -> list[tuple[int, int, bytes, bool | None]] | None:
-        """Return the watch events after `revision`, oldest first, including at least all those at or below `paths`.
+        """Return the watch events at or below `paths` after `revision`, oldest first. Others may be included too.
 
-        Each is (revision, type, path, whether `identities` could read it then, or None if its ACL was not stored).
-        Returns None if the events are compacted, temporarily unreadable or too many.
+        Each is (revision, type, path, may_read). `may_read` is for `identities` at that time, or None if it is unknown.
+        Returns None if the events are compacted, temporarily unreadable, or take over `CATCH_UP_BYTES` to scan.
         """
         if revision < self.oldest:
             return None
@@ -459,7 +460,7 @@ class _ReadChecks:
         self._known: dict[int, tuple[Acls, bool | None]] = {}
 
     def allows(self, acl: Acls) -> bool | None:
-        """Return whether `acl` grants the client READ; None if the real ACL was too long to store."""
+        """Return whether `acl` grants the client READ; None if it only stands in for an ACL too long to store."""
         if id(acl) not in self._known:
             might_read = allowed(acl, Perm.READ, self._identities)
             self._known[id(acl)] = acl, None if acl == NOBODY and not might_read else might_read
@@ -485,7 +486,7 @@ def common_prefix(paths: Collection[bytes]) -> bytes:
 
 
 def _change(block: Block, index: int, part: Callable[[bytes], bytes] = bytes) -> Change:
-    """Build the `Change` at an index of a block. `part` selects how much of the previous znode to include."""
+    """Return change number `index` of `block` as a `Change`. `part` trims the old znode value, as to its Stat."""
     kind, path = ChangeKind(block.kinds[index]), block.paths[index]
     previous, current = part(block.before(index)) or None, block.after(index) or None
     return Change(block.revisions[index], kind, path, previous, current, block.time_ms(index), block.acl(index))

@@ -1,9 +1,8 @@
 """The history's storage: changes are packed into blocks, grouped into segments, searched, and dropped when old.
 
-Changes since the last checkpoint are in memory. Older segments are only in the checkpoint. From oldest to newest:
-
-    segments in the checkpoint        full segments, not stored     blocks of the open segment      unpacked changes
-    `_stored`                         `_sealed`                     the rest of `_tail`             `_newest`
+A change is first buffered in `_newest`. A full buffer is serialized ("packed") as a block, and appended to `_tail`.
+Enough blocks form a segment, which gets an index by path and waits in `_sealed` for the next checkpoint. After that,
+the segment's blocks are only on disk, and `_stored` keeps its metadata.
 """
 
 from __future__ import annotations
@@ -104,7 +103,7 @@ class HistoryLog:
         self.reset(0)
 
     def reset(self, oldest: int) -> None:
-        """Restart with an empty history at the revision `oldest`, assuming an empty checkpoint."""
+        """Forget all changes, and start again at the revision `oldest`. Nothing is deleted from the checkpoint."""
         self.oldest = oldest
         #: An upper bound on the time of the dropped changes; 0 if unknown.
         self.dropped_time_ms = 0
@@ -139,7 +138,7 @@ class HistoryLog:
 
     @property
     def last_revision(self) -> int:
-        """The revision of the newest change, or `oldest` if none is kept."""
+        """The revision of the newest change or, if the history is empty, the revision at which it starts."""
         if self._newest:
             return self._newest[-1][0]
         packed = self._tail or self._stored
@@ -170,15 +169,15 @@ class HistoryLog:
             self._clear_newest()
 
     def pack_ahead(self) -> None:
-        """Pack the buffered changes early if they nearly fill a block, so that `add` does not have to.
+        """Serialize the buffered changes early if the buffer is nearly full, so that a later write need not do it.
 
-        Do not call this during a multi: `forget` cannot remove packed changes.
+        Do not call this during a multi: serialized changes cannot be rolled back.
         """
         if self._newest_bytes >= BLOCK_BYTES * AHEAD_SHARE or len(self._newest) >= self.block_changes * AHEAD_SHARE:
             self._close_newest()
 
     def pack_if_long(self) -> None:
-        """Pack the buffered changes if they need several blocks. Do not call this during a multi.
+        """Serialize the buffered changes if a very large write has overfilled the buffer. Not for use during a multi.
 
         This drops nothing, even if the history is over its size limit: watch streams still have to read these changes.
         """
@@ -190,7 +189,7 @@ class HistoryLog:
         self.compact()
 
     def _pack_newest(self) -> None:
-        """Serialize the buffered changes into blocks. Each block's records are freed before the next is packed."""
+        """Serialize the buffered changes and empty the buffer. This goes in chunks, to free their memory early."""
         blocks = deque(self._newest_blocks())
         self._clear_newest()
         while blocks:
@@ -205,7 +204,7 @@ class HistoryLog:
         self._newest_bytes, self._newest_block = 0, None
 
     def _newest_blocks(self) -> Iterator[tuple[bytes, Block]]:
-        """Yield the unpacked changes as (key, block): one block, or several if a revision is very large."""
+        """Yield the changes still in the write buffer as (storage key, `Block`), split up if they are very many."""
         key = self._last_key
         for records in _runs(self._newest) if self._has_long_revision else [self._newest]:
             revision = records[0][0]
@@ -215,7 +214,7 @@ class HistoryLog:
 
     @property
     def _has_long_revision(self) -> bool:
-        """Whether the newest changes are too many or too large for one block."""
+        """Whether a very large write has filled the buffer of new changes to twice its normal limit or more."""
         return self._newest_bytes >= 2 * BLOCK_BYTES or len(self._newest) >= 2 * BLOCK_CHANGES
 
     def _append(self, key: bytes, pieces: list[bytes], block: Block) -> None:
@@ -238,7 +237,7 @@ class HistoryLog:
             self._seal()
 
     def _seal(self) -> None:
-        """Close the open segment: build its directory, and queue it for the next checkpoint."""
+        """Group the latest blocks of changes into a segment with an index by path, for the next checkpoint."""
         blocks = list(islice(reversed(self._tail), len(self._unsealed)))[::-1]
         block_ends = list(accumulate(CHECKSUM_BYTES + block.size_bytes for block in blocks))
         pages = make_directory(self._marks)
@@ -271,8 +270,8 @@ class HistoryLog:
     def expire(self, now_ms: int, aged_revision: int) -> None:
         """Drop the changes that are older than the retention period. Raises Unreadable.
 
-        A leader's clock may be wrong, so changes after `aged_revision` stay even if their timestamps are old. The last
-        dropped change becomes the `oldest` readable revision, so a reader that has seen it can still resume.
+        `aged_revision` is the newest revision that is old enough by the monotonic clock. Later changes stay, as their
+        timestamps may be wrong. A reader that has seen the last dropped change can still resume from its revision.
         """
 
         def is_expired(revision: int, time_ms: int) -> bool:
@@ -303,7 +302,10 @@ class HistoryLog:
             self._drop_oldest()
 
     def drop_all(self, oldest: int) -> None:
-        """Drop all changes, and delete them at the next checkpoint. `oldest` must be the current revision."""
+        """Empty the history, so that it starts again at `oldest`, which must be the current revision.
+
+        The changes on disk are deleted at the next checkpoint.
+        """
         if self._newest:
             self._close_newest()
         while self._oldest_end() is not None:
@@ -311,7 +313,10 @@ class HistoryLog:
         self.oldest, self.dropped_time_ms = oldest, 0
 
     def _oldest_end(self) -> Segment | TailBlock | None:
-        """Return the oldest segment, which is dropped next. If that segment is still open, return its last block."""
+        """Return the oldest group of changes (`Segment`), which is dropped next, or None if there is no group.
+
+        If that group is still growing, return its newest block instead: callers need only the last revision and time.
+        """
         if self._stored:
             return self._stored[0]
         if self._sealed:
@@ -336,7 +341,7 @@ class HistoryLog:
             self.oldest, self.dropped_time_ms = segment.last_revision, segment.last_time_ms
 
     def _take_from_memory(self) -> Segment:
-        """Remove the oldest sealed segment and its blocks from memory, and return its metadata."""
+        """Free the oldest complete group of changes (segment) that is still in memory, and return its metadata."""
         segment = self._sealed.popleft().segment
         for _ in segment.keys:
             self._tail_bytes -= self._tail.popleft().memory_bytes
@@ -371,26 +376,26 @@ class HistoryLog:
         }
 
     def stored(self) -> None:
-        """Free the segments that the last `take` returned, now that the checkpoint has stored them."""
+        """Free the memory of the changes that were handed to the last checkpoint, now that it has stored them."""
         for _ in range(self._sealed_in_flight):
             self._stored.append(self._take_from_memory())
         self._sealed_in_flight = self._pinned_bytes = 0
 
     def kept(self) -> tuple[list[Segment], list[TailBlock]]:
-        """Return the whole history as (stored segments, newer blocks), without affecting the next checkpoint."""
+        """Return the whole history, as (metadata of the changes on disk, serialized changes in memory)."""
         newest = self._newest_blocks() if self._newest else ()
         packed = [TailBlock.of(key, block.pack(self.keeps_authors()), block, block.touched()) for key, block in newest]
         return list(self._stored), [*self._tail, *packed]
 
     def restore(self) -> None:
-        """Make the next checkpoint write the updates from the last `take` again, because storing them failed."""
+        """Make the next checkpoint write again the changes that were handed to the last one, which failed."""
         self._sealed_in_flight = self._pinned_bytes = self._newest_stored = 0
         self._dropped[:0] = self._dropped_in_flight
         self._untaken_bytes += self._bytes_in_flight
         self._tail_keys = dict.fromkeys((*self._tail_keys, *self._deleted_in_flight), False)
 
     def load(self, read_table: Callable[[bytes], Iterable[tuple[bytes, bytes]]], oldest: int) -> None:
-        """Replace the history with the one in a checkpoint."""
+        """Replace the history with the one in a checkpoint, whose lowest readable revision is `oldest`."""
         self.reset(oldest)
         self._stored = [decode_segment(value) for _, value in sorted(read_table(SEGMENTS))]
         self.size_bytes = sum(segment.size_bytes for segment in self._stored)
@@ -401,9 +406,9 @@ class HistoryLog:
         self.compact()
 
     def _take_tail(self) -> Changed:
-        """Return the updates for the checkpoint's TAIL table, which holds the blocks that are in no full segment yet.
+        """Return the checkpoint updates for the newest changes, which are too few yet to be stored as a segment.
 
-        New and changed blocks are written. Blocks that have since joined a segment or been dropped are deleted.
+        They have their own table, TAIL. Its entries are deleted once their changes are in a segment or are dropped.
         """
         keys = self._tail_keys
         self._tail_keys = dict.fromkeys(self._unsealed, True)
@@ -436,7 +441,7 @@ class HistoryLog:
         return max((end.last_revision for end in ends), default=self.oldest)
 
     def touches_of(self, path: bytes, revision: int) -> Iterator[Touch]:
-        """Yield the index entry of each block that may change `path` or its children after `revision`, oldest first."""
+        """Yield where the history may hold changes to `path` or its child list after `revision`, oldest first."""
         for segment in self._stored_after(revision):
             yield from segment.touches_of(path, self.read_stored)
         needle = SEPARATOR + path + SEPARATOR
@@ -447,7 +452,7 @@ class HistoryLog:
             yield Touch(path, NEWEST, CHANGED)
 
     def blocks_about(self, paths: Collection[bytes], revision: int, max_bytes: int) -> list[bytes] | None:
-        """Return the keys of the blocks after `revision` that affect these subtrees; None if over `max_bytes`."""
+        """Return keys for `block` to read these subtrees' changes after `revision`; None if those top `max_bytes`."""
         searched = [path.rstrip(b"/") for path in paths] if len(paths) <= SEARCHED_PATHS else [b""]
         found: list[bytes] = []
         size_bytes = 0
@@ -468,17 +473,18 @@ class HistoryLog:
         return found if size_bytes <= max_bytes else None
 
     def newest_first(self, path: bytes, before: int) -> Iterator[Block | None]:
-        """Yield the blocks that may affect the subtree at `path` before the revision `before`, newest first.
+        """Yield, newest first, the blocks of changes that may affect the subtree at `path` before revision `before`.
 
-        Also yields None regularly, so that the caller can pause a long search. Blocks dropped in a pause are skipped.
+        Also yields None regularly, so that the caller can pause a long search. Changes that expire meanwhile are lost.
         """
         for key in self.keys_newest_first(path, self.oldest, lambda key: first_revision(key) < before):
             yield None if key is None else self.block(key)
 
     def keys_newest_first(self, path: bytes, after: int, is_wanted: Callable[[bytes], bool]) -> Iterator[bytes | None]:
-        """Yield the keys of the blocks that may affect the subtree at `path` after a revision, newest first.
+        """Yield, newest first, the key of each block of changes that may affect a subtree after the revision `after`.
 
-        Also yields None between searches, so that the caller can pause. `is_wanted` filters the keys of packed blocks.
+        Also yields None regularly, so that the caller can pause. Keys that `is_wanted` rejects are skipped, but the key
+        of the changes that are still buffered (`NEWEST`) is always yielded.
         """
         below, stored, tail = path.rstrip(b"/"), self._stored_after(after), self._tail_after(after)
         if self._newest:
@@ -495,16 +501,16 @@ class HistoryLog:
                 yield None
 
     def author_at(self, revision: int) -> bytes | None:
-        """Return the encoded author of a revision, or None if the history has no change at that revision."""
+        """Return who made a revision (cause, session and logins, encoded), or None if it is not in the history."""
         for block in self.blocks_after(revision - 1):
             if (index := block.first_after(revision - 1)) < len(block.kinds):
                 return block.author(index) if block.revisions[index] == revision else None
         return None
 
     def touches(self, low: bytes, high: bytes, revision: int) -> list[Iterator[Touch]]:
-        """Return iterators over the paths in [`low`, `high`) that may have changed after `revision`.
+        """Return iterators over the paths in [`low`, `high`) that may have changed after the zxid `revision`.
 
-        There is one iterator for each stored segment and each block in memory, oldest first. Each is sorted by path.
+        Each covers one part of the history, oldest first, and yields paths in order with the location of their changes.
         """
         found = [segment.touches(low, high, self.read_stored) for segment in self._stored_after(revision)]
         tail = self._tail_after(revision)
@@ -514,7 +520,7 @@ class HistoryLog:
         return found
 
     def block(self, key: bytes) -> Block:
-        """Return the block with this key, from memory or from the checkpoint."""
+        """Return the block of consecutive changes that is stored under `key`, from memory or from the checkpoint."""
         if key == NEWEST:
             return self._newest_as_block()
         if key in self._unpacked:
@@ -525,7 +531,7 @@ class HistoryLog:
         return self._stored_block(key)
 
     def _newest_as_block(self) -> Block:
-        """Return the unpacked changes as a `Block`, which is cached until they change."""
+        """Return the changes still in the write buffer as a searchable `Block`, cached until the buffer changes."""
         block = self._newest_block
         if block is None or (len(block.paths), block.revisions[-1]) != (len(self._newest), self._newest[-1][0]):
             block = self._newest_block = Block(self._newest)
@@ -561,7 +567,7 @@ def _touches(paths: Iterable[bytes], key: bytes, low: bytes, high: bytes) -> Ite
 
 
 def _counted_bytes(acl: Acls) -> int:
-    """Return the bytes that an ACL counts towards a block's size limit."""
+    """Return how much an ACL counts towards filling the buffer of new changes: a fixed size if it is long, else 0."""
     return LONG_ACL_BYTES if acl_bytes(acl) > LONG_ACL_BYTES else 0
 
 

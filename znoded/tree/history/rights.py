@@ -31,7 +31,7 @@ Version = tuple[bytes, int]
 
 
 class PastRights:
-    """Decides which past versions of znodes a client may read. Run `look_up` on the versions, then call `allow`."""
+    """Decides which past versions of znodes a client may read: `look_up` searches later ACLs, `allow` answers."""
 
     def __init__(self, tree: Tree, identities: Identities) -> None:
         self._tree = tree
@@ -44,10 +44,10 @@ class PastRights:
         return revision >= self._denied_before.get(path, revision) and self._tree.may_read(path, acl, self._identities)
 
     def look_up(self, versions: Iterable[Version]) -> Generator[None, None, None]:
-        """Find which of these past versions are blocked by a later ACL of their path, and remember that for `allow`.
+        """Find which past znode versions the client may not read because of a later ACL. Run this before `allow`.
 
-        For deleted znodes this searches the history, and yields between short steps, when the tree may change. A
-        deleted version that has been dropped from the history is denied. Raises Unreadable.
+        For deleted znodes this searches the history. It is a generator, so that the caller can let other work run
+        between steps. A deleted version that has been dropped from the history is denied. Raises Unreadable.
         """
         tree, deleted, after = self._tree, set(), LAST_REVISION
         for path, revision in () if SUPER in self._identities else versions:
@@ -62,7 +62,10 @@ class PastRights:
             yield from self._search(deleted, after)
 
     def _search(self, paths: set[bytes], after: int) -> Generator[None, None, None]:
-        """Find each path's last deletion under an ACL that denies READ, and deny all versions before it."""
+        """Search the history after revision `after` for deletions of `paths` whose ACL then denied this client READ.
+
+        The client may not read a path's versions from before such a deletion, or from before the history begins.
+        """
         log, nodes = self._tree.history.log, self._tree.nodes
         prefix = common_prefix(paths)
 
@@ -87,7 +90,10 @@ class PastRights:
             self._deny_before(path, log.oldest)
 
     def _read_block(self, key: bytes, paths: set[bytes]) -> None:
-        """Deny the versions that one block deletes under an unreadable ACL, and remove their paths from `paths`."""
+        """Search the changes stored under `key` for deletions of `paths` whose ACL then denied this client READ.
+
+        Mark the earlier versions of each such path as unreadable, and remove the path from `paths`.
+        """
         log = self._tree.history.log
         block = log.block(key)
         if key != NEWEST and key not in log.deletion_summaries:
@@ -105,9 +111,10 @@ class PastRights:
 
 
 def _summary(block: Block) -> DeletionSummary:
-    """Return each ACL of the znodes that a block deletes, with the common prefix of their paths.
+    """Summarize the deletions in a block of changes as (ACL, common prefix of the paths deleted with that ACL).
 
-    If the ACLs are too many or too long, return one ACL that denies everyone. A search then reads the block itself.
+    Permission checks use this to skip blocks. If the ACLs are too many or too long, one that denies everyone takes
+    their place, so that the block is read.
     """
     acls: dict[int, Acls] = {}  # by id, since a long ACL is slow to hash
     paths: dict[int, list[bytes]] = {}

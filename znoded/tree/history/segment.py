@@ -1,11 +1,11 @@
-"""History segments: consecutive blocks in the checkpoint, with a directory that indexes them by path.
+"""The change history on disk. Znode changes are stored in blocks, and consecutive blocks are grouped into segments.
 
-A block "touches" a path if it changes that znode or its child list. The directory is the sorted list of touched paths.
-Each path has a two-byte mark per block that touches it: the block's number and the kind of touch. The directory is also
-in the checkpoint, split into pages; only the first path of each page stays in memory.
+Each segment has an index, its "directory": the sorted paths whose znode or child list changed. Each path has a two-byte
+"mark" for every block that changed it, with the block's number and the kind of change. The directory is stored in
+pages, and only the first path of each page stays in memory.
 
-A segment's blocks form one checkpoint value, and so do its pages, because the cost of storing depends more on the
-number of values than on their size. Readers fetch a single block or page, so each has its own checksum.
+A segment is stored as two checkpoint values, its blocks and its directory, because the cost of storing depends more on
+the number of values than on their size. Readers fetch a single block or page, so each has its own checksum.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Unreadable(Exception):
 
 
 def with_checksum(data: bytes) -> bytes:
-    """Prefix a block or page with its CRC. Unlike other tables, these are not verified when a checkpoint loads."""
+    """Prefix a piece of stored history with its CRC. Loading a checkpoint does not verify it, so each read does."""
     return _CHECKSUM.pack(crc32c(data)) + data
 
 
@@ -62,22 +62,22 @@ def block_key(revision: int, part: int) -> bytes:
 
 
 def first_revision(key: bytes) -> int:
-    """Return the first revision of the block with this key."""
+    """Return the revision of the first change in a block of the history, given the block's storage key."""
     revision: int = _KEY.unpack(key)[0]
     return revision
 
 
 def mark(marks: dict[bytes, bytes], paths: Iterable[bytes], number: int, how: int) -> None:
-    """Add block `number` to `marks`, a segment's index by path. `how` says how it affects `paths` (see `Touch`)."""
+    """Record in `marks`, an index by path, that the block of changes `number` affects `paths` in the way `how`."""
     new = bytes((_FIRST_NUMBER + number, how))
     for path in paths:
         marks[path] = marks.get(path, b"") + new
 
 
 class Touch(NamedTuple):
-    """An entry of the history's index by path: the block with `key` affects `path`.
+    """An entry of the history's index by path: the block of changes stored under `key` affects `path`.
 
-    `how` is ABSENT (the znode did not exist before the block), CHANGED, or OF_CHILDREN (only its child list changed).
+    `how` is ABSENT (the znode did not exist before), CHANGED (it did), or OF_CHILDREN (only its child list changed).
     """
 
     path: bytes
@@ -86,9 +86,10 @@ class Touch(NamedTuple):
 
 
 class Segment(NamedTuple):
-    """The in-memory metadata of a segment, used to locate its blocks and directory pages in the checkpoint.
+    """Locates one stored part of the change history: consecutive blocks of znode changes, and their index by path.
 
-    `keys` and `block_ends` hold each block's key and end offset; `tops` and `page_ends` each page's first path and end.
+    `keys` and `block_ends` hold each block's storage key (from its first revision) and end offset. The index is split
+    into pages: `tops` and `page_ends` hold each page's first path and end offset.
     """
 
     keys: list[bytes]
@@ -101,7 +102,7 @@ class Segment(NamedTuple):
 
     @property
     def key(self) -> bytes:
-        """The segment's key in the checkpoint tables, which is the key of its first block."""
+        """The key under which this part of the history is stored in the checkpoint: that of its first block."""
         return self.keys[0]
 
     def encode(self) -> bytes:
@@ -111,7 +112,7 @@ class Segment(NamedTuple):
         return b"".join((header, encode_strings(self.keys), encode_strings(self.tops), ends))
 
     def block(self, key: bytes, read: ReadStored) -> bytes:
-        """Read the packed block with this key from the checkpoint. Raises Unreadable."""
+        """Read the serialized block of znode changes with this key from the checkpoint. Raises Unreadable."""
         number = bisect_left(self.keys, key)
         if self.keys[number : number + 1] != [key]:
             raise Unreadable(f"there is no block {key.hex()} any more")
@@ -134,20 +135,20 @@ class Segment(NamedTuple):
         return data
 
     def keys_after(self, revision: int) -> list[bytes]:
-        """Return the keys of the blocks that may hold a change after `revision`."""
+        """Return the storage keys of this segment's blocks of changes that may hold a change after `revision`."""
         # The last block that starts at or before `revision` may extend past it.
         start = bisect_left(self.keys, block_key(revision + 1, 0))
         return self.keys[max(0, start - 1) :]
 
     def touches_of(self, path: bytes, read: ReadStored) -> Iterator[Touch]:
-        """Yield a `Touch` for each block that affects `path`, oldest first. Raises Unreadable."""
+        """Look up in the stored index which blocks of changes affect `path`, oldest first. Raises Unreadable."""
         needle = path + SEPARATOR
         for page in self._pages(path, read):
             if needle in page:
                 yield from self._touches_in(page, path, needle)
 
     def touches(self, low: bytes, high: bytes, read: ReadStored) -> Iterator[Touch]:
-        """Yield the directory's entries for the paths in [`low`, `high`), sorted. Raises Unreadable."""
+        """Yield each changed path in [`low`, `high`) in order, with where its changes are. Raises Unreadable."""
         if low >= high:
             return
         for page in self._pages(low, read, high):
@@ -160,7 +161,7 @@ class Segment(NamedTuple):
                 yield Touch(paths[at], self.keys[number - _FIRST_NUMBER], how)
 
     def blocks_about(self, path: bytes, read: ReadStored) -> set[bytes]:
-        """Return the keys of the blocks that affect the subtree at `path` (no trailing slash). Raises Unreadable."""
+        """Return the keys of the stored changes in the subtree at `path` (no trailing slash). Raises Unreadable."""
         numbers: set[int] = set()
         for low, high in ((path, path + SEPARATOR), (path + b"/", path + b"0")):
             for page in self._pages(low, read, high):
@@ -171,7 +172,7 @@ class Segment(NamedTuple):
         return {self.keys[number - _FIRST_NUMBER] for number in numbers}
 
     def _pages(self, low: bytes, read: ReadStored, high: bytes | None = None) -> Iterator[bytes]:
-        """Yield the directory pages that may hold paths in [`low`, `high`), or just `low` if `high` is None."""
+        """Read the pages of the index by path that may cover [`low`, `high`), or the path `low` without `high`."""
         tops = self.tops
         start = max(0, bisect_left(tops, low[:TOP_BYTES]) - 1)
         for number in range(start, len(tops)):
@@ -191,7 +192,7 @@ def decode_segment(value: bytes) -> Segment:
 
 
 def find_damage(read_table: Callable[[bytes], Iterable[tuple[bytes, bytes]]], read: ReadStored) -> str:
-    """Verify the checksum of every stored block and page. Return the first error's message, or "" if all pass."""
+    """Verify all checksums of the change history in a checkpoint. Return the first error's message, or "" if none."""
     try:
         for _, value in read_table(SEGMENTS):
             decode_segment(value).check(read)
@@ -205,7 +206,7 @@ def _ends(count: int) -> struct.Struct:
 
 
 def make_directory(marks: dict[bytes, bytes]) -> list[bytes]:
-    """Encode a segment's directory (path -> block marks) as pages, sorted by path."""
+    """Encode an index of the history as pages sorted by path. `marks` lists the blocks that changed each path."""
     paths = sorted(marks)
     pieces = [b""] * (2 * len(paths))
     pieces[::2], pieces[1::2] = paths, map(marks.__getitem__, paths)
@@ -214,7 +215,7 @@ def make_directory(marks: dict[bytes, bytes]) -> list[bytes]:
 
 
 def tops_of(pages: Iterable[bytes]) -> list[bytes]:
-    """Return the first path of each directory page, truncated to TOP_BYTES."""
+    """Return the first path of each page of the history's index by path, truncated to TOP_BYTES."""
     return [page[: page.index(SEPARATOR)][:TOP_BYTES] for page in pages]
 
 
