@@ -25,7 +25,7 @@ _UNLISTED = (
 
 
 class MemberOrProxy:
-    """Switches a server between member and proxy mode. `ServerService` calls `features` on each in-process restart."""
+    """Runs a server as a member, and restarts it as a proxy for as long as the cluster's membership omits it."""
 
     def __init__(self, zoo_cfg: str | None, toml: str | None) -> None:
         self._zoo_cfg = zoo_cfg
@@ -33,7 +33,7 @@ class MemberOrProxy:
         self._is_proxy = False
 
     def features(self, process: Process) -> list[Feature]:
-        """Return the components to run, a member's or a proxy's. In both modes the server keeps its own settings."""
+        """Return the components to start: a proxy's if the server was found not to be a member, else a member's."""
         if self._is_proxy:
             proxy_process = replace(process, config=as_proxy(process.config))
             return proxy_features(proxy_process, INHERITED, partial(self._watch_proxy, process))
@@ -46,7 +46,7 @@ class MemberOrProxy:
         def is_waiting() -> bool:
             """Return whether the replica is up but has not seen a leader, as with a new or a removed member.
 
-            False with a seed (restored or imported data): as a proxy, the server would seem to be serving that data.
+            Such a server may become a proxy. One with imported or restored data must not: it would seem to serve it.
             """
             nonlocal had_leader
             had_leader = had_leader or replica.has_leader

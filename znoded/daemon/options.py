@@ -31,7 +31,7 @@ def parameters(options: Sequence[ServerOption]) -> list[list[Any]]:
 
 
 class FrontEndOptions(usage.Options):
-    """The command-line options of members and proxies. Parsing sets `config`, and `notes` to log at startup."""
+    """The command-line options of members and proxies. Parsing sets `config`, and `notes` (messages to log)."""
 
     synopsis = "[options]"
     config: Config

@@ -1,4 +1,4 @@
-"""Finds data in or next to a member's data directory that its cluster does not serve."""
+"""Finds ZooKeeper's files and other clusters' data in or next to a member's data directory."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def other_data(config: Config, tree: Tree, replica: Replica) -> Iterator[OtherDa
 
 
 def _foreign_directories(data_dir: str, replica: Replica) -> Iterator[str]:
-    """Yield other clusters' data directories: a parent or child of `data_dir`, or old data moved aside on joining."""
+    """Yield directories with another cluster's data, among `data_dir`'s parent, children and set-aside copies."""
     set_aside = (
         path for each in ("unused-seed-*", f"{rejoin.FOLDER}/*") for path in glob(f"{escape(data_dir)}/{each}")
     )
@@ -56,7 +56,7 @@ def _foreign_directories(data_dir: str, replica: Replica) -> Iterator[str]:
 def unimported_metric(config: Config, tree: Tree) -> Iterator[Metric]:
     """Yield a gauge that is 1 if this member's directories hold ZooKeeper files that were never imported.
 
-    An import counts only if the cluster adopted it, which makes `tree.base` (the zxid offset) greater than 0.
+    The files count as imported only if the cluster started from the import, which makes `tree.base` greater than 0.
     """
     try:
         is_there = query_disk(find_zookeeper_data, config.data_dir, config.log.dir or config.data_dir)

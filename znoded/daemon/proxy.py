@@ -1,4 +1,4 @@
-"""Assembles a proxy: a front end on an `Upstream`. It has no disk, no vote and no entry in the membership."""
+"""Assembles a proxy: a server that follows a member and serves clients, with no disk, vote or membership entry."""
 
 from __future__ import annotations
 
@@ -110,10 +110,10 @@ def assemble_proxy(
     parent: ParentFeed | None = None,
     shows_members: bool = False,
 ) -> Proxy:
-    """Build a proxy, or a worker if `parent` is set.
+    """Build a proxy or, if `parent` is set, a worker: a child process that serves some of its parent's clients.
 
-    The configuration keys in `own_keys` are not inherited from the cluster. `route` defaults to the configured one.
-    Unless `shows_members` is true, /zookeeper/config is empty, so that Curator does not connect to the members.
+    The configuration keys in `own_keys` are not inherited from the cluster. `route` leads to the upstream. Unless
+    `shows_members` is true, /zookeeper/config is empty, so that Curator does not connect to the members.
     """
     hosting = hosting or Hosting(Listeners(reactor))
     router, is_worker, history = hosting.router, parent is not None, StoredHistory()
@@ -143,7 +143,7 @@ def assemble_proxy(
     )
 
     def tick() -> None:
-        """Disconnect a worker's clients during a migration from ZooKeeper: the cutover would miss their sessions."""
+        """In a worker process, drop clients while migrating from ZooKeeper: the cutover would miss their sessions."""
         if is_worker and availability.follows:
             state.admission.abort(lambda connection: connection.live is not None)
 
@@ -197,10 +197,10 @@ def proxy_features(
     own_keys: Collection[str] = (),
     extra: Callable[[FrontEnd[Upstream]], list[Feature]] = lambda _proxy: [],
 ) -> list[Feature]:
-    """Build a proxy and return its features in start order.
+    """Build a proxy, and return the start and stop callbacks (`Feature`) of its components, in start order.
 
-    The proxy counts as started before it has an upstream, since the members may start later, or never.
-    `extra(front_end)` returns more features, which already run while the proxy waits for an upstream.
+    The proxy counts as started before it has an upstream, since the members may start later, or never. `own_keys` are
+    settings not to inherit from the cluster. `extra` adds components that run even before there is an upstream.
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)

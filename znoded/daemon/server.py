@@ -51,7 +51,7 @@ def _plain_words(state: ServerState, _availability: Availability, _feed: Feed, s
 
 @dataclass(frozen=True)
 class Hosting:
-    """The ports and callbacks that a server shares with its parent, its workers or other servers in its process."""
+    """What a server gets from the process that hosts it: listening ports, and hooks for workers and request routing."""
 
     listeners: Listeners
     #: False if the server's connections come through another cell's ports.
@@ -70,7 +70,7 @@ class Hosting:
 
 
 class Server(Generic[BackendT]):
-    """Builds the parts of a member, proxy or worker that serve one cluster's clients, and connects them.
+    """Builds and wires together the parts of a member, proxy or worker process that serve one cluster's clients.
 
     These are the ZooKeeper protocol server (`front_end`), tenant limits, moves of tenants between clusters, live
     migration from ZooKeeper, and the stream of committed commands to proxies (`feed`).

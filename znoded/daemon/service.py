@@ -64,7 +64,7 @@ def _advice_on_busy_port(error: object, config: Config) -> str:
 
 @dataclass(frozen=True)
 class Process:
-    """The process-wide context that `ServerService` passes to the function that builds the features."""
+    """What a server's components share: the configuration, the reactor, and callbacks to end or restart the server."""
 
     config: Config
     reactor: Reactor
@@ -90,7 +90,7 @@ class ServerService(Service):
         reactor: Reactor,
         supervisor: Supervisor | None = None,
     ) -> None:
-        """Create the service. `kind`, such as "proxy", names the server in error messages."""
+        """`assemble` builds the components to start and stop. `kind`, such as "proxy", names the server in errors."""
         self._kind = kind
         self._assemble = assemble
         self._config = config

@@ -1,4 +1,4 @@
-"""The worker process: a proxy that follows its parent, is controlled by it, logs through it, and exits with it."""
+"""The worker process: a proxy whose upstream is its parent process. It logs through the parent, and exits with it."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def run() -> None:
 
 
 class _Process:
-    """The worker's main object: handles the parent's messages and runs one proxy per cell."""
+    """A worker process's main object: handles the parent's messages, and runs one proxy for each cluster served."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor

@@ -1,11 +1,11 @@
-"""The fencing guard's SQL for SQLite from 3.24, PostgreSQL from 9.5, MariaDB and MySQL.
+"""The SQL that checks fencing tokens in SQLite from 3.24, PostgreSQL from 9.5, MariaDB and MySQL.
 
 The dialect and the transaction state are queried from the database, since drivers and frameworks may report them
 wrongly or not at all. Statements have no parameters, because placeholders depend on the driver and its configuration.
 Values are written into the SQL instead, which is safe: a token is an integer, and `literal` encodes an object's name so
 that no connection setting changes how it is read.
 
-A name that is not a `str` is stored as the driver would store it as a parameter, to match rows from release 0.4.
+An object is what a lock protects. A non-`str` name is converted as the driver would, to match rows from release 0.4.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ _RECENT_CHECKS = 1 << 20
 
 
 class Dialect(Protocol):
-    """The operations on the token table, for one kind of database. Each `name` is an SQL expression from `literal`."""
+    """One database's SQL for the table of each protected object's highest fencing token. `name` is from `literal`."""
 
     async def literal(self, object_name: object) -> str:
         """Return the object's name as an SQL expression. Raises TypeError for an unsupported type."""
@@ -54,18 +54,18 @@ class Dialect(Protocol):
         """Create the table unless it exists, even if others do so at the same time."""
 
     async def advance(self, name: str, token: int) -> int | None:
-        """Lock the object's row for the transaction, store `token` if it is higher, and return the stored token.
+        """Lock the row of the protected object `name`, store the fencing `token` if higher, and return the highest.
 
-        Raises OutsideTransaction, and stores nothing, if no open transaction would keep the row locked.
-        Raises StaleSnapshot, or the database's own error, if the transaction misses a write that it must see.
+        Raises OutsideTransaction, and stores nothing, if no open transaction would keep the row locked. Raises
+        StaleSnapshot, or the database's own error, if the transaction reads from a snapshot that is too old.
         """
 
     async def read(self, name: str) -> int | None:
-        """Return the object's stored token, or None if it has no row."""
+        """Return the highest fencing token stored for the protected object `name`, or None if it has no row."""
 
 
 async def dialect_of(sql: Statements, table: str, strict: bool) -> Dialect:
-    """Detect which database the connection is to, and return its dialect."""
+    """Detect which database the connection is to, and return its dialect for the fencing tokens in `table`."""
     ((dialect, *session),) = await sql.rows(_WHICH_DIALECT)
     if not session:
         return _PostgreSQL(sql, table) if int(dialect) else _SQLite(sql, table)
@@ -129,9 +129,9 @@ class _PostgreSQL:
         self._table = table
 
     async def literal(self, object_name: object) -> str:
-        """Return the name as an SQL literal, or as a hex expression if it has special characters.
+        """Return a protected object's name as an SQL string literal, or in hex if it has special characters.
 
-        A literal is preferred because it adapts to the column's type. The hex expression names its collation, since
+        A literal is preferred because it adapts to the type of the table's key. The hex form names its collation, since
         PostgreSQL would otherwise not use the index.
         """
         if isinstance(object_name, _Binary):
@@ -167,10 +167,10 @@ class _PostgreSQL:
 
 
 class _Layout(NamedTuple):
-    """Describes which counter rows, the extra rows that detect stale snapshots, fit the token table's column types.
+    """Describes how a table of fencing tokens can store counter rows, given its column types.
 
-    `key_width` is the length of such a row's key, or `_NUMERIC_KEY` for a numeric column, or `_NO_KEY` if no key fits.
-    `sign` is the sign of a counter's initial value, or 0 if the `token` column is too narrow for that value.
+    A counter row counts one object's token checks, to reveal stale snapshots. `key_width` is the length of its key, or
+    `_NUMERIC_KEY`, or `_NO_KEY`. `sign` is the sign of its start value, or 0 if the `token` column is too narrow.
     """
 
     key_width: int
@@ -178,10 +178,10 @@ class _Layout(NamedTuple):
 
 
 class _Counter(NamedTuple):
-    """An extra row per object that changes with every token check, so that a stale snapshot can be detected.
+    """An extra row that counts the checks of one object's fencing token. A snapshot with an old count is stale.
 
-    For each new token the counter restarts from a 60-bit hash. `sign` (1 or -1) is the sign given to that hash, or 0 if
-    the column is too narrow for it.
+    For each new token, the count restarts from a 60-bit hash of the previous state, multiplied by `sign`. That is 1 or
+    -1, or 0 if the column is too narrow for the hash.
     """
 
     key: str
@@ -189,7 +189,7 @@ class _Counter(NamedTuple):
     sign: int
 
     def start(self, last_token: int, last_value: int, token: int) -> int:
-        """Return the counter's initial value for a new token: a hash of the state that the previous holder left."""
+        """Return where the count of checks restarts for a new fencing `token`: a signed hash of the arguments."""
         digest = hashlib.sha256(b"%d %d %d" % (last_token, last_value, token)).digest()
         return self.sign * (int.from_bytes(digest[:8]) >> 4)
 
@@ -197,14 +197,14 @@ class _Counter(NamedTuple):
 class _MariaDB:
     """The dialect for MariaDB and MySQL, where a transaction may lock and write a row that is newer than its snapshot.
 
-    So the guard must detect stale snapshots itself. A snapshot has all writes of other lock holders if it shows the
-    caller's token, or the state that the previous holder left. A token stays the same while its holder writes, so that
-    state includes a counter in a second row. If the table cannot hold a counter row, each check rewrites the object's
-    own row, and asks MariaDB whether the snapshot has the latest version.
+    So this class must detect stale snapshots itself. A snapshot has all writes of earlier lock holders if it shows the
+    caller's fencing token, or the previous token and its final count of checks. An extra row keeps that count. If the
+    table cannot hold such a row, each check rewrites the token's row, and asks MariaDB whether the snapshot has that
+    row's latest version.
 
-    A transaction must also see what earlier transactions wrote with the same token. Without `strict`, this is waived if
-    it read data before its first token check. If it has no snapshot yet, the check avoids taking one, so that the
-    transaction sees those writes without a retry.
+    A transaction must also see what earlier transactions wrote with the same token. One that read data before its first
+    check is exempt, unless `strict` is set. If a transaction has no snapshot yet, the check avoids taking one, so that
+    the transaction sees those writes without a retry.
     """
 
     def __init__(self, sql: Statements, table: str, strict: bool, follows_read: bool, note: Note) -> None:
@@ -220,7 +220,7 @@ class _MariaDB:
         self._lenient = ""
 
     async def literal(self, object_name: object) -> str:
-        """Return the name as a binary SQL expression, which is compared bytewise whatever the column's collation."""
+        """Return a protected object's name as a binary SQL value, which is compared bytewise under any collation."""
         name = object_name if isinstance(object_name, _Binary) else _utf8(object_name)
         return f"CAST(x'{name.hex()}' AS BINARY)"
 
@@ -271,15 +271,15 @@ class _MariaDB:
         return highest
 
     async def _detect_triggers(self, at_start: Counts) -> Counts:
-        """Detect whether a trigger on the token table may have taken a snapshot. Return the statement counts."""
+        """Set `_may_have_snapshot` if an SQL trigger has run since `at_start`. Return the statement counters."""
         counts = at_start if self._may_have_snapshot else await Counts.of(self._sql)
         self._may_have_snapshot |= counts.nested != at_start.nested
         return counts
 
     async def _examine_transaction(self, counts: Counts) -> _Layout | None:
-        """Record whether the transaction may already have a snapshot, and must see earlier writes with its own token.
+        """Work out whether the SQL transaction may have a read snapshot yet, from the statement counters `counts`.
 
-        Returns the table's layout if there is certainly no snapshot yet, else None.
+        If it surely has none, return how the table of fencing tokens can store counter rows. Otherwise return None.
         """
         note = self._note
         if note.rules_out_snapshot(counts) and note.table == self._table:
@@ -298,7 +298,7 @@ class _MariaDB:
         return None
 
     async def _advance_with_counter(self, name: str, token: int, highest: int, counter: _Counter) -> None:
-        """Store the token and update the counter row. Fail if that row shows that the snapshot is stale."""
+        """Store the fencing token and count this check. Fail if the transaction's snapshot shows an outdated count."""
         latest = highest, counter.value  # the token too, since release 0.5 counts no checks
         seen, seen_count = (await self.read(name), await self.read(counter.key)) if self._may_have_snapshot else latest
         if (seen, seen_count) != latest:
@@ -318,9 +318,9 @@ class _MariaDB:
         await self._run(self._update_sql(counter.key, counter.value + 1))
 
     async def _advance_without_counter(self, name: str, token: int, highest: int, can_verify: bool) -> None:
-        """Store the token in a table that cannot hold counter rows. Fail if the transaction's snapshot is stale.
+        """Store the fencing token in a table that cannot count checks. Fail if the transaction's snapshot is stale.
 
-        `can_verify` says whether the server supports innodb_snapshot_isolation.
+        `highest` is the stored token. `can_verify` says whether the server supports innodb_snapshot_isolation.
         """
         if not can_verify and await self._is_repeatable_read():
             raise ValueError(
@@ -340,18 +340,18 @@ class _MariaDB:
         await self._rewrite(name, token)
 
     async def _refuse_snapshot(self, *keys: str) -> NoReturn:
-        """Fail for a stale snapshot: raise StaleSnapshot, or the server's own error under innodb_snapshot_isolation.
+        """Reject a transaction whose read snapshot is outdated, by raising the server's error or StaleSnapshot.
 
-        Locking the rows at `keys` provokes the server's error, which applications' retry loops already handle.
+        With innodb_snapshot_isolation, locking the rows `keys` raises the former, which retry loops already handle.
         """
         for key in keys:
             await self._sql.value(f"{_select(self._table, key)} FOR UPDATE")
         raise StaleSnapshot(_OLD_SNAPSHOT)
 
     async def _look_up_layout(self) -> _Layout | None:
-        """Read from the catalog which counter rows fit the token table; None unless it is InnoDB and has both columns.
+        """Read the fencing table's column types, and return how it can store the rows that count token checks.
 
-        Finding that out by a trial insert would leave gap locks behind if the insert failed.
+        Returns None unless it is InnoDB with `object` and `token` columns. A failed trial insert would leave gap locks.
         """
         rows = await self._sql.rows(
             "SELECT column_type, COALESCE(character_maximum_length, numeric_precision - COALESCE(numeric_scale, 0), 0),"
@@ -367,7 +367,7 @@ class _MariaDB:
         return _Layout(key_width, sign if token_type.startswith("bigint") else 0)
 
     async def _lock_counter(self, name: str, layout: _Layout) -> _Counter | None:
-        """Create or lock the object's counter row. Returns None if the table cannot hold one."""
+        """Create or lock the row that counts an object's token checks. Return None if the table's schema forbids it."""
         key = _counter_key(name, layout.key_width)
         if (
             key is None
@@ -378,9 +378,9 @@ class _MariaDB:
         return _Counter(key, value, layout.sign)
 
     def _lock_sql(self, key: str, initial: int) -> str:
-        """Return SQL that creates a row, or locks an existing row without changing it.
+        """Return SQL that locks the row `key` without changing it, or inserts it with the value `initial`.
 
-        A transaction always sees the rows that it changed, so a change would hide a stale snapshot.
+        A transaction reads its own changes, so after a change it could not tell that its snapshot of the row was old.
         """
         insert = f"INSERT INTO {self._table} (object, token) VALUES ({key}, {initial})"
         return f"{insert} ON DUPLICATE KEY UPDATE token = token"
@@ -430,7 +430,11 @@ class _MariaDB:
 
 
 def _counter_key_width(column_type: str, width: int) -> int:
-    """Return the length of a counter row's key that fits this `object` column, or `_NUMERIC_KEY` or `_NO_KEY`."""
+    """Return how long the key of a counter row can be, in a key column of this SQL type and `width`.
+
+    A counter row counts an object's fencing token checks. The result is `_NUMERIC_KEY` if the key must be a number, and
+    `_NO_KEY` if the column cannot hold a key.
+    """
     if re.match("int|bigint|decimal|double", column_type) and width >= _COUNTER_KEY_WIDTH:
         return _NUMERIC_KEY
     if not re.match("[a-z]*(char|binary|text|blob)", column_type) or width < _MIN_COUNTER_KEY_WIDTH:
@@ -439,7 +443,10 @@ def _counter_key_width(column_type: str, width: int) -> int:
 
 
 def _counter_key(name: str, width: int) -> str | None:
-    """Return SQL for the key of an object's counter row, or None if none fits. Release 0.6 uses the same keys."""
+    """Return SQL that hashes the object's `name` into the key of the row that counts its fencing token checks.
+
+    `width` is the key's length, or `_NUMERIC_KEY`, or `_NO_KEY`, which returns None. Release 0.6 uses the same keys.
+    """
     if width == _NO_KEY:
         return None
     if width == _NUMERIC_KEY:
@@ -469,7 +476,7 @@ def _utf8(object_name: object) -> bytes:
 
 
 def _upsert(table: str, name: str, token: int) -> str:
-    """Return SQL that stores `token` unless a higher token is stored.
+    """Return SQL that stores the fencing `token` for the protected object `name`, unless a higher token is stored.
 
     It also rewrites an equal token. The new row version makes PostgreSQL raise a serialization error in any other
     transaction that checks this object from an older snapshot.

@@ -20,7 +20,7 @@ class StaleToken(Exception):
 
 
 class StaleSnapshot(Exception):
-    """The transaction's snapshot may lack a write that the guard accepted. The token is valid: roll back and retry."""
+    """The SQL transaction's snapshot may lack an earlier fenced write. The fencing token is valid: roll back, retry."""
 
 
 class OutsideTransaction(Exception):

@@ -29,8 +29,8 @@ class FencingGuard:
     A `connection` is a connection or cursor of the DB-API or of Django, or a Connection or Session of SQLAlchemy. Its
     exceptions propagate. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
 
-    `strict` also rejects a transaction that read data before its first `check`, if its snapshot lacks an earlier write
-    with the same token.
+    A transaction that read data before its first `check` may not see an earlier write that was made with the same
+    token. `strict` rejects such a transaction too.
     """
 
     def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens", *, strict: bool = False) -> None:
@@ -77,7 +77,7 @@ class AsyncFencingGuard:
 
 
 class _Table:
-    """The operations on the token table, shared by the blocking and the asynchronous guard."""
+    """The operations on the SQL table of fencing tokens, shared by `FencingGuard` and its asynchronous version."""
 
     def __init__(self, name: str, strict: bool, resolve: Resolve) -> None:
         if not _TABLE.fullmatch(name):

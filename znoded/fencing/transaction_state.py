@@ -1,8 +1,8 @@
-"""Detects whether a MariaDB or MySQL transaction may have taken its snapshot before a token check.
+"""Detects whether a MariaDB or MySQL transaction may have taken its read snapshot before a fencing token is checked.
 
-InnoDB takes the snapshot at the first plain read, and does not report whether it has one. A plain read in a check would
-take it too early, before the next object is locked. So the guard uses the session's statement counters, and each check
-saves its state for the next check in a user variable.
+InnoDB takes the snapshot at the first plain read, and does not report whether it has one. Testing that with a read
+would take the snapshot too early, since the transaction may have more rows to lock. So this uses the SQL session's
+statement counters, and each token check saves its state for the next check in a user variable.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _OWN_STATEMENTS = 2
 
 
 class Counts(NamedTuple):
-    """How many statements of each kind a session has run."""
+    """How many statements a MariaDB or MySQL session has run: transaction boundaries, reads, savepoints and so on."""
 
     #: Statements that begin or end a transaction.
     boundaries: int
@@ -44,13 +44,13 @@ class Counts(NamedTuple):
         return cls(total(_BOUNDARIES), total(_READS), total("Com_savepoint"), total("Handler_savepoint"), nested)
 
     def shows_unused_transaction(self, before_savepoint: Counts) -> bool:
-        """Return whether the transaction has used no table yet, judging by the counts before and after a SAVEPOINT."""
+        """Return whether the SQL transaction has used no table yet, from the statement counters around a SAVEPOINT."""
         is_counted = self.savepoints > before_savepoint.savepoints
         return is_counted and self.engine_savepoints == before_savepoint.engine_savepoints
 
 
 class Note(NamedTuple):
-    """What a token check saves in a MySQL user variable for the next check. The defaults mean "no earlier check"."""
+    """What one check of a fencing token knows about the transaction, kept in a MySQL user variable for the next."""
 
     table: str = ""
     boundaries: int = -1
@@ -72,5 +72,8 @@ class Note(NamedTuple):
         await sql.run(f"SET {NOTE_VARIABLE} = '{self.table} {numbers}'")
 
     def rules_out_snapshot(self, now: Counts) -> bool:
-        """Return whether the transaction surely has no snapshot: the last check left none, and nothing read since."""
+        """Return whether the SQL transaction surely has no read snapshot, given the statement counters `now`.
+
+        That is so if it had none after the previous check of a fencing token, and has read nothing since.
+        """
         return not self.may_have_snapshot and now.reads == self.reads + _OWN_STATEMENTS

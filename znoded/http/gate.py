@@ -1,4 +1,4 @@
-"""The access rules of the routes. docs/reference/admin-routes.md has them as a table."""
+"""Decides who may call each HTTP route of the admin listener. docs/reference/admin-routes.md lists the rules."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ EDIT_PATH = "/ui/api/txn"
 
 
 class Access(Enum):
-    """Who may call a route. Every level except PROBE also needs a login if the setting `admin.require` is set."""
+    """Who may call an admin route. With `admin.require` set, all but health probes (PROBE) also need a login."""
 
     #: Anyone who can reach the listener.
     PROBE = auto()
@@ -55,7 +55,7 @@ class Gate:
         self.is_operator = operators.is_operator
 
     def admit(self, request: LimitedRequest, access: Access) -> None:
-        """Raise RouteError unless the request passes the rule. Wrong credentials are logged."""
+        """Raise RouteError unless the caller may use a route of level `access`. Wrong credentials are logged."""
         if request.method == b"POST" and (origin := request.getHeader(b"origin")) is not None:
             if not request.path.endswith(EDIT_PATH.encode()):
                 raise RouteError(HTTPStatus.FORBIDDEN, "cross_origin", "a web page may not POST to this listener")
@@ -73,14 +73,14 @@ class Gate:
             raise self._no_operator(request)
 
     def viewer(self, request: LimitedRequest) -> Viewer:
-        """Return the caller's identities. Raises RouteError if the client ports would reject the caller."""
+        """Return the caller's ACL identities. Raises RouteError if the caller fails to authenticate as a client."""
         try:
             return self.viewers.of(request)
         except AuthFailed as error:
             raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
 
     def accepts_edit(self, target: bytes, size_bytes: int) -> bool:
-        """Return whether a request may be a write from the web UI, going by `admin.edit`, its URL and its body size."""
+        """Return whether editing in the web UI is enabled, and the request has an edit's URL and an allowed size."""
         config = self._config()
         return config.admin.edit and target.endswith(EDIT_PATH.encode()) and size_bytes <= 2 * config.limits.frame_bytes
 

@@ -83,7 +83,7 @@ class OperatorChannel(LimitedChannel):
     def written(self, size_bytes: int) -> None:
         """Count written bytes toward the limit on unread output, above which slow clients are disconnected.
 
-        One write counts as at most half of the limit, so that one huge response, like a watch list, gets through.
+        A single write is capped at half of the limit, so that one huge response, like a watch list, gets through.
         """
         super().written(min(size_bytes, self.site.unread_limit_bytes // 2))
 
@@ -133,7 +133,7 @@ class OperatorSite(LimitedSite):
         return self._listener
 
     def _pace_accepts(self) -> None:
-        """Reset how many connections each port accepts per reactor iteration, since Twisted keeps adjusting that."""
+        """Reset each port to ACCEPTS_PER_ITERATION accepts per reactor iteration, as Twisted keeps adjusting that."""
         for port in self._listener.ports:
             port.numberAccepts = ACCEPTS_PER_ITERATION  # type: ignore[attr-defined]
 
@@ -176,12 +176,12 @@ class OperatorSite(LimitedSite):
         return status, status.phrase, json.dumps({"error": why, "code": refusal.name.lower()}).encode() + b"\n"
 
     def closed(self, channel: OperatorChannel, reason: str, why: str) -> None:
-        """Count and log a connection that is closed because it hit a limit."""
+        """Count a connection that hit a limit under the metric label `reason`, and log its closing with `why`."""
         self._closed[reason] += 1
         channel.log_close(why)
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the number of open connections, and the number closed at each limit."""
+        """Yield the number of open connections, and the number closed for exceeding a limit, by reason."""
         name, text = self.name, "Closed at a limit"
         yield gauge("admin_connections", len(self._channels), "connections", "Open connections", PARENT, listener=name)
         for reason, count in self._closed.items():

@@ -50,10 +50,10 @@ _LAST_NAME = b"/\xff"
 
 
 class ReadIndex(Protocol):
-    """Asks the leader whether this process is up to date."""
+    """Runs Raft read-index rounds, and calls back when this process is up to date with the leader."""
 
     def confirm(self, done: Callable[[bool], None], /) -> None:
-        """Call `done(True)` once everything committed before this call has been applied locally."""
+        """Call `done(True)` once all earlier commits are applied locally, or `done(False)` if there is no leader."""
 
 
 class Reads:
@@ -73,9 +73,9 @@ class Reads:
     async def barrier(
         self, timeout_s: float = LEADER_TIMEOUT_S, is_serializable: bool = False, lane: str = READ_LANE
     ) -> None:
-        """Wait until all earlier commits are applied locally. With `is_serializable`, only require a running server.
+        """Wait until all earlier commits are applied locally, so that the caller's next read is linearizable.
 
-        `lane` names the scheduler queue from which the caller resumes.
+        With `is_serializable`, do not wait. The caller resumes from the queue `lane` of the reactor's work scheduler.
         """
         deadline_s = self.clock.seconds() + timeout_s
         if not self._availability.serving:
@@ -111,7 +111,7 @@ class Reads:
 
     @asynccontextmanager
     async def large_page(self) -> AsyncIterator[None]:
-        """Hold one of the few slots for building a multi-megabyte response. Wait for the read barrier before this."""
+        """Hold one of the few slots for building a multi-megabyte response. Callers must await `barrier` first."""
         async with self.turns.take("pages", LARGE_PAGES):
             await self.pause()
             yield

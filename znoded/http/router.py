@@ -1,4 +1,4 @@
-"""Finds the route of a request, applies its access rule, logs changes, and writes the answer or the error."""
+"""Routes an admin HTTP request: checks access, logs it if it changes something, and writes the answer or the error."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ class _Semaphore:
 
 
 class Turns:
-    """A weighted semaphore for each kind of work. A kind is any name, and takes memory only while it is in use."""
+    """Limits concurrent work with one semaphore per kind of work. A kind is any name, and uses no memory when idle."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -40,7 +40,7 @@ class Turns:
 
     @asynccontextmanager
     async def take(self, kind: Hashable, limit: int = 1, cost: int = 1) -> AsyncIterator[None]:
-        """Hold `cost` units of the semaphore for `kind` during the block. Work that exceeds the limit runs alone."""
+        """Hold `cost` of the `limit` units for `kind` during the block. If `cost` exceeds `limit`, run alone."""
         semaphore = self._by_kind.setdefault(kind, _Semaphore(limit))
         acquired: Deferred[None] = Deferred()
         semaphore.waiting[acquired] = cost

@@ -1,4 +1,4 @@
-"""The installer's command line. install.sh passes the server's name and the paths, and then the user's options."""
+"""The installer's command line. install.sh passes the server to install and where its files go, then user options."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ class _Command:
         return Options(Mode(args.task), args.force, bool(args.restore), args.bootstrap, args.join)
 
     def _describe(self) -> None:
-        """Print the server's state and pending changes, for --dry-run. The playbook of release 0.7 parses this."""
+        """Print the server's state and pending changes for --dry-run. Release 0.7's Ansible playbook parses this."""
         if self._args.task in list(Mode):
             machine = self._facts()
             changes = plan_changes(machine, self._options)

@@ -76,7 +76,7 @@ class Installation:
         print(f"{self._machine.name} is restored from {backup}.")
 
     def put_files(self) -> None:
-        """Install the keys, the systemd unit and the configuration. Keep copies, to detect manual edits later."""
+        """Install the TLS files, systemd unit and configuration. Keep copies, to detect manual edits later."""
         paths, changes = self._paths, self._changes
         if changes.restart or changes.mark == BOOTSTRAP:
             (paths.record / "restart").touch()
@@ -157,9 +157,9 @@ class Installation:
             self._put(f"{paths.record.name}/{CONFIG_FILE}", new)
 
     def _check_paths(self) -> None:
-        """Raise InstallError if `check-config --strict` finds a path that would keep the server from starting.
+        """Raise InstallError if a configured file or directory would keep the server from starting.
 
-        The unit itself does not use --strict, so that it can start earlier releases too.
+        This runs `check-config --strict`. The systemd unit omits --strict, so that it can start earlier releases too.
         """
         paths = self._paths
         if Path(f"{paths.unit}.d").exists():
@@ -175,8 +175,8 @@ class Installation:
     def _prepare_data(self) -> None:
         """Set up the files that control whether the member may bootstrap a new cluster.
 
-        If the plan allows one bootstrap, write the marker file for that first. Then write DEPLOYED_RECORD, after which
-        the member does not bootstrap without such a marker.
+        DEPLOYED_RECORD forbids a bootstrap, unless a marker file in the data directory allows one. So if this member is
+        to bootstrap, the marker is written first.
         """
         if self._changes.mark:
             made = [each for each in (self._data, *self._data.parents) if not each.exists()]

@@ -22,7 +22,7 @@ class Mode(StrEnum):
 
 @dataclass(frozen=True)
 class Options:
-    """The installer's options. `join` lets a member start empty, because other members are known to have the data."""
+    """The installer's options. `join` says that other members have the data, so this member may start empty."""
 
     mode: Mode = Mode.UPDATE
     force: bool = False
@@ -33,7 +33,7 @@ class Options:
 
 @dataclass(frozen=True)
 class Changes:
-    """The changes that the installer will make on one machine. A stopped server is started in any case."""
+    """The changes that the installer will make on one machine. Even with none, it starts a stopped server."""
 
     program: bool = False
     restore: bool = False
@@ -51,7 +51,7 @@ class Changes:
 
 
 def plan_changes(machine: Machine, options: Options) -> Changes:
-    """Return the changes needed to install the machine's bundle. Raises InstallError if the installation is unsafe."""
+    """Return the changes that install the server's new files on `machine`. Raises InstallError to refuse them."""
     bundle, installed, record = machine.bundle, machine.installed, machine.record
     _check_program(machine, options.mode)
     if options.mode is not Mode.REPLACE:
@@ -103,14 +103,14 @@ def check_identity(machine: Machine) -> None:
 
 
 def is_older(bundle: Files, installed: Files) -> bool:
-    """Return whether the files to install are outdated, judging by their version histories; False if unrelated."""
+    """Return whether the files to install, `bundle`, are an earlier version of `installed`, or from a stale copy."""
     if not installed.history or installed.history[-1] in bundle.history:
         return False
     return not bundle.history or bundle.history[0] in installed.history
 
 
 def reverts_settings(machine: Machine) -> bool:
-    """Return whether the files to install would undo just the last update, and that update changed only settings."""
+    """Return whether the files to install are the version before the installed one, and differ only in settings."""
     bundle, installed = machine.bundle, machine.installed
     if installed is None or not is_older(bundle, installed) or set(installed.history[-2:]).isdisjoint(bundle.history):
         return False
@@ -131,7 +131,7 @@ def _check_program(machine: Machine, mode: Mode) -> None:
 
 
 def _plan_data(machine: Machine, options: Options) -> tuple[bool, str]:
-    """Return whether to restore a backup, and the name of the bootstrap marker file to create, or "" for none."""
+    """Return whether to restore a backup, and the name of the file that lets the member bootstrap ("" for none)."""
     data = machine.installed_data if options.mode is Mode.KEYS else machine.data
     if data.has_tree and options.restore and not machine.is_restored:
         raise has_data_error(machine)
@@ -160,7 +160,7 @@ def has_data_error(machine: Machine) -> InstallError:
 
 
 def _objection(machine: Machine, installed: Files, mode: Mode) -> str:
-    """Return the first reason to reject the installation that --force can override, or "" if there is none."""
+    """Return why not to install without --force, such as outdated files or manual edits; "" if there is no reason."""
     bundle = machine.bundle
     has_failed = machine.record.is_restart_due and not machine.is_running
     if is_older(bundle, installed) and not (has_failed and reverts_settings(machine)):
@@ -195,7 +195,7 @@ def _trust_objection(machine: Machine, installed: Files, mode: Mode) -> str:
 
 
 def _has_current_members(machine: Machine, installed: Files) -> bool:
-    """Return whether the member list to install is current: the installed list, the running cluster's, or newer.
+    """Return whether the member list to install equals the installed or the running one, or is a later version.
 
     A changed list changes the membership at the next restart, so a stale one must not be installed.
     """
@@ -211,7 +211,7 @@ def _has_current_members(machine: Machine, installed: Files) -> bool:
 
 
 def _hand_edits(machine: Machine, installed: Files) -> str:
-    """Return the settings that were added, changed or deleted on the machine, and that the bundle would undo."""
+    """Return the manual edits to the `installed` settings that the new configuration would undo, one per line."""
     last, now, wanted = (set(each.configuration.settings) for each in (machine.record, installed, machine.bundle))
     return "\n".join(shown_settings(now - last - wanted, (wanted & last) - now))
 

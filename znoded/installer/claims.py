@@ -26,7 +26,7 @@ _RELEASED = "released"
 
 
 class Claims:
-    """Manages the lease that reserves this machine for one roll-out. `run` is the roll-out's id; "" if run by hand."""
+    """Reserves this machine for one roll-out (a cluster-wide install). `run` is its id, or "" for a manual install."""
 
     def __init__(self, paths: Paths, run: str) -> None:
         self._stage, self._run = paths.stage, run
@@ -34,7 +34,7 @@ class Claims:
         self._locked_directory = paths.unit.parent  # exists before the first installation and after a removal
 
     def wait(self) -> Claim:
-        """Wait up to WAIT_S for other roll-outs and installers to end. Return the machine's latest roll-out lease."""
+        """Wait up to WAIT_S for other installs to end. Return who last reserved the machine, and whether it is busy."""
         deadline_s = time.monotonic() + WAIT_S
         while (self._holder() not in ("", self._run) or self._is_installing()) and time.monotonic() < deadline_s:
             time.sleep(0.5)
@@ -45,8 +45,8 @@ class Claims:
     def take(self, seen: str) -> None:
         """Reserve the machine for this roll-out, and delete the temporary files of killed roll-outs.
 
-        `seen` is the id of the roll-out that had last reserved the machine when the caller looked. Raises InstallError
-        if another roll-out has reserved it since.
+        `seen` is the id of the previous roll-out, as `wait` returned it. Raises InstallError if another roll-out has
+        reserved the machine since.
         """
         with self._exclusive():
             if self._last_run() not in (seen, self._run):
@@ -65,7 +65,7 @@ class Claims:
 
     @contextmanager
     def step(self) -> Iterator[None]:
-        """Lock out other installers for the block, then renew the roll-out's lease. Raises InstallError if lost."""
+        """Lock out other installers for the block. Raises InstallError if another roll-out has taken the machine."""
         with self._exclusive():
             if self._run and self._holder() != self._run:
                 raise InstallError("Another roll-out has taken this machine over. Run this again when it has ended.")

@@ -31,14 +31,17 @@ def members_text(members: Iterable[Member]) -> str:
 
 @dataclass(frozen=True)
 class Deployment:
-    """The file `deployed`, which names the cluster that the operator's files were rolled out to. Empty before 0.8."""
+    """The id and peer addresses of the cluster on which the operator's generated files were installed.
+
+    They are stored with those files, in the file `deployed`. Releases before 0.8 left that file empty.
+    """
 
     cluster_id: str = ""
     peers: tuple[str, ...] = ()
 
     @classmethod
     def parse(cls, text: str) -> Deployment:
-        """Parse the file `deployed`, which names the cluster rolled out to. If invalid, the id and peers are empty."""
+        """Parse a cluster id and peer addresses from the JSON file `deployed`. If it is invalid, both are empty."""
         try:
             fields = json.loads(text)
             return cls(str(fields["cluster_id"]), tuple(map(str, fields["peers"])))
@@ -60,7 +63,7 @@ class Deployment:
 
 @dataclass(frozen=True)
 class Configuration:
-    """The parts of a znoded.toml that the installer uses. If the file is invalid, only `checksum` is set."""
+    """The settings of a znoded.toml that the installer compares. For an invalid file, only its `checksum` is set."""
 
     checksum: str = ""
     #: The settings whose change needs a restart, as `key = value`. Not the other members: the cluster supplies those.
@@ -83,7 +86,7 @@ SECRET_IN_FILE = "file"
 
 @dataclass(frozen=True)
 class Files:
-    """A summary of a server's configuration, systemd unit and certificates, either as bundled or as installed."""
+    """A server's configuration, systemd unit checksum and certificate names, either to be installed or installed."""
 
     configuration: Configuration
     #: A line for each version of the bundle: a number, a checksum and `members_text`.
@@ -134,7 +137,7 @@ class Data:
 
 @dataclass(frozen=True)
 class Program:
-    """The state of the installed znoded program, and of the version to install."""
+    """Whether the installed znoded works and accepts the new configuration, and checksums of the old and new source."""
 
     works: bool = True
     #: The checksums of the installed source and of the --program source; empty for none.
@@ -162,7 +165,7 @@ class Claim:
 
 @dataclass(frozen=True)
 class Machine:
-    """Everything that the installer reports about a machine. `name` is the server to install, such as member-1."""
+    """A machine's installed files, new files, data and service state. `name` is its server, such as member-1."""
 
     name: str
     bundle: Files
@@ -206,7 +209,7 @@ class Machine:
 
     @property
     def shows_earlier_run(self) -> bool:
-        """Whether the machine has evidence that the cluster ran before. An unfinished first install does not count."""
+        """Whether data, backups or a completed installation on this machine show that the cluster has run before."""
         has_started = self.installed is not None and (self.record.is_deployed or not self.record.is_restart_due)
         is_used = self.data.has_tree or (has_started and not self.installed_data.marks)
         return is_used or self.has_backups or self.deployment is not None

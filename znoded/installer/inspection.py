@@ -73,13 +73,13 @@ def inspect(name: str, paths: Paths, program: Program, backup: str) -> Machine:
 
 
 def read_deployment(directory: Path) -> Deployment | None:
-    """Read the file `deployed`, which names the cluster that `directory` was rolled out to; None if it is missing."""
+    """Read the record of which cluster the files in `directory` were installed on, or return None if there is none."""
     path = directory / DEPLOYED
     return Deployment.parse(read(path).decode("utf-8-sig", "replace")) if path.exists() else None
 
 
 def plain_files(paths: Paths) -> list[str]:
-    """Return the names of the bundle's files that can be installed without a restart, such as keys and certificates."""
+    """Return the names of the files to install that need no restart, such as keys and certificates."""
     files = (each for each in paths.bundle.glob("[!.]*") if each.suffix not in (".adopted", ".edited", ".new"))
     return sorted({each.name for each in files if each.is_file()} - {"install.sh", UNIT_FILE, CONFIG_FILE, DEPLOYED})
 
@@ -87,8 +87,8 @@ def plain_files(paths: Paths) -> list[str]:
 def last_configuration(paths: Paths) -> bytes:
     """Return the configuration as the installer last wrote it.
 
-    Release 0.6 kept no copy. The fallback is `znoded.toml.adopted`, the old configuration that `znoded init --update`
-    keeps beside the files to install.
+    Release 0.6 kept no copy of it. In that case use `znoded.toml.adopted`, in which `znoded init --update` saved the
+    old configuration.
     """
     return read(paths.record / CONFIG_FILE) or as_installed(read(paths.bundle / f"{CONFIG_FILE}.adopted"), paths)
 
@@ -139,7 +139,7 @@ def _data(data_dir: str, paths: Paths) -> Data:
 
 
 def _is_installed(name: str, paths: Paths) -> bool:
-    """Return whether the file `name` is already installed unchanged. ca.crl may also hold further revocation lists."""
+    """Return whether the installed file `name` equals the new one. Extra revocation lists in ca.crl are ignored."""
     new, old = read(paths.bundle / name), read(paths.etc / name)
     has_lists = name == LIST_FILE and set(pem.lists_as_pem(new).split()) <= set(old.split())
     return (paths.etc / name).exists() and (new == old or has_lists)
@@ -166,7 +166,7 @@ def _reachable_peers(peers: list[str]) -> tuple[str, ...]:
 
 
 def _live_members(name: str, installed: Configuration, paths: Paths) -> str:
-    """Ask the running server for its member list; "" on failure. Passes the address and TLS files, as 0.6 requires."""
+    """Get the member list from the running server `name`, or "". znoded 0.6 needs the address and TLS options."""
     login = [f"--tls-ca={paths.etc}/ca.crt", f"--tls-cert={paths.etc}/{name}.crt", f"--tls-key={paths.etc}/{name}.key"]
     with suppress(ValueError, LookupError, TypeError):
         address = with_port(installed.peer, installed.client_ports[0])

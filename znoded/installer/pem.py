@@ -18,7 +18,7 @@ _REVOKED_KEY = re.compile(rb"^Revoked key \w+", re.MULTILINE)
 
 
 def names_in(content: bytes, field: int) -> tuple[str, ...]:
-    """Return a checksum of the ISSUER or the SUBJECT of each certificate in a file."""
+    """Return a checksum of one name in each certificate of a PEM file. `field` is ISSUER or SUBJECT."""
     names = []
     for text in _CERTIFICATE.findall(content):
         with suppress(ValueError, IndexError, StopIteration):
@@ -50,7 +50,7 @@ def lists_as_pem(content: bytes) -> bytes:
 def further_lists(installed: bytes, bundled: bytes) -> bytes:
     """Return the `installed` revocation lists that must be kept alongside the new ones in `bundled`.
 
-    A list is kept if it revokes a key that `bundled` does not, or if another program wrote it.
+    A list is kept if it revokes a key that is not revoked in `bundled`, or if znoded did not write it.
     """
     if not (_REVOKED_KEY.search(installed) or _REVOKED_KEY.search(bundled)):
         return b""

@@ -58,7 +58,7 @@ def build(paths: Paths, source: Path, wheels: Path) -> None:
 
 
 def _try_wheels(paths: Paths, wheels: Path) -> None:
-    """Trial-install the wheels before the server is stopped. Raises InstallError unless their `check-config` passes."""
+    """Try out the wheels before the server is stopped. Raises InstallError unless that znoded accepts the settings."""
     trial = paths.venv / "trial"  # a temporary directory may be mounted noexec
     install = [*_QUIET, "install", "--no-index", "--no-deps", "--no-compile", "--upgrade", f"--target={trial}"]
     program = ["env", f"PYTHONPATH={trial}", f"{paths.venv}/bin/python", "-Bm", "znoded"]

@@ -1,4 +1,4 @@
-"""Frames: every packet is a 4-byte length, which does not count itself, and the payload (protocol facts 1.2)."""
+"""Framing (docs/internals/protocol.md, 1.2): each packet is the payload's length in 4 bytes, then the payload."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The request and reply of multi: lists of operations or results, each with its own header (protocol facts 8)."""
+"""The request and reply of multi: lists of ops or results, each with a header (docs/internals/protocol.md, 8)."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ _read_any_writes = reader_of_items(_WRITES)
 
 
 def _read_writes(reader: Reader) -> MultiItems:
-    """Read a multi's ops. As in ZooKeeper, invalid create flags make the whole request malformed (protocol facts 8).
+    """Read a multi's ops. As in ZooKeeper, invalid create flags make the whole request malformed.
 
     The exception is createTTL: ZooKeeper 3.9.5 fails only that op, with BAD_ARGUMENTS.
     """

@@ -1,4 +1,4 @@
-"""The traits of each op, in one table. Other modules derive their sets of ops from it at import."""
+"""One table of how a server routes and schedules each ZooKeeper op. Other modules derive their sets of ops from it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Operation codes, special xids and other enums of the wire protocol (protocol facts 1.3, 2, 5.1, 6.1, 7.1, 7.5)."""
+"""Op codes, special xids and other wire enums (docs/internals/protocol.md, 1.3, 2, 5.1, 6.1, 7.1 and 7.5)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The primitive encodings of jute, ZooKeeper's serialisation (protocol facts 1.1): all numbers big-endian and signed.
+"""The primitive encodings of jute, ZooKeeper's serialisation (docs/internals/protocol.md, 1.1).
 
-Strings stay UTF-8 bytes and are never decoded. None represents null, which the wire distinguishes from empty.
+Numbers are big-endian and signed. Strings stay UTF-8 bytes. None is null, which the wire distinguishes from empty.
 """
 
 from __future__ import annotations

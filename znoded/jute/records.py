@@ -1,4 +1,4 @@
-"""The records of the client protocol that znoded reads or writes as objects (protocol facts 1, 2 and 12).
+"""The client protocol's records that znoded reads or writes as objects (docs/internals/protocol.md, 1, 2 and 12).
 
 Strings are UTF-8 bytes, and None is null. The records of multi are in `multi.py`.
 """

@@ -1,4 +1,4 @@
-"""The replica's `Application` hooks other than the state machine: command throttling, costs and leader events."""
+"""What Raft asks of the server besides the state machine: how to throttle commands, and what to do after elections."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ SECRET_BYTES = 32
 def flow_of(command: bytes) -> Flow | None:
     """Return a command's throttling queue: one per client connection, and one for the servers' own commands.
 
-    Session expiries and deletions of empty containers return None, and are never throttled. There are only as many as
-    there are sessions and znodes, although a deletion is proposed again until it is applied.
+    Session expiries and deletions of empty containers return None, and are never throttled. The number of sessions and
+    znodes bounds them, except that a deletion is proposed repeatedly until it is applied.
     """
     _, _, _, sequence, op, _ = HEAD.unpack_from(command)
     if op == _SET_MEMBERSHIP:
@@ -60,7 +60,7 @@ def costs_of(tree: Tree) -> Costs:
 
 
 class Leadership:
-    """Builds a new leader's first commands, and reacts to leader changes. Implements `LeaderListener`."""
+    """Builds the commands that a new Raft leader proposes first, and tells the server when the leader changes."""
 
     #: The size of the timestamp at the start of each command.
     stamp_bytes = TIME_BYTES
@@ -74,7 +74,7 @@ class Leadership:
         on_new_leader: Callable[[int], None],
         on_reached: Callable[[], None],
     ) -> None:
-        """Create the listener. `on_lead()` is called when this member becomes the leader.
+        """Set the callbacks for Raft leader changes. `on_lead()` is called when this member becomes the leader.
 
         After any election, `on_new_leader(now_ms)` runs and then `on_reached()`, which also runs on each reconnect to
         the leader.

@@ -1,7 +1,7 @@
-"""Stops a member from serving an empty tree while other data, such as ZooKeeper's, is in or near its directory.
+"""Stops a member from serving an empty tree while ZooKeeper's or another cluster's data is in or near its directory.
 
 An empty local tree may just be lagging. So the member votes and replicates, but serves no clients, until it has applied
-a client's write or a leader has confirmed that there was none.
+a client's write or a leader has confirmed that no client has ever written.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ log = Logger()
 
 
 class OtherData(NamedTuple):
-    """Existing data files at `place` that an empty tree would hide.
+    """ZooKeeper's or another cluster's files at `place`, which the operator may have meant this member to serve.
 
-    `has_writes()` reads the files, and blocks. `steps` is the operator's instructions for serving their data.
+    `has_writes()` reads the files, and blocks. `steps` tells the operator how to get their data served.
     """
 
     place: str
@@ -42,7 +42,10 @@ class OtherData(NamedTuple):
 
 
 class EmptyTreeGuard:
-    """Blocks startup if an empty tree would hide other data. Run `check` once the replica runs, before serving."""
+    """Keeps a member from serving an empty tree if ZooKeeper's or another cluster's data is in or near its directory.
+
+    To clients, that data would seem lost. Run `check` once the replica runs, before serving.
+    """
 
     def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, find: Callable[[], Iterable[OtherData]]) -> None:
         self._tree = tree
@@ -53,7 +56,7 @@ class EmptyTreeGuard:
         self.why_waiting = ""
 
     async def check(self) -> None:
-        """Wait until the member may serve clients. Raises DirectoryError if its empty tree would hide other data."""
+        """Wait until the member may serve. Raises DirectoryError if the cluster is empty but old data lies nearby."""
         if self._tree.has_writes or not (found := list(self._find())):
             return
         self.why_waiting = (

@@ -53,7 +53,7 @@ _NO_QUORUM = (
 
 
 class FileMembership:
-    """Syncs a joined member's configuration file with the membership. `zoo_cfg` is its path, if it is a zoo.cfg."""
+    """Keeps a member's configuration file and the membership in step, both ways. `zoo_cfg` is None for a TOML file."""
 
     def __init__(
         self, state: ServerState, replica: Replica, changes: OperatorChanges, reactor: Reactor, zoo_cfg: str | None
@@ -76,7 +76,7 @@ class FileMembership:
         self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
-        """Start periodically comparing the file with the membership and reporting it to the leader."""
+        """Start the timer that compares the configured members with the membership, and reports them to the leader."""
         self._started_s = self._reactor.seconds()
         initial = self._replica.initial_membership.by_number
         # Only release 0.1 kept no record of its file. In later releases, files may have differed since bootstrap.
@@ -129,9 +129,9 @@ class FileMembership:
             self._warn_of_differences(_STALE)
 
     def _last_report(self, version: int) -> FileReport | None:
-        """Return the stored record of the members that the configuration file last listed, or None if unknown.
+        """Return the configuration file's member list as it was last saved on disk, or None if that is unknown.
 
-        Release 0.1 stored no record. If its membership never changed, the file must have listed the initial members.
+        Release 0.1 saved none. If the membership has never changed, the file must have listed the initial members.
         """
         try:
             last = self._record.read()
@@ -147,7 +147,7 @@ class FileMembership:
     def _store(self, report: FileReport) -> bool:
         """Persist the member list of the configuration file, and return whether that succeeded.
 
-        An edit counts only once it is recorded, or the next start would mistake it for a new edit.
+        An edit of the file must not take effect until it is saved, or the next start would take it for a new edit.
         """
         try:
             self._record.write(report)
@@ -226,9 +226,9 @@ class FileMembership:
 
 
 def _updated_line(written: str, member: server_lines.Member) -> server_lines.Member:
-    """Return the server line to write for `member`, reusing the existing line `written` if it still matches.
+    """Return the `server.N` line to write for `member`: the existing line, `written`, if that still describes it.
 
-    That preserves wildcards, which say where the member listens. A client address that `member` lacks is also kept.
+    Reusing it preserves wildcard listen addresses. If `member` has no client address, the one in `written` is kept.
     """
     with suppress(server_lines.BadServers):
         line = server_lines.parse_server(member.number, written)

@@ -1,10 +1,11 @@
 """Answers a member's readiness probes. `/readyz?revision=` lets a rolling update proceed during a total outage.
 
 A StatefulSet replaces its pods from the highest number down, and waits for each to be ready. If the old pods cannot
-run, a new pod has no quorum and would block the update that repairs them. So it reports ready while there is nothing to
-lose: every other member is down or has had no leader since it started. Only members that have had no leader report
-their revision (their pod template's version). A lower-numbered member must also be down or on another revision, so the
-last pod to be updated is never ready without a quorum.
+run, a new pod has no quorum and would block the update that repairs them. So it reports ready if every other member is
+down or has had no leader since it started: the update cannot make that worse.
+
+The last pod to be updated must never be ready without a quorum. So the exception also needs a lower-numbered member
+that is down or has another revision (version of the pod template). A member reports its revision until it has a leader.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ BOOTSTRAPPED_WITHOUT_MIGRATE = (
 
 
 def survey(config: Config, reactor: Reactor, port: int, is_tls: bool) -> Deferred[Mapping[int, RemoteReadiness]]:
-    """Probe the readiness of all configured members, including this one. Fires with results by member number."""
+    """Probe the readiness of every configured member, at the HTTP `port`. Fires with the results by member number."""
 
     def probe_all() -> Mapping[int, RemoteReadiness]:
         return {number: readiness_at(each.peer, port, is_tls) for number, each in config.cell.members.items()}
@@ -59,10 +60,10 @@ def survey(config: Config, reactor: Reactor, port: int, is_tls: bool) -> Deferre
 
 
 def blocks_repair(number: int, revision: str, replies: Mapping[int, RemoteReadiness]) -> bool:
-    """Return whether an unready member `number` would block a rolling update that may repair a total outage.
+    """Return whether the unready member `number` is holding up a rolling update that may repair a total outage.
 
-    That is so if no member serves and a lower-numbered one is not yet on `revision`, the new pod version. `replies`
-    must include this member's own reply. If it does not, the domain or port is wrong and the others only seem down.
+    That is so if no member serves and a lower-numbered one is not yet on `revision`, the new pod version. Return False
+    if `replies` lacks this member's own reply: then the probes went to the wrong place, and the others only seem down.
     """
     is_found = replies.get(number) == RemoteReadiness(State.NOT_READY, revision)
     is_outage = all(each.revision or each.state is State.DOWN for each in replies.values())
@@ -70,10 +71,10 @@ def blocks_repair(number: int, revision: str, replies: Mapping[int, RemoteReadin
 
 
 class RolloutReadiness:
-    """Serves `/readyz`, and reports ready during a total outage so that a rolling update can continue.
+    """Serves `/readyz`. A member that has had no leader yet may report ready, to let a rolling update end an outage.
 
-    A member that has had a leader since it started never reports ready in an outage. Its version evidently works, so
-    the update is not repairing anything and must not replace more pods.
+    A member that has had a leader since it started gets no such exception. It has shown that its version can run, so
+    the update is not a repair, and must not replace more pods.
     """
 
     def __init__(
@@ -96,7 +97,10 @@ class RolloutReadiness:
         self._outage_s: tuple[float, float] | None = None
 
     async def readiness(self, call: Call) -> Reply:
-        """Reply 200 if the member serves clients or must let a rolling update continue, else 503 with the reason."""
+        """Reply 200 if the member serves clients, else 503 with the reason.
+
+        With `?revision=`, also reply 200 in a lasting total outage, if that lets a rolling update reach older pods.
+        """
         if revision := call.text("revision"):
             if not _REVISION.fullmatch(revision):
                 raise bad_request("revision must be at most 64 letters, digits, dots and dashes", field="revision")
@@ -143,7 +147,7 @@ class MemberHealth:
         self._loopback_warning = ""
 
     def readiness(self) -> Deferred[str]:
-        """Fire with why the member is not ready, or "" if it has its role and can serve a linearizable read."""
+        """Fire with why the member is not ready, or "" if it has fully joined and can serve a linearizable read."""
         if self._availability.is_draining:
             return succeed(DRAINING)
         fault = self._own_fault()
@@ -166,7 +170,7 @@ class MemberHealth:
         return "; ".join(filter(None, (*causes, self._loopback_warning, *replica.obstacles)))
 
     def warn_of_loopback(self, warning: str) -> None:
-        """Log a warning that the peer port is on loopback, and repeat it in `why_not_serving` while leaderless."""
+        """Log a warning that the peer port is on loopback. Keep it, to explain later why the member has no leader."""
         self._loopback_warning = warning
         if warning:
             log.warn("{warning}", warning=warning)

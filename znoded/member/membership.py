@@ -53,7 +53,7 @@ def configured_membership(config: Config) -> Membership:
 
 
 class ReconfigPlanner:
-    """Turns ZooKeeper reconfig requests into Raft membership changes. Logs a refusal only if `may_log()`."""
+    """Turns ZooKeeper reconfig requests into Raft membership changes. `may_log` limits the logging of refusals."""
 
     original = staticmethod(original)
 
@@ -79,7 +79,7 @@ class ReconfigPlanner:
     def plan_change(self, command: bytes) -> Plan | bytes:
         """Return the membership change for a reconfig command, or a rejection command to propose instead.
 
-        The change's context is the client's command with its outcome filled in. The replica, which knows who is
+        The change carries the client's command, extended by the new membership. The replica, which knows who is
         connected, checks that a quorum remains. Raises JuteError if `command` is malformed.
         """
         tree, configuration, may_log = self._tree, self._configuration(), self._may_log
@@ -98,12 +98,12 @@ class ReconfigPlanner:
         return Plan(change(membership, configuration, context), membership, has_moved=wanted.operator == BY_FILES)
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
-        """Return the log command that rejects a planned reconfig with the error code for `refusal`."""
+        """Return the command to propose in place of the reconfig `command`, to fail it with the code for `refusal`."""
         return refused_reconfig(command, _CODES[refusal])
 
 
 def check_members(membership: Membership, level: int) -> None:
-    """Raise BadServers unless `membership` is valid for a cluster at feature level `level`."""
+    """Raise BadServers if `membership` has no voter, or a number or host name that the cluster does not support."""
     if not membership.voters:
         raise BadServers("no participant would be left")
     for member in membership.members.values():
@@ -119,9 +119,9 @@ def show_membership_command(tree: Tree, time_ms: int) -> bytes:
 
 
 def membership_command(tree: Tree, membership: Membership, term: int) -> bytes | None:
-    """Return a command that sets `membership`, or None until the tree has applied the start of `term`.
+    """Return a command that sets `membership`, or None if the tree has not yet applied the first entry of `term`.
 
-    Each new leader begins by republishing the membership, which would undo a command built before that is applied.
+    A new leader first republishes the membership. That entry would undo a command that was built any earlier.
     """
     return new_membership(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
@@ -142,7 +142,7 @@ def _zone_of(status: MemberStatus, config: Config) -> str:
 
 
 def _wanted_membership(tree: Tree, wanted: CheckedReconfig, highest_id: int, may_log: Callable[[], bool]) -> Membership:
-    """Return the membership that a reconfig requests. Raises BadServers, logged if the client is authorized."""
+    """Return the membership that a reconfig requests. Raises BadServers, and logs why if the client may reconfigure."""
     membership = Membership.decode(tree.membership)
     request = wanted.request
     try:
@@ -165,7 +165,7 @@ def _wanted_membership(tree: Tree, wanted: CheckedReconfig, highest_id: int, may
 def _check_numbers_last(tree: Tree, membership: Membership, may_log: Callable[[], bool]) -> None:
     """Raise BadServers, and log it, if `membership` has no voter, or an unsupported member number or host name.
 
-    Call this after the permission check. ZooKeeper accepts any server id, so an unauthorized client expects a
+    Call this last, after the permission check. ZooKeeper accepts any server id, so an unauthorized client expects a
     permission error even if its member number is too high.
     """
     try:

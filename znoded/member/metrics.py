@@ -75,7 +75,7 @@ def upgrade_metrics(hold: int) -> Iterator[Metric]:
 
 
 def cluster_metrics(replica: Replica) -> Iterator[Metric]:
-    """Yield a cluster member's metrics: peer state, voter count, fitness and tree digests."""
+    """Yield a member's metrics: peer state, voter count, faults that make it unfit to lead, and tree digests."""
     yield info("peer_state", PEER_STATES[replica.mode] if replica.reaches_leader else LOOKING)
     yield gauge("quorum_size", len(replica.membership.voters), "members", "Voters", PARENT)
     for cause in CAUSES:

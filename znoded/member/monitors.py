@@ -27,8 +27,8 @@ SEARCH_S = 3.0
 class VolumeWatch:
     """Restarts the member if a volume is mounted over its data directory, so that it cannot damage the files there.
 
-    A member that waits to rejoin is also restarted if its old files change, as when a missing log reappears. The checks
-    run in a thread, because a volume can hang.
+    It also restarts a member that is waiting to rejoin after losing data, if the files change, as when its missing log
+    reappears. The checks run in a thread, because a volume can hang.
     """
 
     def __init__(self, replica: Replica, reactor: Reactor) -> None:
@@ -57,16 +57,15 @@ class VolumeWatch:
 class StartMarker:
     """Keeps the marker file `DATA/.catching-up` while a starting member catches up with a reachable cluster.
 
-    Catch-up ends when the member has its configured role and a linearizable read succeeds. The file is for schedulers
-    that use one health check for both readiness and liveness, such as a container image's. That check must fail during
-    catch-up, to delay a rolling update. It must pass without a quorum and at any later time, or the scheduler would
-    restart the member.
+    The file is for schedulers that use one health check for both readiness and liveness. That check fails while the
+    file exists, which delays a rolling update. The file is removed if no leader is found, and for good once the member
+    has its configured role and a linearizable read succeeds. Otherwise the scheduler would restart the member.
     """
 
     def __init__(
         self, data_dir: str, replica: Replica, reactor: Reactor, guard: EmptyTreeGuard, on_waiting: Callable[[], None]
     ) -> None:
-        """Create the monitor. It calls `on_waiting` once if startup waits only for peers, which may never start."""
+        """`on_waiting` is called once if the member's startup can go no further until other members have started."""
         self._on_waiting = on_waiting
         self._guard = guard
         self._path = os.path.join(data_dir, CATCHING_UP_FILE)

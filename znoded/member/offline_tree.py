@@ -79,8 +79,8 @@ class OfflineTree:
     def history(self) -> bytes:
         """An id shared by all states of one cluster between two restores.
 
-        It is a hash of the secret behind the session passwords, and of the zxid to which the last restore skipped
-        ahead. A tree imported from ZooKeeper has neither.
+        It is a hash of the secret behind the session passwords, and of the first zxid after the last restore. A tree
+        imported from ZooKeeper has neither, so empty values are hashed.
         """
         jumped_to = max((gap.first_new for gap in self.tree.jumps.gaps), default=0)
         return hashlib.blake2b(b"%d %s" % (jumped_to, self.tree.cell_secret), digest_size=HISTORY_BYTES).digest()
@@ -164,7 +164,7 @@ def may_have_writes(path: str) -> bool:
 
 
 def read_copy(path: str, *, stores_log: bool = False) -> OfflineTree:
-    """Load the tree from a private copy of `state` and `log` in `path`. Raises StorageError or OSError.
+    """Load the tree from `path`, a private copy of a member's checkpoint and log. Raises StorageError or OSError.
 
     With `stores_log`, also write the replayed log's changes to the checkpoint.
     """
@@ -195,7 +195,7 @@ def drop_history(state_path: str) -> None:
 def seed_from_import(path: str, tree: Tree, member: int | None = None, beside: Collection[str] = ()) -> None:
     """Write a tree imported from ZooKeeper's files to `path` as a seed, the initial data of a new cluster.
 
-    `tree.zxid` must be ZooKeeper's last zxid, by which seeds are compared. See `new_seed` for the other arguments.
+    `tree.zxid` must be ZooKeeper's last zxid: members choose among their seeds by it. `new_seed` has the arguments.
     """
     tree.base = tree.zxid - 1
     write_seed(path, tree.take_changes(), Origin.IMPORT, member, LOOSE_TABLES, beside)

@@ -1,7 +1,7 @@
-"""Makes membership changes requested with the operator token or by edited configuration files.
+"""Makes the membership changes that an operator requests with the operator's secret token, or by editing files.
 
-They need neither a superuser nor `tree.reconfig`. Each is an ordinary reconfig in a short-lived internal session, under
-an identity that no client can have. So it is checked, forwarded and applied as usual, and older members understand it.
+They need no superuser, and work even if reconfig is disabled. Each is an ordinary reconfig in a short internal session,
+under an identity that no client can have. So it is checked and applied as usual, and older members understand it.
 """
 
 from __future__ import annotations
@@ -71,11 +71,11 @@ class OperatorChanges:
         self._reactor = reactor
 
     async def by_token(self, add: Sequence[str], remove: Sequence[int], replace: Sequence[int]) -> list[str]:
-        """Change the membership for a holder of the operator token, and return the resulting server lines.
+        """Change the membership for an authenticated operator, and return the resulting server lines.
 
         `add` has new or changed server lines. A member in `replace` rejoins as a new member with an empty data
-        directory, using its line in `add` or else its current line. If the leader has already replaced it at the new
-        address, only its line is updated.
+        directory, using its line in `add` or else its current line. If it has already rejoined from the new address,
+        this only updates its line.
         """
         replica = self._replica
         if not self._availability.serving or not replica.reaches_leader:
@@ -102,7 +102,7 @@ class OperatorChanges:
         return after.text.splitlines()
 
     async def by_files(self, members: Members, version: int) -> None:
-        """Set the membership to `members` from edited configuration files. Fails if `version` is out of date."""
+        """Set the membership to `members` from edited configuration files. Fails unless it is still at `version`."""
         replica = self._replica
         try:
             after = replica.membership.after(members.values(), replica.configuration.highest_id)

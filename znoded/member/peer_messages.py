@@ -50,15 +50,15 @@ class SessionReportReceiver:
             self._sessions.receive_report(payload, self._state.monotonic_ms())
 
     def tick(self) -> None:
-        """Store the reported client addresses that arrived before their sessions were applied here.
+        """Store the client addresses that other members reported before this member had applied their sessions.
 
-        A session that is still unknown has ended, so its address is dropped.
+        If a session does not exist even after the log has been applied that far, it has ended, and is skipped.
         """
         while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
             self._store_addresses(self._waiting.popleft()[1])
 
     def _store_addresses(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
-        """Record each (session id, connection number, client address), and return those of unknown sessions."""
+        """Store each (session id, connection id, client address) whose session is known, and return the others."""
         unknown = []
         for session_id, attach, address in entries:
             if (live := self._sessions.get(session_id)) is None:

@@ -34,14 +34,14 @@ _MOVE_FORM = (
 
 
 class Rebalance:
-    """The two stateless routes of `znoded rebalance`: count connections, and close some to shift their clients."""
+    """The routes of `znoded rebalance`: count connections, and close some so that their clients pick other members."""
 
     def __init__(self, reads: Reads, survey: ClusterSurvey) -> None:
         self._reads = reads
         self._survey = survey
 
     async def count(self, call: Call) -> Answer:
-        """Return each member's connection count, with its workers', and some sessions that may be disconnected."""
+        """Return each member's number of client connections, and a sample of its sessions that can safely be moved."""
         query = {"min_timeout_ms": call.number("min_timeout_ms") or 0}
         await self._require_quorum()
         by_member: dict[int, list[SurveyReply]] = {}
@@ -72,8 +72,8 @@ class Rebalance:
     async def _await_reconnects(self, away: dict[int, tuple[int, int]], began_s: float, deadline_s: float) -> Answer:
         """Wait until `deadline_s` for sessions to reconnect, and return which are back and which are missing.
 
-        `away` maps session ids to (number of the closed connection, timeout in ms). A session that ends within half its
-        timeout cannot have expired: its client closed it, so it is not missing.
+        `away` maps session ids to (id of the closed connection, timeout in ms). A session that ends within half its
+        timeout of `began_s` was closed by its client and did not expire, so it is not reported as missing.
         """
         back: dict[str, int | None] = {}
         missing: list[str] = []
@@ -114,7 +114,7 @@ def _member_summary(number: int, replies: list[SurveyReply]) -> Answer:
 
 
 def _parse_move(body: bytes) -> tuple[list[int], dict[str, int]]:
-    """Parse a rebalance request into session ids and API connection counts by member. Raises bad_request."""
+    """Parse a rebalance request: the sessions to move, and how many HTTP API connections each member is to close."""
     try:
         request: Any = json.loads(body)
         sessions, api = request.pop("sessions", []), request.pop("api_connections", {})

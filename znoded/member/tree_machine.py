@@ -53,7 +53,7 @@ class TreeMachine:
         return self._tree.has_writes
 
     def work_ahead(self) -> None:
-        """Use idle time to pack recent changes into history blocks. Packing is a fifth of a write's apply time."""
+        """Use idle time to pack recent writes for the change history. Packing is a fifth of a write's apply time."""
         if not self._standalone:  # a standalone server is never idle: it applies a batch while the next is fsynced
             self._tree.history.log.pack_ahead()
 
@@ -78,7 +78,7 @@ class TreeMachine:
         self._tree.history.log.stored()
 
     def digest_input(self) -> Any:
-        """Return the state that members' digests cover: all but the history, whose retention differs by member."""
+        """Return the state that members hash to compare their trees. It omits past changes: their retention differs."""
         return digest_input(self._tree)
 
     def offline(self) -> OfflineTree:

@@ -1,4 +1,4 @@
-"""Members report their memory capacity for the tree to the leader, which replicates the voters' capacities."""
+"""Limits the tree's size to what the voters can hold. Each reports its memory capacity, which the leader replicates."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ ENTRY_SHARE = 0.9
 
 
 def binding_limits(capacities: Mapping[int, int | None], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
-    """Return the memory capacities, by voter, that limit the tree's size.
+    """Return the memory capacities that the tree must stay within, by voter.
 
-    `capacities` is in bytes by member number: 0 means unlimited, and None not reported. A voter that is already too
-    small for the tree sets no limit if a majority is larger. `logged` has the voters whose limits are in force now. A
-    missing report neither starts nor ends another voter's limit.
+    `capacities` is in bytes by member number: 0 is unlimited, and None is not reported. A voter is left out if the tree
+    has outgrown it and a majority has more memory. `logged` has the voters in the previous result. Unreported
+    capacities are assumed to be whatever leaves that result unchanged.
     """
 
     def limits(size: int, is_logged: bool) -> bool:
@@ -36,8 +36,8 @@ def binding_limits(capacities: Mapping[int, int | None], logged: Collection[int]
 class VoterMemory:
     """Reports this member's memory capacity and, at the leader, proposes changes to `Tree.voter_memory`.
 
-    That table limits the tree's size, and survives leader changes. A voter's entry stays until it reports a new value,
-    becomes too small for the tree or stops voting. `capacity_bytes()` returns this member's capacity; 0 if unlimited.
+    That replicated table has each voter's capacity, and limits the tree's size. An entry stays until its voter reports
+    a new value, is outgrown by the tree or stops voting. `capacity_bytes()` is this member's capacity; 0 if unlimited.
     """
 
     def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, capacity_bytes: Callable[[], int]) -> None:

@@ -90,7 +90,7 @@ class Metric:
 
     @property
     def has_zookeeper_form(self) -> bool:
-        """Whether `mntr` can express the labels: there are none, or only `key`, whose value is prefixed to the name."""
+        """Whether `mntr`, which has no labels, can show this metric. It can only fold the label `key` into the name."""
         return self.labels.keys() <= {"key"}
 
     def __add__(self, other: Metric) -> Metric:
@@ -107,7 +107,7 @@ MetricSource = Callable[[], Iterable[Metric]]
 
 
 def gauge(name: str, value: float, unit: str, help: str, workers: Workers, **labels: str) -> Metric:
-    """Create a gauge: a number that goes up and down."""
+    """Create a gauge: a number that goes up and down. `workers` says how to aggregate it over worker processes."""
     return Metric(Kind.GAUGE, name, value, unit, help, workers, labels)
 
 
@@ -119,12 +119,12 @@ def counter(name: str, value: float, unit: str, help: str, workers: Workers, **l
 def durations(
     name: str, value: Histogram, help: str, workers: Workers, zookeeper_name: str = "", **labels: str
 ) -> Metric:
-    """Create a histogram metric of durations. `name` must end in `_seconds`."""
+    """Create a histogram of durations. `name` must end in `_seconds`. `zookeeper_name` is its name in `mntr`."""
     return Metric(Kind.HISTOGRAM, name, value, "seconds", help, workers, labels, zookeeper_name)
 
 
 def sizes(name: str, value: Summary, unit: str, help: str, workers: Workers, **labels: str) -> Metric:
-    """Create a summary metric without quantiles. `mntr` also reports its mean, minimum and maximum."""
+    """Create a summary of sizes, without quantiles. `mntr` also reports its mean, minimum and maximum."""
     return Metric(Kind.SUMMARY, name, value, unit, help, workers, labels)
 
 

@@ -65,14 +65,14 @@ class Balancers:
         return any((mapped or address) in network for network in self._networks)
 
     def wait_for(self, reader: HeaderReader) -> None:
-        """Start a connection's header timeout. If too many connections are waiting, close the oldest."""
+        """Start the timeout for a connection's PROXY header. If too many connections are waiting, close the oldest."""
         if len(self._waiting) >= max(self._free_slots(), MIN_WAITING):
             next(iter(self._waiting)).refuse("sent no PROXY header yet, and the connection limit is reached")
         why = f"sent no complete PROXY header within {self._timeout_ms} ms (limits.handshake_timeout_ms)"
         self._waiting[reader] = self._reactor.callLater(self._timeout_ms / 1000, reader.refuse, why)
 
     def forget(self, reader: HeaderReader) -> None:
-        """Remove a connection from the waiting list, and cancel its header timeout."""
+        """Stop waiting for a connection's PROXY header, and cancel its timeout."""
         timer = self._waiting.pop(reader, None)
         if timer is not None and timer.active():
             timer.cancel()

@@ -48,7 +48,7 @@ class Behaviour:
 async def probe_behaviour(prober: Prober, address: str, is_tls: bool, config: Config) -> Behaviour:
     """Probe a client port for its allowed four-letter words and request sizes.
 
-    A TLS port, which `TreeWalk` cannot read, is also probed for a required certificate or login.
+    A TLS port is also probed for a required certificate or login. For a plain port, reading its tree shows that.
     """
     send, seen = partial(prober.query, address=address, is_tls=is_tls), Behaviour()
     if is_tls and (reply := await send(b"srvr")) is not None:
@@ -105,10 +105,10 @@ def _access_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check,
 
 
 def _request_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
-    """Yield (check, message) for differences in request size and four-letter words. A check of None means a note.
+    """Yield (failed check, message) where ZooKeeper, as `seen`, allows other request sizes or four-letter words.
 
-    A member may accept larger requests than ZooKeeper if the operator has set `limits.frame_bytes`. If ZooKeeper allows
-    all four-letter words, those that the member lacks are not reported, since clients may not use them.
+    The check is None if the difference is harmless. A member may accept larger requests than ZooKeeper if
+    `limits.frame_bytes` is set. If ZooKeeper allows all words, missing ones are not reported: they may be unused.
     """
     size, allowed = config.limits.frame_bytes, config.words.allow
     if seen.sizes.get(size + 1) and size < MAX_CLUSTER_COMMAND_BYTES - config.limits.identity_bytes_per_connection:

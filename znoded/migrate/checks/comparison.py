@@ -95,7 +95,7 @@ class _Passed(NamedTuple):
 
 
 class _Failed(NamedTuple):
-    """A cached comparison that failed. It is reused until `until_s`, unless the link to ZooKeeper changes."""
+    """A failed comparison with ZooKeeper's tree, cached until `until_s` or until the connection to it changes."""
 
     generation: int
     outcome: Outcome
@@ -147,7 +147,7 @@ class Comparison:
         self.with_every_server = Rounds(self._with_every_server).next
 
     def end_back_off(self) -> None:
-        """Allow the next comparison with ZooKeeper's leader to fetch a snapshot immediately."""
+        """End the delay after a failed comparison of the trees, so the next fetches ZooKeeper's snapshot at once."""
         self._failed = self._failed and self._failed._replace(until_s=0.0)
 
     async def _with_leader(self) -> Outcome:
@@ -272,7 +272,7 @@ class Comparison:
         return _Moment(copy_of(self._tree), *where)
 
     async def _differences(self, theirs: Tree, moment: _Moment, their_zxid: int) -> list[Difference]:
-        """Wait until the cluster reaches `their_zxid`, then return how the two trees differ. Raises NotCompared."""
+        """Wait until the cluster reaches `their_zxid`, then diff ZooKeeper's tree with `moment`. Raises NotCompared."""
         deadline_s = self._reactor.seconds() + CATCH_UP_S
         while self._tree.zxid < their_zxid and self._reactor.seconds() < deadline_s:
             await deferLater(self._reactor, POLL_S)
@@ -310,7 +310,7 @@ def _counts(tree: Tree, path: bytes) -> _Counts:
 def _digest_gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts, _Counts]]) -> int | None:
     """Return ZooKeeper's tree digest minus the cluster's, or None if ZooKeeper sent no digest.
 
-    `counts` has the znodes whose child-create count or pzxid is known to differ. Their effect is left out.
+    `counts` maps znodes to their (child-create count, pzxid) on each side. These known differences are left out.
     """
     if moment.digest is None:
         return None
@@ -331,7 +331,7 @@ def _digest_gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_
 class Verdict:
     """The result of verifying that the cluster can replace ZooKeeper. `problems` block the cutover, `notes` do not.
 
-    `digest` is "equal", "different" or "unknown".
+    `digest` says how the digests of the two trees compare: "equal", "different" or "unknown".
     """
 
     zxid: int
@@ -343,6 +343,6 @@ class Verdict:
 
 
 def verify(tree: Tree, compared: Outcome, config: Config) -> Verdict:
-    """Return the tree's conflicts with `config`, and the problems in `compared`. Slow: use a copy and a thread."""
+    """Add the tree's conflicts with `config` to its differences from ZooKeeper's. Slow: use a copy and a thread."""
     problems = compared.problems + findings(tree, config)
     return Verdict(tree.zxid, len(tree.nodes), compared.digest, problems, compared.notes)

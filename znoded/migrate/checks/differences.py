@@ -40,7 +40,7 @@ class Kind(Enum):
 
 
 class Difference(NamedTuple):
-    """One difference between a server's tree and the cluster's. `text` follows the server's name in a message."""
+    """One difference between a ZooKeeper server's tree and znoded's. `text` reads like "lacks /a of zxid 0x5"."""
 
     kind: Kind
     path: bytes
@@ -57,9 +57,9 @@ def differences(
 ) -> Iterator[Difference]:
     """Yield the differences between a ZooKeeper server's tree, `theirs`, and the cluster's tree at `our_zxid`.
 
-    Each znode of `theirs` must have been read at or after `our_zxid`. `later` is the cluster's tree once it has caught
-    up with those reads, if it has. `is_mixed` means that `ours` has partly loaded a newer ZooKeeper snapshot, so some
-    of its znodes are ahead of `our_zxid`. Only the trees' znodes, ACLs and sessions are read.
+    Each znode of `theirs` must have been read at or after `our_zxid`. `later`, if given, is a newer tree of the cluster
+    that is at least as recent as those reads. `is_mixed` means that some znodes of `ours` are ahead of `our_zxid`,
+    after an interrupted load of a ZooKeeper snapshot. Only the trees' znodes, ACLs and sessions are read.
     """
     gone, added = list(ours.nodes.keys() - theirs.nodes.keys()), []
     for path, node in theirs.nodes.items():
@@ -128,7 +128,7 @@ def _znode_differences(
 def _unseen_changes(
     theirs: Tree, ours: Tree, our_zxid: int, gone: list[bytes], added: list[bytes]
 ) -> Iterator[Difference]:
-    """Yield the writes that ZooKeeper's tree, `theirs`, has lost, judging by its missing (`gone`) and `added` znodes.
+    """Yield the writes that ZooKeeper's tree has lost: znodes that are `gone`, and sequence numbers `added` twice.
 
     A missing znode may also have been deleted after `our_zxid`, by a txn that the cluster has not seen. Only the
     parent's Stat shows whether there was such a delete.

@@ -1,7 +1,7 @@
-"""Defines the named checks of a live migration and the steps that each guards, and applies waivers. No I/O.
+"""Defines the safety checks that must pass before each step of a live migration. The operator can waive them by name.
 
 Anything that blocks a step is a `Problem` of one `Check`. `status.problems_of` finds problems with the cluster and the
-old servers, and `comparison.verify` with the data and the settings. A step evaluates them all before it proposes.
+old servers, and `comparison.verify` with the data and the settings. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class UnknownCheck(MigrationError):
 
 
 def checks_named(names: Iterable[str]) -> frozenset[Check]:
-    """Look up checks by name, for any step, so that one waiver list serves a whole migration. Raises UnknownCheck."""
+    """Return the migration safety checks with these names, whichever step they apply to. Raises UnknownCheck."""
     try:
         return frozenset(CHECKS[name] for name in names)
     except KeyError as error:

@@ -25,7 +25,7 @@ UNIDENTIFIED_SCANS = 6
 
 @dataclass(kw_only=True)
 class PortScan:
-    """The result of one member's scan of ZooKeeper's client addresses."""
+    """What one member found when it probed whether ZooKeeper's client ports are still open."""
 
     #: Address -> a description of the probe's result, for each address that is not closed.
     open_ports: dict[str, str] = field(default_factory=dict)
@@ -44,7 +44,7 @@ def accepting(open_ports: dict[str, str]) -> dict[str, str]:
 class OldPorts:
     """Probes the ports of the ZooKeeper servers that are being replaced.
 
-    A member without a `[migrate]` table has no `follower`, and knows only the addresses in the replicated state.
+    `follower` connects to ZooKeeper's leader. It is None without `[migrate]`: then only replicated addresses are known.
     """
 
     def __init__(
@@ -86,10 +86,10 @@ class OldPorts:
         )
 
     async def _certain_addresses(self, shared: SharedPort) -> list[str]:
-        """Return the HOST:PORT addresses at which ZooKeeper's servers are known to have the client port `shared`.
+        """Return the HOST:PORT addresses for `shared`, a client port that zoo.cfg sets for all servers at once.
 
-        `shared` comes from one server's zoo.cfg. If that file binds the port to an IP address that no `server.N` host
-        has, only that address is returned, because the other servers' client interfaces are unknown.
+        Normally each `server.N` host has one. But if zoo.cfg binds the port to an IP address of none of those hosts,
+        only that address is returned, because the other servers' client interfaces are unknown.
         """
         hosts: Iterable[str] = shared.hosts
         if shared.interface and shared.interface not in hosts:

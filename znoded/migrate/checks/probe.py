@@ -1,4 +1,4 @@
-"""Identifies the server at a ZooKeeper address. Only a refused connection or this cluster counts as "closed"."""
+"""Probes whether ZooKeeper has left an address: only a refused connection, or a reply from this cluster, shows that."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _CONNECTION = re.compile(rb"^ ?/(\S{1,80}:[0-9]{1,5})\[[0-9]+\]\([^\n]*?\bsid=0x
 
 
 class PortState(IntEnum):
-    """The state of a probed port. If a host name has several IP addresses, the highest value wins."""
+    """The state of a probed port. If a host's IP addresses differ in state, the one listed last here is reported."""
 
     NO_IPV6 = auto()
     CLOSED = auto()
@@ -54,7 +54,7 @@ class PortState(IntEnum):
 
 
 class Finding(NamedTuple):
-    """The result of probing an address. `text` follows the address in a message, and is empty for a closed port."""
+    """The result of probing an address. `text` describes it, like "is open (ZooKeeper)"; empty if it is closed."""
 
     state: PortState
     text: str = ""
@@ -66,7 +66,7 @@ _UNIDENTIFIED = Finding(PortState.OTHER, UNIDENTIFIED)
 
 
 def finding_of(response: bytes) -> Finding:
-    """Identify a server from its response to the probe request. If it is this cluster, report the port as closed."""
+    """Identify a server from its reply to a probe. If this cluster replied, ZooKeeper's port counts as closed."""
     mode = re.search(rb"^Mode: ([a-z-]{1,20})$", response, re.MULTILINE)
     if response == THIS_CLUSTER:
         return _CLOSED

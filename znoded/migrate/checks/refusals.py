@@ -50,7 +50,7 @@ class Rules:
         self._limits, self._options = config.limits, tree_options(config)
 
     def broken_by(self, tree: Tree, change: Change, session_id: int = 0) -> Iterator[str]:
-        """Yield the name (a key of `RULES`) of each rule that `change` breaks."""
+        """Yield the name (a key of `RULES`) of each limit or policy for which this member would refuse `change`."""
         if type(change) is CreateSession and len(tree.sessions) >= self._limits.sessions:
             yield "sessions"
         elif type(change) is Create:
@@ -108,7 +108,7 @@ class Rules:
                 yield "tenant_value"
 
     def _is_full(self, tree: Tree, added_bytes: int) -> bool:
-        """Return whether `added_bytes` would exceed the tree's size limit. A multi may reuse space that it frees."""
+        """Return whether `added_bytes` would take the tree over its size limit, and over its size before this txn."""
         setting_bytes = self._limits.keyspace_bytes
         limit_bytes = (tree.keyspace_default_bytes if setting_bytes is None else setting_bytes) or keyspace.NO_LIMIT
         before_bytes = tree.keyspace_bytes if tree.undo is None else tree.undo.keyspace_bytes

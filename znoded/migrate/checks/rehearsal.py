@@ -1,4 +1,4 @@
-"""The rehearsal: while the cluster follows ZooKeeper, each member records which writes it would have refused.
+"""Rehearses a cutover: each member records which of ZooKeeper's writes it would have refused under its own limits.
 
 The records never affect a write. They are bounded and in memory, so a restart, such as for a new configuration, resets
 them. `survey.py` collects them from all members, and `judge_rehearsal` merges them. No I/O.
@@ -40,7 +40,7 @@ class Load:
 
 @dataclass(slots=True)
 class Refusals:
-    """The number of writes that broke one rule, with the path and zxid of the latest."""
+    """How many of ZooKeeper's writes one of this member's limits would have refused, and the latest such write."""
 
     writes: int
     path: str
@@ -48,7 +48,7 @@ class Refusals:
 
 
 class Rehearsal:
-    """Records the ZooKeeper writes that this member would have refused. `service` is the translated zoo.cfg."""
+    """Records which of ZooKeeper's writes this member's limits would refuse. `service` has ZooKeeper's settings."""
 
     def __init__(self, tree: Tree, config: Config, service: Translation) -> None:
         self._tree, self._config, self._service = tree, config, service
@@ -63,7 +63,7 @@ class Rehearsal:
         return self._load.largest_request_bytes
 
     def note(self, txn: Txn, change: Change) -> None:
-        """Count a change and record the rules that it breaks. Call this before the change is applied."""
+        """Count a ZooKeeper write, and record which limits would have refused it. Call this before it is applied."""
         if txn.op == Op.RECONFIG:
             return
         if txn.zxid != self._zxid:
@@ -89,7 +89,7 @@ class Rehearsal:
             self._refused[rule] = Refusals(before.writes + 1, _path_of(change), zxid)
 
     def report(self) -> dict[str, Any]:
-        """Return the write statistics, the refusals, and the settings that differ from ZooKeeper's, ready for JSON."""
+        """Return ZooKeeper's write load, the writes that this member would refuse, and differing settings, for JSON."""
         found = list(differences(self._config, self._service, self._tree))
         return {
             "problems": [(each.check.label, each.text) for each in found if isinstance(each, Problem)],
@@ -106,7 +106,7 @@ def _path_of(change: Change) -> str:
 
 
 class Result(NamedTuple):
-    """The merged rehearsal reports of all members. `metrics` becomes the `rehearsal` field of the verify response."""
+    """What would go wrong under the members' own settings after a cutover. `metrics` goes into the verify response."""
 
     problems: list[Problem]
     notes: list[str]
@@ -128,7 +128,11 @@ class _Merged:
 
 
 def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts: Mapping[int, str]) -> Result:
-    """Merge the members' rehearsal `reports` into problems, notes and metrics. `hosts` maps session ids to hosts."""
+    """Merge the members' `reports` of what they would do differently from ZooKeeper, such as refuse a write.
+
+    The result has the problems that block a cutover, harmless notes, and figures on load and clients. `hosts` maps
+    session ids to client hosts.
+    """
     merged = _Merged()
     for member, report in sorted(reports.items()):
         for label, text in (*report["problems"], *(("", note) for note in report["notes"])):
@@ -166,7 +170,7 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
 
 
 def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
-    """For each write limit, return the record of the member that would have refused the most writes because of it.
+    """For each limit, return the figures of the member where it would have refused the most of ZooKeeper's writes.
 
     The worst case counts because any member may become the leader, whose limits then apply.
     """

@@ -1,8 +1,8 @@
 """Finds the sessions whose clients may still be connected to a ZooKeeper server.
 
 A session without a connection at a member may be at a proxy, abandoned, or back at a ZooKeeper server. Only the last
-case blocks a cutover, and only ZooKeeper knows which server owns a session. So the Raft leader queries it over the
-link. Members exchange the request and the response as NOTE commands with JSON, as in `survey.py`.
+case keeps the cluster from taking over, and only ZooKeeper knows which server owns a session. So the Raft leader asks
+ZooKeeper's leader. Members exchange the request and the response as JSON messages in the Raft log.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ MAX_ADDRESSES = 1_000
 
 @dataclass(slots=True)
 class Strays:
-    """The sessions that may be connected to ZooKeeper, with the client addresses that the cluster last saw for them."""
+    """The sessions whose clients may be at a ZooKeeper server instead of at znoded, with their last known addresses."""
 
     sessions: list[int] = field(default_factory=list)
     addresses: dict[int, str] = field(default_factory=dict)
 
 
 class SessionLocator:
-    """Finds the sessions that may be connected to ZooKeeper. Any member can ask; the Raft leader queries ZooKeeper."""
+    """Finds the sessions whose clients may still use a ZooKeeper server. Any member can ask, via the Raft leader."""
 
     def __init__(
         self,
@@ -63,8 +63,8 @@ class SessionLocator:
     async def strays(self, unconnected: Collection[int]) -> Strays:
         """Return the sessions whose clients may still be connected to ZooKeeper.
 
-        A session counts if it was last seen at ZooKeeper. So does a session in `unconnected` (no member has a
-        connection for it), unless the Raft leader confirms that its client has not moved to a ZooKeeper server.
+        These are the sessions that the tree records as ZooKeeper's, plus those in `unconnected` (no member has their
+        connection). The Raft leader asks ZooKeeper about the latter, and those that it rules out are dropped.
         """
         tree, suspects = self._state.tree, set(unconnected)
         message: dict[str, Any] = {"cleared": [], "addresses": []}
@@ -85,7 +85,10 @@ class SessionLocator:
         self._replica.propose([note(wall_ms(), json.dumps(message).encode())])
 
     def _on_note(self, payload: bytes) -> None:
-        """Handle a NOTE command. This runs while the log is applied, so it must not raise, even on a newer format."""
+        """Apply a message from the Raft log: start a requested session lookup at the leader, or deliver its result.
+
+        This runs while the log is applied, so it must not raise, even on a newer format.
+        """
         with suppress(ValueError, TypeError, KeyError, AttributeError):
             message = json.loads(payload)
             if "locate" in message and self._replica.leads:
@@ -98,9 +101,9 @@ class SessionLocator:
         self._reactor.callLater(0, lambda: None if waiting.called else waiting.callback(result))
 
     async def _locate(self, ids: list[int], token: str) -> None:
-        """At the Raft leader, ask ZooKeeper which sessions in `ids` have not moved to its servers, and broadcast them.
+        """At the Raft leader, ask ZooKeeper which sessions in `ids` still belong to znoded, and tell all members.
 
-        If there are too many to query, a session that was recently active at a proxy is assumed not to have moved.
+        `token` identifies the request. If there are too many to query, those recently active at a proxy are trusted.
         """
         state, link = self._state, self._follower.link if self._follower else None
         now_ms, sessions = state.monotonic_ms(), state.tree.sessions
@@ -159,7 +162,7 @@ class Straggler:
 def stragglers_of(
     tree: Tree, strays: Strays, clients: Mapping[int, tuple[str, str]], servers: Iterable[OldServer], viewer: Viewer
 ) -> list[Straggler]:
-    """Describe the sessions that block the cutover, ephemeral owners first. `clients` is from `OldPorts.clients_at`."""
+    """Describe, for the operator, the sessions that may still be at ZooKeeper. Owners of ephemerals come first."""
     openers = {each.number % 256: f"server.{each.number} ({each.peer.rpartition(':')[0]})" for each in servers}
     sessions = [tree.sessions[each] for each in strays.sessions if each in tree.sessions]
     found = []

@@ -41,7 +41,7 @@ class Pair(NamedTuple):
 
 
 class Kind(Enum):
-    """The kind of a setting. Messages show only a VALUE. A LOCATION (paths, addresses) may differ from ZooKeeper's."""
+    """A plain VALUE, which messages may show; a SECRET; or a LOCATION (path, address), which differs by machine."""
 
     VALUE = auto()
     SECRET = auto()
@@ -49,7 +49,7 @@ class Kind(Enum):
 
 
 class Row(NamedTuple):
-    """How to compare one setting with ZooKeeper's, whose default is `unset`. `fails` tests if a difference matters."""
+    """How to compare a setting with ZooKeeper's. `unset` is ZooKeeper's default; `fails` spots harmful differences."""
 
     setting: str
     check: Check
@@ -83,7 +83,7 @@ def _if_lost(pair: Pair) -> bool:
 
 
 def _if_lower(pair: Pair) -> bool:
-    """Return whether the member's limit is lower than ZooKeeper's (0 is unlimited), or only ZooKeeper's was set."""
+    """Return whether the member's limit is lower than ZooKeeper's (0 is unlimited), or was not carried over from it."""
     return pair.is_dropped or (pair.theirs is not None and (pair.ours or math.inf) < (pair.theirs or math.inf))
 
 
@@ -96,9 +96,9 @@ def _if_a_user_is_missing(pair: Pair) -> bool:
 
 
 def _if_a_word_is_missing(pair: Pair) -> bool:
-    """Return whether the member lacks a four-letter word that ZooKeeper allows, or only ZooKeeper sets a whitelist.
+    """Return whether the member lacks a four-letter word that ZooKeeper allows, or did not carry over its whitelist.
 
-    Return False if ZooKeeper's whitelist is `*`. That does not show which words clients use, and the member's default
+    Return False if ZooKeeper's whitelist is `*`. Then it is unknown which words clients use, and the member's default
     whitelist has those that monitoring tools need.
     """
     if pair.theirs is None or EVERY_WORD in pair.theirs:
@@ -107,9 +107,9 @@ def _if_a_word_is_missing(pair: Pair) -> bool:
 
 
 def _if_frames_are_smaller(pair: Pair) -> bool:
-    """Return whether the member's request size limit is lower than ZooKeeper's, or only ZooKeeper sets a limit.
+    """Return whether the member's request size limit is lower than ZooKeeper's, or was not carried over from it.
 
-    The member's limit need not exceed the largest request that fits in a Raft entry. `rehearsal.py` reports whether
+    ZooKeeper's limit is first capped at the largest request that fits in a Raft entry. `rehearsal.py` reports whether
     clients really send larger requests.
     """
     limit = MAX_CLUSTER_COMMAND_BYTES - pair.config.limits.identity_bytes_per_connection
@@ -126,12 +126,12 @@ def _if_plain_clients_differ(pair: Pair) -> bool:
 
 
 def _if_another_service(pair: Pair) -> bool:
-    """Return whether the two Kerberos principals name different services. Their host parts are expected to differ."""
+    """Return whether ZooKeeper's and the member's Kerberos principals name different services. Hosts may differ."""
     return bool(pair.theirs and pair.ours) and pair.theirs.partition("/")[0] != pair.ours.partition("/")[0]
 
 
 def _if_a_ca_is_missing(pair: Pair) -> bool:
-    """Return whether ZooKeeper trusts a CA that the member does not. An unreadable trust store gets only a note."""
+    """Return whether ZooKeeper trusts a CA that the member does not. Return False if a trust store is unreadable."""
     tls, theirs = pair.config.client.tls, pair.service.result("client.tls")
     if not (pair.theirs and pair.ours and tls):
         return _if_lost(pair)
@@ -157,7 +157,7 @@ def _if_peers_need_no_login(pair: Pair) -> bool:
 
 
 def _if_laxer_on(listener: Callable[[Config], str | None]) -> Callable[[Pair], bool]:
-    """Return a predicate for whether a listener's TLS is weaker than ZooKeeper's. A loopback listener always passes."""
+    """Return a predicate that is true if a listener is not on loopback and has weaker TLS than ZooKeeper's."""
 
     def fails(pair: Pair) -> bool:
         endpoint, theirs, ours = listener(pair.config), pair.theirs, pair.ours
@@ -305,7 +305,7 @@ _DEFAULTS = Config()
 
 
 def differences(config: Config, service: Translation, tree: Tree) -> Iterator[Problem | str]:
-    """Yield a problem or a note for each difference between `config` and `service`, the translated zoo.cfg."""
+    """Compare `config` with ZooKeeper's settings, `service`. Yield a Problem if a difference is harmful, else a str."""
     if not service.table:
         return
     for problem in service.problems:
@@ -326,14 +326,14 @@ def differences(config: Config, service: Translation, tree: Tree) -> Iterator[Pr
 
 
 def _is_of_interest(note: str) -> bool:
-    """Return whether a zoo.cfg translation note says that a setting was dropped or changed. Most concern tuning."""
+    """Return whether a message from translating zoo.cfg says that a setting was dropped or changed."""
     return any(words in note for words in ("has no effect, as in ZooKeeper:", "is lowered", "not offer", "not found"))
 
 
 def _pair(dotted: str, row: Row, config: Config, service: Translation, tree: Tree) -> Pair | None:
     """Return ZooKeeper's and the member's values of a configuration key, or None if they are equal.
 
-    Also return None if one side lacks the key's whole table, because the table's own row reports that.
+    Also return None if one side lacks the key's whole TOML table, because that is reported once, for the table.
     """
     table = dotted.rpartition(".")[0]
     if table in TABLE and not (service.result(table) and _value(config, table)):

@@ -1,6 +1,6 @@
-"""Collects a report from every member: its sessions, the open ZooKeeper client ports, and the state of the link.
+"""Collects each member's migration report: its sessions, ZooKeeper's open ports, and its connection to ZooKeeper.
 
-Requests and responses are NOTE commands with JSON, so they reach every member that applies the log.
+Requests and responses are JSON messages in the Raft log, so they reach every member that applies the log.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _MAX_REQUESTS = 16
 
 @dataclass
 class Report(PortScan):
-    """One member's report on its sessions and on ZooKeeper's ports. Older znoded versions omit some of the fields."""
+    """Which sessions one member serves, and which ZooKeeper ports it finds open. Older versions omit some fields."""
 
     member: int
     is_configured: bool
@@ -71,13 +71,13 @@ class SurveyResult:
 
     @property
     def client_hosts(self) -> dict[int, str]:
-        """A map from session id to client host, for the cluster's own clients."""
+        """A map from session id to client host, for the clients that are connected to znoded and not to ZooKeeper."""
         by_host = (item for each in self.reports.values() for item in each.sessions_by_host.items())
         return {session: host for host, sessions in by_host for session in sessions}
 
 
 class Survey:
-    """Requests a migration report from every member through the Raft log, and responds to such requests."""
+    """Asks every member, through the Raft log, for its sessions and ZooKeeper's open ports. Also sends the answers."""
 
     def __init__(
         self,
@@ -108,10 +108,10 @@ class Survey:
         return {each.number for each in self._replica.membership.members.values()} or {self._state.config.member}
 
     async def _run(self) -> SurveyResult:
-        """Collect all members' reports, and find the sessions that may still be connected to ZooKeeper.
+        """Ask all members which sessions they serve, and find the sessions that may still be connected to ZooKeeper.
 
-        Only the sessions that existed before the reports were requested are looked for in them. A newer session could
-        be missing from every report although its client is connected to the cluster.
+        Sessions created after the request are ignored. Such a session could be missing from every report although its
+        client is connected to the cluster.
         """
         state, strays = self._state, Strays()
         sessions, reports = set(state.tree.sessions), await self._request_reports()
@@ -131,7 +131,7 @@ class Survey:
         return self._reports
 
     def _on_note(self, payload: bytes) -> None:
-        """Handle a survey request or response from the Raft log. Must not raise, even on a newer format."""
+        """Handle a Raft log entry that requests or carries a migration report. Never raises, even on a newer format."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
             self._handle_message(json.loads(payload))
 

@@ -77,7 +77,7 @@ class TreeWalk:
         self._has_session = self._is_closing = False
 
     def their_tree(self) -> Tree:
-        """Reconstruct the server's tree by applying the recorded differences to a copy of ours. Visits every znode."""
+        """Rebuild the ZooKeeper server's tree from a copy of znoded's and the differences read. Visits every znode."""
         theirs = copy_of(self._ours)
         for path, node in self._nodes.items():
             if node is None:
@@ -91,7 +91,7 @@ class TreeWalk:
         return theirs
 
     def behaviour(self) -> Behaviour:
-        """Return whether the server was seen to require a login, and to skip ACL checks. May scan all ACLs."""
+        """Return what the reads showed: whether ZooKeeper requires a login, and whether it skips ACLs. May be slow."""
         acls = (self._ours.acls[path] for path in self._readable if path not in self._acls)
         skips_acls = False if self.unreadable else any(map(_needs_login, acls)) or None
         return Behaviour(requires_login=self._requires_login, skips_acls=skips_acls)
@@ -125,7 +125,7 @@ class TreeWalk:
             self.has_ended, self.problem = True, self.problem or problem
 
     def _plan(self) -> Iterator[tuple[Op, bytes]]:
-        """Yield the (op, path) reads. Parents go first in case time runs out, as their cversion or pzxid may differ."""
+        """Yield the (op, path) reads. Parents go first in case time runs out: they are the likeliest to differ."""
         yield Op.SYNC, b"/"
         parents = self._ours.created
         for path in chain(parents, filterfalse(parents.__contains__, self._ours.nodes)):
@@ -145,7 +145,7 @@ class TreeWalk:
             self._close("")
 
     def _send(self, op: Op, path: bytes, record: bytes) -> None:
-        """Queue a request, and remember the reply that our tree predicts, so that most replies need no decoding."""
+        """Queue a request to ZooKeeper with the reply that znoded's tree predicts, so most replies need no decoding."""
         own, expected = self._ours.nodes.get(path), b""
         if own and op is Op.GET_DATA:
             expected = _NO_ERROR + own

@@ -65,10 +65,10 @@ def to_tree(state: ZooKeeperState) -> Tree:
 
 
 def _import_node(tree: Tree, path: bytes, node: bytes) -> bytes:
-    """Convert a znode from ZooKeeper's stored form to the tree's, and record its owner, kind and create count.
+    """Convert a znode from ZooKeeper's stored form, and add its owner, kind and count of created children to `tree`.
 
-    ZooKeeper's owner field holds a session id, or else flag bits for a container or TTL znode. A session id from server
-    255 can look like those bits, so the value is first looked up among the sessions.
+    ZooKeeper's owner field holds a session id, or else flag bits for a container or TTL znode. The ids of sessions
+    opened at server 255 can look like those bits, so the sessions are searched first.
     """
     czxid, mzxid, ctime, mtime, version, creates, aversion, owner, pzxid = STORED_STAT.unpack(node[STAT_AT:])
     if owner and owner in tree.sessions:

@@ -147,7 +147,7 @@ class ZooKeeperDirectory:
         return Loaded(ZooKeeperState.new(), None, notes=notes), Trailer(False, True, 0, None)
 
     def _shares_a_write(self, loaded: Loaded) -> bool:
-        """Return whether the snapshot and the preceding log share a write, which shows they are from one cluster.
+        """Return whether a write in the `loaded` snapshot is also in the log before it, so both are from one cluster.
 
         Raises MigrationError if they record different times for that write.
         """
@@ -243,7 +243,7 @@ class ZooKeeperDirectory:
             )
 
     def _check_end(self, loaded: Loaded, trailer: Trailer) -> None:
-        """Raise MigrationError if the replay ended before the zxid of any snapshot, or left a znode without its ACL."""
+        """Raise MigrationError if some snapshot is newer than the end of the replayed logs, or an ACL is missing."""
         state = loaded.state
         for zxid, path in (*self._snapshots, (trailer.end_zxid, loaded.snapshot)):
             if zxid > state.zxid and zxid & _COUNTER_MASK:

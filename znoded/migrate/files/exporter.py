@@ -47,8 +47,8 @@ def check_writable(out_dir: str) -> None:
 def why_not_exportable(tree: Tree) -> str:
     """Return why the tree cannot be exported, or "" if it can.
 
-    An export is refused while a tenant's subtree is being moved between clusters. ZooKeeper would accept writes to this
-    cluster's copy of the subtree, and so would the other cluster to its own.
+    An export is refused while a tenant's subtree is being moved between clusters. Otherwise both ZooKeeper and the
+    other cluster would accept writes to that subtree.
     """
     names = ", ".join(map(quote_path, tree.moves.unfinished()))
     return names and f"the move of tenant {names} is unfinished; finish or abort it with znoded tenant move"

@@ -29,7 +29,7 @@ class Source(NamedTuple):
 
 
 class Import:
-    """Loads ZooKeeper's files into `tree`, ready to `write`. The constructor raises MigrationError or OSError."""
+    """Loads ZooKeeper's files into `tree`, which `write` saves as a seed. Loading raises MigrationError or OSError."""
 
     def __init__(self, source: Source, progress: Progress | None = None) -> None:
         directory = ZooKeeperDirectory(source.data_dir, source.log_dir, progress)

@@ -27,7 +27,7 @@ DOWN_S, SHORT_DOWN_S = 6.0, 3.0
 
 
 class Commands:
-    """Stops and restarts ZooKeeper, one command at a time even across runs. Methods raise MigrationError or OSError."""
+    """Runs the operator's commands that stop and restart ZooKeeper, one at a time. Raises MigrationError or OSError."""
 
     def __init__(
         self, plan: Plan, work_dir: WorkDir, options: Options, progress: Progress, listens: Callable[[], Listens]
@@ -40,7 +40,7 @@ class Commands:
 
     @property
     def is_proven(self) -> bool:
-        """Whether the current stop and restart commands have passed their test, in this run or an earlier one."""
+        """Whether the operator's current commands have been seen to stop and restart ZooKeeper, now or earlier."""
         return self._work_dir.note_of(Mark.AGREED) == self._proof
 
     def prove(self) -> None:
@@ -64,7 +64,7 @@ class Commands:
         self._work_dir.record(Mark.AGREED, self._proof)
 
     def restart(self, is_edited: bool) -> None:
-        """Restart ZooKeeper and wait for its client port: a loopback port if zoo.cfg `is_edited`, else the original."""
+        """Restart ZooKeeper and wait for its client port, which the migration has moved to loopback if `is_edited`."""
         wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
         output = self._run("--restart-command", self._options.restart_command)
         if not self._options.wait_until(lambda: self._listens() is wanted):
@@ -98,7 +98,7 @@ class Commands:
         return find_jvm(self._plan.zoo_cfg) is not NO_JVM or self._listens() is not Listens.NOWHERE
 
     def _run(self, option: str, command: str, may_fail: bool = False) -> str:
-        """Run a shell command to completion, and return the tail of its output."""
+        """Run the shell `command` that was given with the flag `option`, and return the tail of its output."""
         self.unused = [each for each in self.unused if each != option]
         with self.lock() as lock:
             process = Process.of_command(command, self._work_dir.path / "commands.log", self._plan.config_path, lock)
@@ -113,7 +113,7 @@ class Commands:
         return process.output()
 
     def lock(self) -> BinaryIO:
-        """Acquire the command lock, waiting for any command that an earlier run started."""
+        """Wait for any stop or restart command to end, even an earlier process's. Return the file holding the lock."""
         deadline_s = time.monotonic() + self._options.timeout_s
         while (lock := self._work_dir.lock("command")) is None:
             if time.monotonic() > deadline_s:

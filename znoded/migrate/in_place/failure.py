@@ -21,7 +21,10 @@ def _text(error: Exception) -> str:
 
 
 def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_options: str) -> Iterator[str]:
-    """Yield lines on the service's state and the operator's options, for a machine that has agreed to migrate."""
+    """Yield the end of a failed migration's message: who serves clients at present, and what to do next.
+
+    Use it only once this machine is committed to migrating. `admin_options` are the flags for the suggested commands.
+    """
     if cluster is None or cluster.phase == "switching":
         yield f"The cluster's state is not known here; znoded migrate status {admin_options} shows it."
         if is_undo:

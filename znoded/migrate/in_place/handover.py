@@ -43,7 +43,7 @@ class BoardAccess:
     async def read_state(self) -> Cluster | None:
         """Return the migration's state by a linearizable read.
 
-        Return None if there is no leader, or if the cluster's feature level is too low to store the machines' progress.
+        Return None if there is no leader, or if the cluster is too old to store the progress of `znoded migrate run`.
         """
         if not self._availability.serving:
             return None
@@ -64,7 +64,7 @@ class BoardAccess:
         return Cluster(phase, tree.zxid, migration.is_up, migration.board)
 
     def propose(self, board: Board) -> None:
-        """Propose `board`, the machines' updated progress, to Raft. Raises StepRefused.
+        """Propose `board`, the record of how far each machine has got in the migration, to Raft. Raises StepRefused.
 
         Only a later `read_state` shows whether the proposal took effect.
         """
@@ -94,7 +94,7 @@ class Handover:
         self._lock = DeferredLock()
 
     async def start(self) -> None:
-        """Keep the ports closed unless the member has already taken them over. Call this before any listener opens."""
+        """Keep the client ports closed until they are taken over from ZooKeeper. Call this before any port opens."""
         self.has_ports = os.path.exists(self._path)
         if not self.has_ports:
             log.info(
@@ -106,7 +106,7 @@ class Handover:
     async def take_ports(self) -> None:
         """Open ZooKeeper's client ports, and create the file that records this for a restart. Raises StepRefused.
 
-        The file is written even if the ports are open: `znoded migrate run` may have removed it during startup.
+        If the ports are open already, the file is still written: `znoded migrate run` may have just removed it.
         """
         async with self._lock:
             try:
@@ -120,7 +120,7 @@ class Handover:
             self.has_ports = True
 
     async def release_ports(self) -> None:
-        """Remove the marker file, close the client ports and disconnect all clients. Raises StepRefused."""
+        """Close the client ports, also for later starts, and drop all clients. Raises StepRefused on a disk error."""
         async with self._lock:
             if not self.has_ports:
                 return
@@ -142,10 +142,10 @@ class Handover:
 
 
 class InPlace:
-    """Handlers for the admin routes under /migration/in-place/. The board is sent in hexadecimal.
+    """Handlers for the admin routes under /migration/in-place/, through which `znoded migrate run` drives a member.
 
-    The board, the replicated record of every machine's progress, is sent in hexadecimal. `handover` is None unless
-    `migrate.in_place` is set. `stop` ends the process.
+    The board, the replicated record of every machine's progress, is sent in hexadecimal. `handover` opens and closes
+    the client ports, and is None unless `migrate.in_place` is set. `stop` ends the process.
     """
 
     def __init__(self, boards: BoardAccess, handover: Handover | None, stop: Callable[[], object]) -> None:

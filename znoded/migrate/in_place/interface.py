@@ -18,7 +18,7 @@ REMINDER_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The command-line options that apply to one run and are not stored in the plan."""
+    """The options of `znoded migrate run` that apply to one invocation, and are not saved for the next."""
 
     restart_command: str
     stop_command: str
@@ -52,14 +52,14 @@ class Admin(Protocol):
         """Send a request to /migration/STEP with a long timeout, and return the JSON response."""
 
     def take_step(self, step: str, waive: Sequence[str]) -> Any:
-        """POST to /migration/STEP, print the problems that were waived, and return the JSON response."""
+        """POST to /migration/`step`, ignoring the checks in `waive`. Print ignored problems, and return the reply."""
 
     def snapshot(self, zxid: int) -> AbstractContextManager[Iterator[bytes]]:
-        """Stream the frozen tree as a ZooKeeper snapshot. Reading the chunks raises OSError or HTTPException."""
+        """Stream the tree, stopped at `zxid`, as a ZooKeeper snapshot. Reading raises OSError or HTTPException."""
 
 
 class Console(Protocol):
-    """A run's output and prompts, on a terminal or in a supervisor's log. `is_lost` means the terminal was closed."""
+    """The output and prompts of `znoded migrate run`, on a terminal or in a log. `is_lost`: the terminal was closed."""
 
     has_terminal: bool
     is_lost: bool
@@ -77,7 +77,7 @@ class Console(Protocol):
     def show_verdict(self, verdict: dict[str, Any]) -> None: ...
 
     def show_done(self, plan: Plan, unused: list[str], *, is_supervised: bool, is_finished: bool) -> None:
-        """Print the follow-up instructions after a migration. `unused` lists the options whose commands did not run."""
+        """Print what to do after a migration. `unused` names the flags, like --stop-command, that were never run."""
 
     def show_undone(self, plan: Plan, work_dir: Path, renamed: Path) -> None: ...
 

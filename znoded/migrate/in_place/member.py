@@ -1,6 +1,6 @@
-"""Starts, queries and stops the local member for `znoded migrate run`, and hands it to a supervisor.
+"""Starts, queries and stops the local member for `znoded migrate run`, directly or through a supervisor like systemd.
 
-Without --start-command the member is *detached*: it runs in its own process session, and holds `member.lock`.
+Without --start-command the member is *detached*: it runs in its own process session, and locks the file `member.lock`.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Member:
     def is_up(self) -> bool:
         """Return whether the member's admin port is open.
 
-        Until a member has used the data directory, an open port belongs to another program and does not count.
+        Return False if no member has ever used the data directory: whatever listens there is another program.
         """
         if not Path(self._plan.data_dir, "lock").exists():
             return False
@@ -117,7 +117,7 @@ class Member:
             self._start_detached()
 
     def forget_ports(self) -> None:
-        """Delete the marker file for the client ports, so that the stopped member leaves them closed when it starts."""
+        """Delete the file that says the member has taken over the client ports, so that it starts with them closed."""
         Path(self._plan.data_dir, PORTS_TAKEN).unlink(missing_ok=True)
         Files().sync_directory(self._plan.data_dir)
 
@@ -158,7 +158,7 @@ class Member:
             self._stop(self._visible_pid())
 
     def stop_if_unneeded(self) -> None:
-        """Stop an unsupervised member, unless it has the client ports or the machines have agreed to migrate."""
+        """Stop a member that has no supervisor, unless it serves clients or this machine is committed to migrating."""
         if not (self._work_dir.has(Mark.AGREED) or self.has_ports):
             self.stop_detached()
 
@@ -204,17 +204,18 @@ class Member:
 
     @property
     def awaits_supervisor(self) -> bool:
-        """Whether the running member must still be restarted through --start-command.
+        """Whether the running member must still be restarted under its supervisor, through --start-command.
 
-        That is also true if it is unknown what started the member: only a restart proves that the supervisor runs it.
+        A member whose origin is unknown must be restarted too: only that proves that the supervisor runs it.
         """
         is_unproven = self.is_detached or (not self._started_by.exists() and self._pid is not None)
         return self._options.start_command is not None and is_unproven
 
     def check_supervisor(self) -> None:
-        """Handle --start-command if the member is already running, so that the option is never silently ignored.
+        """Make sure that --start-command is not silently ignored because the member is already running.
 
-        Call this at the start of a run. Raises MigrationError if a different command started the member.
+        Call this first. It stops a directly started member that nobody needs yet, or says why the option is not run.
+        Raises MigrationError if a different command started the member.
         """
         if (command := self._options.start_command) is None:
             return

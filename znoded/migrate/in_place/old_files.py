@@ -45,7 +45,7 @@ class OldFiles:
     # ---- the configuration
 
     def check_unchanged(self) -> None:
-        """Raise MigrationError if ZooKeeper's configuration has changed since the member's was derived from it."""
+        """Raise MigrationError if ZooKeeper's configuration has changed since the migration began."""
         for edit in self._edits:
             if _text_of(edit) != edit.before:
                 raise MigrationError(
@@ -59,7 +59,7 @@ class OldFiles:
 
     @property
     def is_original(self) -> bool:
-        """Whether ZooKeeper's configuration is free of the migration's edits. If so, the operator may change it."""
+        """Whether ZooKeeper's configuration is free of the edits that move its client ports. Others do not matter."""
         return not self._work_dir.has(Mark.EDITING) and all(_text_of(edit) != edit.after for edit in self._edits)
 
     def edit(self) -> None:
@@ -102,7 +102,7 @@ class OldFiles:
                 write_file(path, _FENCE_CONTENT, _owner_of(path.parent), _READABLE)
 
     def disable(self) -> None:
-        """Disable ZooKeeper by renaming its `myid` file. Call this after `fence`, once ZooKeeper has stopped."""
+        """Disable ZooKeeper by renaming its `myid` file. Call this once it has stopped and is blocked from starting."""
         if self._myid.exists():
             self._rename(self._myid, self._myid_aside)
 
@@ -134,9 +134,9 @@ class OldFiles:
 
     @property
     def last_zxid(self) -> int:
-        """The highest zxid in the names of ZooKeeper's data files, ignoring zxids that only start an epoch; or 0.
+        """The highest zxid in the names of ZooKeeper's data files, or 0. Zxids with a counter of 0 are ignored.
 
-        It is at least the zxid of the first write after the oldest snapshot, if there was such a write.
+        If ZooKeeper has accepted a write since its oldest snapshot, the result is at least that first write's zxid.
         """
         return max((zxid for _, zxid in self._names if zxid % (1 << EPOCH_SHIFT)), default=0)
 
@@ -145,7 +145,7 @@ class OldFiles:
         return [(found[1], int(found[2], 16)) for path in self.data_files if (found := DATA_FILE.fullmatch(path.name))]
 
     def set_data_aside(self) -> None:
-        """Move ZooKeeper's data files to new sibling folders. The old folders stay: they may be links or mounts."""
+        """Move ZooKeeper's data files to new sibling folders. Keep the emptied folders, as they may be mount points."""
         files = self.data_files
         for folder in {path.parent for path in files}:
             target = tempfile.mkdtemp(dir=folder.parent, prefix=f"{FOLDER}{ASIDE}-")
@@ -156,7 +156,10 @@ class OldFiles:
                 Files().sync_directory(str(directory))
 
     def import_export(self, zxid: int, snapshot: Iterable[bytes]) -> None:
-        """Replace ZooKeeper's data with the cluster's `snapshot`, but keep it from starting. Raises MigrationError."""
+        """Replace ZooKeeper's data with `snapshot`, the cluster's tree at `zxid`. Raises MigrationError.
+
+        ZooKeeper is left blocked from starting, by the invalid snapshot file that `fence` writes.
+        """
         staging, folder = self._work_dir.path / "export", self._folders[0]
         shutil.rmtree(staging, ignore_errors=True)
         path = write_export(str(staging), zxid, snapshot)
@@ -191,7 +194,7 @@ def _text_of(edit: Edit) -> str | None:
 
 
 def _overwrite(edit: Edit, text: str) -> None:
-    """Overwrite the file in place, to keep links, mounts, labels and ACLs. A torn write can be redone from the plan."""
+    """Overwrite `edit.path` in place, to keep links, mounts, labels and ACLs. After a crash it can be written again."""
     with open(os.open(edit.path, os.O_WRONLY | os.O_CREAT, edit.mode), "wb") as file:
         file.write(text.encode("latin-1"))
         file.truncate()

@@ -97,7 +97,7 @@ def _words(text: str) -> list[str]:
 
 
 def _file_words(text: str) -> Iterator[str]:
-    """Split a Java @file into arguments. An argument that runs into a # comment with no space is dropped."""
+    """Split a Java @file into arguments. In `word#comment`, the word is dropped along with the comment."""
 
     def unquoted(quoted: re.Match[str]) -> str:
         return re.sub(r"\\(?:[\r\n]\s*|(.))", lambda escape: _ESCAPES.get(escape[1], escape[1] or ""), quoted[2])

@@ -34,11 +34,11 @@ class Peers:
         return None
 
     def claim_restart(self) -> list[int]:
-        """Try to claim the exclusive right to restart a member. Return the competing servers; empty means success.
+        """Try to claim the exclusive right to restart a member. Return [] on success, else the competing servers.
 
         The right lasts until `claims_restart` is cleared. Each machine claims before it queries the others, so of two
         rivals at least one sees the other. The higher server id withdraws its claim. The claim cannot be stored in the
-        replicated migration state, because the `finish` step deletes that state.
+        replicated migration state, which is deleted when the migration ends.
         """
         self.claims_restart = True
         rivals = [server for server in self.others if (status := self.query(server)) and status.claims_restart]
@@ -76,7 +76,7 @@ def _round_trip_s(plan: Plan, server: int) -> float | None:
 
 
 def _connect_s(family: int, address: tuple[object, ...]) -> float:
-    """Time one TCP connect. A refused connection counts, since it also takes one round trip. Raises OSError."""
+    """Return the seconds that one TCP connect takes, even if it is refused: both take a round trip. Raises OSError."""
     with socket.socket(family) as connection:
         connection.settimeout(TIMEOUT_S)
         began_s = time.perf_counter()

@@ -128,7 +128,7 @@ class Plan:
 
     @property
     def supervisor_needs(self) -> str:
-        """The requirements on the member's service unit, as text that continues "the supervisor ..."."""
+        """Text that tells the operator what the member's supervisor "has to run", and where it must allow writes."""
         writable = " ".join(f'"{path}"' if " " in path else path for path in self.member_directories)
         return (
             f"has to run znoded serve --config {shlex.quote(self.config_path)}, and let it write to its directories "
@@ -158,9 +158,9 @@ def work_dir_of(path: str) -> Path:
 
 
 def check_unedited(path: str) -> None:
-    """Raise MigrationError if a run has edited this zoo.cfg or its dynamic file. Also raises OSError.
+    """Raise MigrationError if `znoded migrate run` has edited this zoo.cfg or its dynamic file. Also raises OSError.
 
-    Call this when no stored plan was found.
+    Call this when no saved migration plan was found: the edits then show that the plan was moved or lost.
     """
     for each in filter(None, (path, _read_settings(path, find_jvm(path)).text("dynamicConfigFile"))):
         if os.path.isfile(each) and DISABLED.encode() in read_bytes(each, MAX_TEXT_BYTES):
@@ -192,7 +192,7 @@ def make_plan(
     log_disk: str | None = None,
     reads: str | None = None,
 ) -> Plan:
-    """Build the plan for the zoo.cfg at `path`, changing nothing. Raises MigrationError, ConfigError or OSError."""
+    """Plan the ports, paths and edits to migrate the zoo.cfg at `path`. Raises MigrationError, ConfigError, OSError."""
     path, work_dir, jvm = os.path.abspath(path), work_dir_of(path), find_jvm(path)
     config, notes = load_zoo_cfg(path, as_zookeeper=True, jvm=jvm)
     if not config.cell.members:
@@ -242,7 +242,7 @@ def nearest_existing(path: str) -> Path:
 
 
 def member_numbers(servers: list[int]) -> dict[int, int]:
-    """Map ZooKeeper server ids to member numbers. No number equals any server id, or session ids could collide."""
+    """Give each ZooKeeper server's successor a member number. Server ids are avoided, lest session ids collide."""
     numbers = (number % MEMBER_COUNT for number in range(FIRST_MEMBER, FIRST_MEMBER + MEMBER_COUNT))
     return dict(zip(sorted(servers), (number for number in numbers if number not in servers), strict=False))
 
@@ -285,7 +285,7 @@ def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
 
 
 def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
-    """Return ZooKeeper's keys and JVM flags with paths made absolute, as the member has another working directory."""
+    """Return (zoo.cfg settings, JVM flags) with paths made absolute, as the member has another working directory."""
     keys, flags = {}, []
     for key, setting in translation.settings.items():
         value = setting.value
@@ -356,7 +356,7 @@ def address_of(address: tuple[str, int], host: str) -> str:
 
 
 def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
-    """Return file name -> text for a zoo.cfg and java.env with ZooKeeper's original settings and all its servers."""
+    """Return a zoo.cfg and java.env, by file name, with ZooKeeper's original settings and each server in `offers`."""
     keys, flags = dict(plan.keys), []
     for flag in plan.flags:
         if re.search(r"\s", flag):  # java.env would split it
@@ -379,7 +379,10 @@ def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
 
 
 def member_config(plan: Plan, offers: Mapping[int, Offer]) -> Config:
-    """Build the member's complete configuration. The `ensemble_files` must be on disk. Raises ConfigError."""
+    """Build the member's configuration from the machines' addresses, `offers`. Raises ConfigError.
+
+    The files that `ensemble_files` returns must be on disk.
+    """
     members, numbers = {}, member_numbers(plan.servers)
     for server, offer in offers.items():
         line, host = server_line(offer.lines[str(server)]), host_of(server, offers)

@@ -16,7 +16,7 @@ ATTEMPTS = 4
 
 
 class Ports(NamedTuple):
-    """The extra ports of one machine. Other machines connect to `rendezvous` and `peer`; the rest are on loopback."""
+    """The ports that a migration opens on a machine. All but `rendezvous` (for discovery) and `peer` use loopback."""
 
     rendezvous: int
     peer: int
@@ -31,7 +31,7 @@ def port_count(server_count: int) -> int:
 
 
 def candidates(first_port: int, servers: Collection[int], server: int) -> list[Ports]:
-    """Return the port sets that `server` may use, best first. No two servers share a port, even on one machine."""
+    """Return the sets of ports that `server` may use to migrate, in the order to try. No two servers share a port."""
     size = len(Ports._fields)
     starts = range(first_port, first_port + port_count(len(servers)), size)[
         sorted(servers).index(server) :: len(servers)

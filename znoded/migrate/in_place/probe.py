@@ -40,7 +40,7 @@ class Probe:
             self._tls = make_contexts(settings_of(tls)).client
 
     def local_state(self, member_has_ports: bool) -> tuple[Listens, str]:
-        """Return which port the local ZooKeeper listens on, and its `srvr` mode (empty if it is down)."""
+        """Return whether the local ZooKeeper is on its public port, its loopback port or down, and its `srvr` mode."""
         if mode := self._mode(self.private, None):
             return Listens.PRIVATE, mode
         mode = "" if member_has_ports else self.mode_at(self.public)

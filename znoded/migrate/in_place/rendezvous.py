@@ -41,13 +41,13 @@ class Offer:
 
     @property
     def ensemble(self) -> dict[str, int]:
-        """The quorum port by server id. This identifies the ensemble even if machines use different host names."""
+        """The quorum port of each ZooKeeper server, by id. It identifies the ensemble even if host names differ."""
         return {number: server_line(line).port for number, line in self.lines.items()}
 
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The status that a machine reports to the other machines."""
+    """What `znoded migrate run` tells its counterparts on the other machines: its addresses and its progress."""
 
     offer: Offer
     #: The current `srvr` mode of the machine's ZooKeeper; empty if that is down.
@@ -110,7 +110,7 @@ def serve_status(interface: str, port: int, get_status: Callable[[], Status]) ->
 
 
 def query(host: str, port: int) -> Status | None:
-    """Fetch a machine's status from its rendezvous port. Return None if there is no valid response."""
+    """Fetch the status of `znoded migrate run` on another machine. Return None if there is no valid response."""
     with (
         suppress(OSError, ValueError, KeyError, TypeError, RecursionError),
         socket.create_connection((host.strip("[]"), port), TIMEOUT_S) as connection,

@@ -91,7 +91,7 @@ class Run:
                 raise
 
     def _take_steps(self) -> None:
-        """Execute steps until the run ends. After an error, continue in order to restore service, and then raise."""
+        """Execute migration steps until none is left. After an error, go on to restore service, and then raise."""
         has_more = True
         while has_more:
             self._check_not_undone()
@@ -114,7 +114,7 @@ class Run:
 
     @property
     def is_needed_as_member(self) -> bool:
-        """Whether this command must keep running because it hosts a member that clients need, with no supervisor.
+        """Whether this command must keep running because clients need the member, and no supervisor runs the member.
 
         In a container, the command's exit would kill the member.
         """
@@ -145,7 +145,7 @@ class Run:
         self._progress.show(f"wrote {plan.config_path}")
 
     def _let_others_verify(self) -> None:
-        """Wait until the other machines have finished their verification, which needs this member to be running."""
+        """Wait until the other machines have run their pre-migration checks, which need this member to be running."""
         deadline_s = time.monotonic() + self._options.timeout_s
         while self.member.is_detached and self._has_verified and not self._is_confirmed:
             statuses = filter(None, map(self._peers.query, self._peers.others))
@@ -210,7 +210,7 @@ class Run:
         return all(self._public_mode(server) in SERVING_MODES for server in self._peers.offers)
 
     def _public_mode(self, server: int) -> str:
-        """Return a ZooKeeper server's `srvr` mode at its original client address; "" if servers share an address."""
+        """Return a ZooKeeper server's `srvr` mode at its public client address; "" unless each server has its own."""
         offers = self._peers.offers
         binds = {each: offer.plain or offer.secure for each, offer in offers.items()}
         addresses = {each: address_of(bind, host_of(each, offers)) for each, bind in binds.items() if bind}
@@ -300,7 +300,7 @@ class Run:
             self._is_confirmed = self._has_verified
 
     def _verify(self) -> bool:
-        """Run the migration checks and print the result. Return False if they must be retried; raise if they fail."""
+        """Check that the cluster can replace ZooKeeper. Return False on a transient problem; raise on any other."""
         self._files.check_unchanged()
         self._has_verified = False
         try:

@@ -1,4 +1,4 @@
-"""Startup and exit of `znoded migrate run`: checks the options, takes the lock, and stays in the foreground."""
+"""Startup and exit of `znoded migrate run`: checks options, locks out a second run, and keeps a needed member up."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ ERRORS = (MigrationError, ConfigError, TlsFilesError, OSError)
 
 @dataclass(frozen=True, slots=True)
 class Choices:
-    """The command-line options that are stored in the plan. None means that the option was omitted."""
+    """The options of `znoded migrate run` that are saved for later runs. None means that the option was omitted."""
 
     first_port: int | None
     config: str | None
@@ -42,7 +42,7 @@ class Choices:
 
 
 def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) -> tuple[Plan | None, bool]:
-    """Load the stored plan or build one, and return (plan, is new). An undo never builds a plan. Writes nothing."""
+    """Return (migration plan, is new), writing nothing. If none is saved, build one, or use None if `is_undo`."""
     stored = work_dir.read_plan()
     if stored is None:
         check_unedited(zoo_cfg)
@@ -58,7 +58,7 @@ def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) 
 def carry_out(
     plan: Plan, work_dir: WorkDir, options: Options, console: Console, connect: Callable[[Plan], Admin]
 ) -> None:
-    """Run this machine's migration or undo. Then keep running if clients need a member that has no supervisor."""
+    """Run this machine's migration or undo. Then keep running if the member is needed and has no supervisor."""
     if not work_dir.path.exists():
         work_dir.path.mkdir()
         work_dir.path.chmod(0o755)  # the member may run as another user
@@ -84,8 +84,8 @@ def carry_out(
 def _drive(run: Run, console: Console) -> bool:
     """Run the migration or its undo, and return True once it is complete.
 
-    A failure is normally raised. But if this process started the member and clients depend on it, print the error and
-    return False, so that the caller keeps running: in a container, exiting would kill the member.
+    A failure is normally raised. But if the local member is a child of this process and clients need that member, print
+    the error and return False, so that the caller keeps running: in a container, exiting would kill the member.
     """
     try:
         run.drive()
@@ -106,7 +106,7 @@ def _drive(run: Run, console: Console) -> bool:
 
 
 def _lock(work_dir: WorkDir, options: Options, progress: Progress) -> BinaryIO:
-    """Acquire the lock that allows one run at a time. An undo waits for a running migration to notice it and exit."""
+    """Take the lock that allows one `znoded migrate run` at a time. With --undo, wait for the other one to exit."""
     deadline_s = time.monotonic() + (options.timeout_s if options.is_undo else POLL_S * 8)
     while (lock := work_dir.lock("run")) is None:
         if time.monotonic() > deadline_s:
@@ -161,12 +161,12 @@ def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
 
 
 def problems_of(plan: Plan) -> Iterator[str]:
-    """Return a message for each problem that prevents a new plan from being executed."""
+    """Return the problems with the local ZooKeeper or the log directory that keep a migration from starting."""
     return filter(None, (_zookeeper_problem(plan), _log_dir_problem(plan)))
 
 
 def warnings_of(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
-    """Yield warnings about risks that do not stop the run: unreadable JVM flags, and paths that may be deleted."""
+    """Yield warnings that do not stop the migration: unreadable JVM flags, and paths at risk of being deleted."""
     if not work_dir.has(Mark.AGREED) and (gap := find_jvm(plan.zoo_cfg).gap):
         yield (
             f"{gap}, so JVM flags may be missed. They are taken from the scripts beside zoo.cfg and from this "

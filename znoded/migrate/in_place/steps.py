@@ -6,12 +6,13 @@
                        +--------+---------------------------------------------------------+-> RETURNED -> LEAVING
 
 The replicated `Board` holds each machine's *stage*, and the *turn*: the exclusive right to restart ZooKeeper. A running
-server is restarted only in its machine's turn, and only while all servers are in the quorum. A stage is a promise to
-the other machines. It says nothing about files, ports and processes, which configuration management and reboots can
-change at any time.
+server is restarted only in its machine's turn, and only while all servers are in the quorum. A stage (see `Stage`)
+tells the others how far a machine has got. It says nothing about files, ports and processes, which configuration
+management and reboots can change at any time.
 
-A *fence* is an invalid snapshot that keeps ZooKeeper from starting. A *freeze* blocks the cluster's writes while its
-tree is exported to ZooKeeper, and a *thaw* cancels the freeze.
+At the *cutover*, the cluster takes over the ordering of writes. An *undo* goes back to ZooKeeper. A *fence* is an
+invalid snapshot that keeps ZooKeeper from starting. A *freeze* blocks the cluster's writes while its tree is exported
+to ZooKeeper, and a *thaw* cancels the freeze.
 
 After a step fails, the run continues with `Machine.failures` set. It then only restores service, and gives up.
 """
@@ -55,7 +56,7 @@ class Stage(IntEnum):
 
 
 class Freeze(IntEnum):
-    """The state of the write freeze during an undo. It decides whether writes may resume. The numbers are stored."""
+    """How far the pause of writes has got while a migration is undone, and so if it may end. The numbers are stored."""
 
     #: Any freeze was started by hand or by version 0.4, so there may be exports anywhere.
     FOREIGN = 0
@@ -130,7 +131,7 @@ class Action(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """An action to execute, with a progress message for the operator and, for SET_BOARD, the board to propose."""
+    """A migration action, with a message for the operator. `board` is the new progress record for SET_BOARD."""
 
     action: Action
     text: str
@@ -149,19 +150,18 @@ class Cluster:
 
     @property
     def is_undoing(self) -> bool:
-        """Whether an undo of the migration has begun.
+        """Whether an undo of the migration has begun: the shared progress record has the undo flag and no fences.
 
-        `board.is_undoing` alone does not show that. While the board also records which ZooKeepers are blocked from
-        starting (`Fence` entries), the flag only postpones the cutover.
+        A fence entry says that a ZooKeeper is blocked from starting. With those, the flag only postpones the cutover.
         """
         return self.board.is_undoing and all(key > FENCE_KEY for key in self.board.stages)
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What `next_step` knows about the local machine: its ZooKeeper, its member, and the progress of this run.
+    """What `znoded migrate run` knows about the local machine: its ZooKeeper, its member, and its progress.
 
-    Only `is_confirmed` and the last three fields are lost when the command is restarted.
+    When `znoded migrate run` restarts, it loses only `is_confirmed` and the three fields that are declared last.
     """
 
     server: int
@@ -211,7 +211,7 @@ _FAILED = Step(Action.GIVE_UP, "a step has failed")
 
 
 def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
-    """Decide this machine's next step. `cluster` is None if the member is not running or reaches no leader."""
+    """Decide this machine's next step in the migration, or its undo. `cluster` is None without a member or a leader."""
     if machine.failures > MAX_FAILURES or (machine.failures and not (machine.member_runs and machine.has_agreed)):
         return _FAILED
     if not machine.member_runs and machine.has_ports and machine.zookeeper is Listens.PUBLIC:
@@ -239,25 +239,28 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
 
 
 def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
-    """Return whether clients may be waiting for the next step: after a failed step, or while writes are frozen."""
+    """Return whether clients may be without service until the next migration step: after a failure, or in a freeze."""
     return bool(machine.failures or (cluster and cluster.phase == "frozen"))
 
 
 def may_have_left(modes: Mapping[int, str], unattended: Iterable[int]) -> list[int]:
-    """Return the servers that may have completed their undo while the cluster had no leader to record that.
+    """Return the servers that may have gone back to ZooKeeper while the cluster had no leader to record that.
 
-    These are the `unattended` servers (`znoded migrate run` is not running there) whose ZooKeeper serves clients.
+    These are the `unattended` servers (`znoded migrate run` is not running there) whose `srvr` mode shows them serving.
     """
     return [server for server in unattended if modes[server] in SERVING_MODES]
 
 
 def is_freeze_active(cluster: Cluster | None) -> bool:
-    """Return whether an undo has frozen writes, is not being cancelled, and has seen no write at ZooKeeper yet."""
+    """Return whether the cluster has paused its writes to hand its data back to ZooKeeper, and is still doing so.
+
+    That ends when the hand-back is called off, or when ZooKeeper is known to have accepted a write.
+    """
     return cluster is not None and cluster.phase == "frozen" and freeze_of(cluster.board) <= Freeze.PLANNED
 
 
 def _has_thawed(cluster: Cluster) -> bool:
-    """Return whether the cluster accepts writes again, although the machines' shared record still shows a freeze."""
+    """Return whether the cluster accepts writes again, although the migration's progress record shows them paused."""
     board = cluster.board
     was_frozen = freeze_of(board) > Freeze.PLANNED or max(board.stages.values(), default=0) > Stage.STANDBY
     return cluster.phase == "own" and was_frozen
@@ -326,7 +329,7 @@ def _agree(machine: Machine, board: Board) -> Step:
 
 
 def _take_turn(machine: Machine, board: Board, remaining: list[int]) -> Step:
-    """Return a step that acquires, or waits for, the exclusive right to restart ZooKeeper.
+    """Return the migration step that acquires, or waits for, the exclusive right to restart ZooKeeper.
 
     `remaining` are the servers that have yet to be restarted. They go in order of id, with ZooKeeper's leader last.
     """
@@ -347,15 +350,15 @@ def _wait_for_quorum(machine: Machine, servers: Iterable[int]) -> Step | None:
 
 
 def _wait_to_stop(machine: Machine) -> Step | None:
-    """Return a step that delays stopping ZooKeeper until all other servers are in the quorum, or None if they are.
+    """Return a "wait" step if ZooKeeper must not stop yet because another server is out of the quorum, else None.
 
-    The quorum was checked when this machine's turn began, but that may be long ago.
+    The quorum was checked when this machine got the right to restart ZooKeeper, but that may be long ago.
     """
     return _wait_for_quorum(machine, machine.modes.keys() - {machine.server})
 
 
 def _move(machine: Machine, cluster: Cluster) -> Step:
-    """Return the next step to move the client ports to the member, and then test the stop and restart commands."""
+    """Return the next step to move the client ports to the member, and test the operator's ZooKeeper commands."""
     if machine.zookeeper is Listens.PUBLIC and (waiting := _wait_to_stop(machine)):
         return waiting
     if not machine.is_edited:
@@ -373,10 +376,7 @@ def _move(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _keep_moved(machine: Machine) -> Step | None:
-    """Return a step that restores the state after the port handover, or None if that state is intact.
-
-    In that state the member has the client ports, and ZooKeeper runs with a zoo.cfg that omits them.
-    """
+    """Return a step that gives the member the client ports and runs ZooKeeper without them, or None if that is so."""
     if not machine.has_ports:
         return _TAKE_PORTS
     if not machine.is_edited:
@@ -429,9 +429,9 @@ def _retire(machine: Machine, keeps_data: bool = False) -> Step | None:
 
 
 def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
-    """Return one of the final steps of an undo, or None while another machine may still need this member.
+    """Return the next step to shut the member down after an undone migration, or None while it may still be needed.
 
-    If this machine never agreed to migrate, no member has taken over client ports, so no client needs this one.
+    If this machine never committed to migrating, no member has taken over client ports, so no client needs the member.
     """
     leave = Step(Action.LEAVE, "stopping the member")
     if cluster is None:
@@ -483,9 +483,9 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _keep_running(machine: Machine, board: Board) -> Step | None:
-    """Return a step that keeps ZooKeeper up during an undo, or None if no step is needed.
+    """Return a step that keeps ZooKeeper up while the migration is undone, or None if no step is needed.
 
-    This applies while the cluster follows ZooKeeper, and it is not this machine's turn to restart its server.
+    This applies while ZooKeeper orders the writes, and this machine lacks the right to restart a running ZooKeeper.
     """
     stage = _stage(board, machine.server)
     if stage < Stage.MOVED or machine.zookeeper is Listens.PUBLIC:
@@ -496,7 +496,7 @@ def _keep_running(machine: Machine, board: Board) -> Step | None:
 
 
 def _prepare_freeze(machine: Machine, board: Board) -> Step:
-    """Return the next step towards freezing writes for an undo. All machines prepare first, so the freeze is short."""
+    """Return the next step towards pausing writes to go back to ZooKeeper. Machines prepare first, to keep it short."""
     if board.turn is not None:
         return _reset(machine, board, "the cluster was cut over during a turn")
     if step := _stand_by(machine, board, keeps_data=False):
@@ -511,9 +511,9 @@ def _prepare_freeze(machine: Machine, board: Board) -> Step:
 
 
 def _stand_by(machine: Machine, board: Board, keeps_data: bool) -> Step | None:
-    """Return the next step to prepare for exporting the tree back to ZooKeeper.
+    """Return the next step to stop ZooKeeper and, unless `keeps_data`, move its old data aside for the cluster's.
 
-    Return None once this machine is ready, and all machines have reached STANDBY.
+    Return None once that is done here, and the shared progress record, `board`, shows it done on all machines.
     """
     if step := _retire(machine, keeps_data):
         return step
@@ -526,7 +526,7 @@ def _stand_by(machine: Machine, board: Board, keeps_data: bool) -> Step | None:
 
 
 def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
-    """Return the next undo step while the cluster is frozen: export the tree, then start ZooKeeper from it."""
+    """Return the next step back to ZooKeeper while writes are paused: export the tree, then start ZooKeeper from it."""
     board, stage = cluster.board, _stage(cluster.board, machine.server)
     if freeze_of(board) in (Freeze.CALLED_OFF, Freeze.THAWING):
         return _cancel_freeze(machine, cluster)
@@ -543,7 +543,7 @@ def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _return_ports(machine: Machine, board: Board, stage: Stage) -> Step:
-    """Return the next step to hand the client ports back to ZooKeeper. Afterwards this machine is at `stage`."""
+    """Return the next step to hand the client ports back to ZooKeeper. The last step records `stage` as progress."""
     if machine.zookeeper is Listens.PRIVATE and (waiting := _wait_to_stop(machine)):
         return waiting if machine.has_ports else _TAKE_PORTS
     if step := _enable(machine):
@@ -561,7 +561,7 @@ def _return_ports(machine: Machine, board: Board, stage: Stage) -> Step:
 
 
 def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
-    """Return the next step after a failure: restore the service that this run interrupted, then give up."""
+    """Return the next step after a migration step has failed: first restore service to clients, then fail the run."""
     board = cluster.board
     if cluster.phase == "frozen":
         return _FAILED if freeze_of(board) in (Freeze.FOREIGN, Freeze.SERVED) else _cancel_freeze(machine, cluster)
@@ -575,10 +575,10 @@ def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
 
 
 def _roll_back_turn(machine: Machine, board: Board, is_undo: bool) -> Step:
-    """Return the next step to hand the client ports back to their previous owner after a failed restart.
+    """Return the next step to get the client ports served again after this machine failed to restart ZooKeeper.
 
-    The previous owner is the member in an undo, and otherwise ZooKeeper. If ZooKeeper's restart fails again, the member
-    takes the ports instead.
+    Normally the ports go back to ZooKeeper. They go to the member if ZooKeeper is not on them, and the migration is
+    being undone, the member has them already, or there was a second failure.
     """
     if machine.zookeeper is Listens.PUBLIC or not (is_undo or machine.has_ports or machine.failures > 1):
         return _return_ports(machine, board, Stage.RETURNED if is_undo else Stage.AGREED)
@@ -587,9 +587,9 @@ def _roll_back_turn(machine: Machine, board: Board, is_undo: bool) -> Step:
 
 
 def _cancel_freeze(machine: Machine, cluster: Cluster) -> Step:
-    """Return the next step to abandon an export to ZooKeeper and resume the cluster's writes.
+    """Return the next step to call off the return to ZooKeeper, and resume the cluster's paused writes.
 
-    Every ZooKeeper with an export is first stopped and disabled. If any has accepted a write, the cluster stays frozen.
+    Each ZooKeeper that got the cluster's data is first disabled. If any has accepted a write, writes stay paused.
     """
     board = cluster.board
     if freeze_of(board) is Freeze.THAWING:

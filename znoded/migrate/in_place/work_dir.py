@@ -1,4 +1,4 @@
-"""The directory in which a run keeps its plan and its progress, so that it resumes after a crash."""
+"""The directory in which `znoded migrate run` keeps its plan and its progress, so that it resumes after a crash."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ class WorkDir:
         write_file(self.path / "saved" / name, content)
 
     def read_offers(self) -> dict[int, Offer]:
-        """Load the addresses that each machine announced, by server id. Empty until `write_member` has run."""
+        """Load each machine's ZooKeeper and peer addresses, by server id. Empty until `write_member` has saved them."""
         path = self.path / "offers.json"
         try:
             offers = map(offer_of, json.loads(path.read_bytes()))
@@ -108,7 +108,7 @@ class WorkDir:
             raise MigrationError(f"{path} is corrupt; remove it, and repeat the command on every machine") from error
 
     def write_member(self, plan: Plan, offers: Mapping[int, Offer]) -> None:
-        """Create the member's directories and configuration, and save all machines' addresses. Raises ConfigError."""
+        """Create the member's directories and configuration, and save `offers`, all addresses. Raises ConfigError."""
         for path in filter(None, (str(plan.ensemble_dir), plan.data_dir, plan.log_dir)):
             for parent in reversed(Path(path).parents):
                 if not parent.exists():

@@ -53,7 +53,7 @@ _OPERATOR = Viewer((SUPER,))
 
 
 class StepRefused(MigrationError):
-    """A migration step was refused and changed nothing. `blockers` lists the problems, `failed_checks` groups them."""
+    """A migration step was refused and changed nothing. `blockers` lists the problems, `failed_checks` by check."""
 
     def __init__(self, message: str, judgement: Judgement | None = None) -> None:
         super().__init__(message)
@@ -68,9 +68,9 @@ class OutcomeUnknown(MigrationError):
 class Control:
     """Runs migration steps (verify, cutover, finish ...) at any member.
 
-    `follower`, which connects to ZooKeeper's leader, is None if the member has no `[migrate]` table. If `prober` is
-    omitted, port probes neither resolve names nor recognize this cluster, and `verify` does not probe ZooKeeper's
-    limits.
+    `follower` connects to ZooKeeper's leader, and is None if the member has no `[migrate]` table. Without `prober`,
+    probes of ZooKeeper's ports do not resolve names or notice when this cluster answers, and `verify` does not probe
+    which requests ZooKeeper accepts.
     """
 
     def __init__(
@@ -145,7 +145,7 @@ class Control:
     # ---- status and verification
 
     async def status(self, viewer: Viewer | None = _OPERATOR, waive: Collection[Check] = ()) -> Status:
-        """Return the phase, the next step and its blockers. `viewer` is the caller; None if it may read no znodes."""
+        """Return the migration's phase, its next step and what blocks that. A `viewer` of None gets fewer details."""
         if not self._availability.serving:
             raise StepRefused("the member is starting or stopping, or waits for the other members of its cluster")
         surveyed = None if self._tree.migration is None else await self._survey.run()
@@ -184,12 +184,12 @@ class Control:
             self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, probes)), strict=True))
 
     def mask_paths(self, viewer: Viewer | None, response: dict[str, object]) -> dict[str, object]:
-        """Return a status or verify response, masking each znode path with an ancestor that `viewer` may not read."""
+        """Return a status or verify response, hiding the znode paths that lie below a znode `viewer` may not read."""
         shown: dict[str, object] = without_hidden_paths(response, self._tree, viewer)
         return shown
 
     def _judge_reports(self, reports: Mapping[int, Report], hosts: Mapping[int, str] | None = None) -> Result:
-        """Collect the members' settings that differ from ZooKeeper's, and the writes that they would have refused."""
+        """Report the members' settings that differ from ZooKeeper's, and ZooKeeper's writes that they would refuse."""
         rehearsals = {number: each.rehearsal for number, each in reports.items() if each.rehearsal}
         result = judge_rehearsal(self._tree, rehearsals, hosts or {})
         for number in sorted(n for n, each in reports.items() if not each.rehearsal):
@@ -228,7 +228,7 @@ class Control:
     # ---- steps
 
     async def _pass_checks(self, step: str, waive: Collection[Check], refusal: str) -> tuple[SurveyResult, Judgement]:
-        """Run all checks that guard a step. Raises StepRefused unless each passes or is waived."""
+        """Run the safety checks for a migration step. Raises StepRefused(`refusal`) unless each passes or is waived."""
         problems = list((await self._verifications.next()).problems) if step == "cutover" else []
         if step == "discard" and not self._migration.is_up and not await self._ports.has_leader():
             problems.append(Problem(Check.OLD_LEADER, "ZooKeeper has no leader to send its tree; start it first"))
@@ -242,8 +242,8 @@ class Control:
     async def cutover(self, force: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
         """Make the cluster take over the ordering of writes from ZooKeeper.
 
-        `force` skips the checks. The cutover normally sends a marker txn through ZooKeeper, to receive all earlier
-        writes first. With `force` and no connection to ZooKeeper, that is skipped too.
+        `force` skips all safety checks, `waive` some. The cutover normally sends a marker txn through ZooKeeper, to
+        receive all earlier writes first. With `force` and no connection to ZooKeeper, that is skipped too.
         """
         migration = await self._require_phase(Phase.FOLLOWING, Phase.DIVERGED)
         generation = migration.generation
@@ -271,7 +271,7 @@ class Control:
         return {"zxid": self._tree.zxid, "took_ms": took_ms, "waived_checks": judgement.waived}
 
     async def retreat(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Send clients back to ZooKeeper: list its addresses in /zookeeper/config for Curator, and disconnect them."""
+        """Disconnect the clients and send them back to ZooKeeper, by listing its addresses in /zookeeper/config."""
         migration = await self._require_phase(Phase.FOLLOWING)
         servers = [server for server in self._ports.servers if server.clients]
         if not servers:
@@ -285,7 +285,7 @@ class Control:
         return {"addresses": [server.clients[0] for server in servers], "waived_checks": judgement.waived}
 
     async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Cancel `retreat`, the step that sends clients back to ZooKeeper.
+        """Stop sending clients back to ZooKeeper: make /zookeeper/config list the cluster's members again.
 
         With `discard`, instead drop the cluster's tree and load ZooKeeper's again.
         """
@@ -302,7 +302,7 @@ class Control:
         return {}
 
     async def finish(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """End the migration after the cutover, which also stops the monitoring of the old servers."""
+        """End the migration and stop monitoring ZooKeeper's servers. This is only possible after the cutover."""
         await self._require_phase(Phase.OWN)
         return await self._run_step("finish", waive, Command.MIGRATION_FINISH, None)
 
@@ -340,7 +340,7 @@ class Control:
         return {"zxid": zxid, **sizes, "report": report, "follows": follows, "waived_checks": judgement.waived}
 
     def snapshot(self, zxid: int) -> Iterator[bytes]:
-        """Yield the tree frozen at `zxid` as chunks of a ZooKeeper snapshot. Raises StepRefused if it is unfrozen."""
+        """Yield the tree as chunks of a ZooKeeper snapshot. Raises StepRefused unless writes stay paused at `zxid`."""
         chunks = to_snapshot(self._tree, zxid)
         while self._phase is Phase.FROZEN and self._tree.zxid == zxid:
             if not (chunk := next(chunks, b"")):
@@ -349,7 +349,7 @@ class Control:
         raise StepRefused(f"the cluster is not frozen at zxid {zxid:#x}")
 
     async def thaw(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Resume writes after `freeze`. The operator must be sure that no ZooKeeper has served the exported data."""
+        """Resume writes after an export to ZooKeeper. The operator must be sure that no ZooKeeper served that data."""
         migration = await self._require_phase(Phase.FROZEN)
         outcome = None if migration.was_finished else Phase.OWN
         return await self._run_step("thaw", waive, Command.MIGRATION_THAW, outcome) | {"zxid": self._tree.zxid}
@@ -401,7 +401,7 @@ class Control:
             raise StepRefused("the cluster has no leader, or this member does not reach it; nothing was done")
 
     async def _show_config(self, migration: Migration, text: bytes | None) -> None:
-        """Publish `text` as /zookeeper/config, or restore the cluster's own text if it is None."""
+        """Publish `text` as /zookeeper/config or, if it is None, list the cluster's own members there again."""
         generation = migration.generation
         self._propose(commands.decision(wall_ms(), Command.SHOW_CONFIG, generation, encode_buffer(text)))
         await self._wait_until(lambda: self._generation != generation)
@@ -411,7 +411,7 @@ class Control:
     async def _run_step(self, step: str, waive: Collection[Check], op: int, outcome: Phase | None) -> dict[str, object]:
         """Run the checks for `step`, propose `op`, and raise StepRefused unless the phase is then `outcome`.
 
-        The command has no effect if the phase changes during the checks, or the connection to ZooKeeper does.
+        `op` has no effect if the migration's phase or the connection to ZooKeeper changes during the checks.
         """
         generation = self._generation
         _, judgement = await self._pass_checks(step, waive, f"the cluster cannot {step} yet")
@@ -420,7 +420,7 @@ class Control:
         return {"waived_checks": judgement.waived}
 
     async def _propose_and_wait(self, command: bytes, generation: int) -> None:
-        """Propose `command`, and wait until it has taken effect or another change has made it stale."""
+        """Propose `command`, and wait until it or another change has moved the migration on from `generation`."""
         self._propose(command)
         await self._wait_until(lambda: self._tree.migration is None or self._generation != generation)
 

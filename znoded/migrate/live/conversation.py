@@ -1,4 +1,4 @@
-"""Drives a sans-I/O protocol over one outgoing connection until the protocol ends."""
+"""Runs one exchange with a ZooKeeper server, such as reading its tree, for a state machine that does no I/O."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Dialogue(Interface):
 
 
 class Conversation(Protocol):
-    """Connects to an address and runs a `Dialogue` there. `ended` fires with an error text, or "" on success."""
+    """Connects to `address`, and relays bytes for the state machine `dialogue`. `ended` fires with an error, or ""."""
 
     def __init__(self, reactor: Reactor, connect: Connect, address: str, dialogue: Dialogue) -> None:
         self.ended: Deferred[str] = Deferred()
@@ -69,7 +69,7 @@ class Conversation(Protocol):
         self._flush()
 
     def _flush(self) -> None:
-        """Send the dialogue's output or, if it has ended, close the connection and fire `ended`."""
+        """Send the state machine's pending output or, if it has finished, close the connection and fire `ended`."""
         if not self._dialogue.has_ended:
             if (output := self._dialogue.take_output()) and self.transport is not None:
                 self.transport.write(output)

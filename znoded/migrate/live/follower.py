@@ -123,14 +123,14 @@ class Follower:
         self._timer.start(TICK_MS / 1000)
 
     def stop(self) -> None:
-        """Close all connections to ZooKeeper. The next Raft leader records the disconnection in the Raft log."""
+        """Close all connections to ZooKeeper, on shutdown. Whoever leads next logs the disconnection through Raft."""
         self._listener.follower = None
         self._timer.stop()
         self._close_all("this member stops")
 
     @property
     def link(self) -> Link | None:
-        """The observer protocol of the current connection to ZooKeeper's leader, or None if there is none."""
+        """The state machine of the current observer connection to ZooKeeper's leader, or None if there is none."""
         return self._current.link if self._current else None
 
     @property
@@ -161,8 +161,8 @@ class Follower:
     def take_active_sessions(self) -> Iterable[tuple[int, int]]:
         """Return (id, timeout in ms) of the sessions active since the last call, for a PING to ZooKeeper's leader.
 
-        Sessions last seen at a ZooKeeper server are skipped: the cluster may reset their timeouts without hearing from
-        their clients, so they would only appear active. Also recompute how long ZooKeeper's leader may stay silent.
+        Sessions of ZooKeeper's own clients are left out, since the cluster does not hear from those clients. As a side
+        effect, this updates the timeout for ZooKeeper's leader, which depends on the shortest session timeout.
         """
         state = self._state
         ensemble = self.ensemble
@@ -227,7 +227,7 @@ class Follower:
         self.flush(connection)
 
     def flush(self, connection: _Connection) -> None:
-        """Write the pending output of a connection's `Link`, and handle its state. Call this after each use of it."""
+        """Send a connection's pending output, or close it if its `Link` has ended. Call this after using the `Link`."""
         link, transport = connection.link, connection.transport
         if link is None or transport is None:
             return
@@ -247,7 +247,7 @@ class Follower:
             log.info("migration: linked to ZooKeeper's leader {at}, epoch {epoch}", at=self.address, epoch=link.epoch)
 
     def lower_max_buffer(self, unanswered_bytes: int) -> None:
-        """Lower the assumed `jute.maxbuffer` if ZooKeeper disconnected while a very large request was in flight.
+        """Lower the estimate of ZooKeeper's `jute.maxbuffer` if it hung up on a huge request, of `unanswered_bytes`.
 
         ZooKeeper's leader disconnects an observer that sends a request above twice that limit. With the lower value the
         cluster refuses such a request itself. Otherwise the client would retry it forever.
@@ -318,7 +318,7 @@ class Follower:
         return self._leads and not migration.link and self._current is None
 
     def _tick(self) -> None:
-        """Advance the clock by one tick: report active sessions, time out links, and redial when due.
+        """Advance the clock by a tick: report active sessions to ZooKeeper, time out connections, and redial if due.
 
         Missed ticks are not made up for, because a process that stalled has yet to read the packets that arrived.
         """

@@ -1,4 +1,4 @@
-"""The observer protocol on one connection to a ZooKeeper quorum port (protocol facts 15.3). No I/O, and no clock.
+"""`Link`, the observer protocol on one connection to ZooKeeper (docs/internals/protocol.md, 15.3). No I/O or clock.
 
     LOGIN -> GREETING -> SYNC -> COMPARING -> UP           and from any of them: ENDED
      SASL    LEADERINFO  DIFF or SNAP         INFORMs become LEGACY_TXN commands
@@ -113,7 +113,7 @@ class _Pending:
 
 
 class Link:
-    """Acts as an observer of ZooKeeper's leader: forwards the cluster's writes, and proposes committed txns to Raft.
+    """Acts as a ZooKeeper observer: sends znoded's writes to ZooKeeper's leader, and proposes its commits to Raft.
 
     After any call, the caller sends the bytes from `take_output`, or closes the connection if `has_ended`.
     """
@@ -229,7 +229,7 @@ class Link:
             self.end(f"ZooKeeper has not answered a write for {self._now_ms - oldest.since_ms} ms")
 
     def applied(self) -> None:
-        """Handle an applied Raft batch: propose more txns, or end this connection to ZooKeeper if it is obsolete."""
+        """After a Raft batch is applied, propose more of ZooKeeper's txns, or end if the migration has moved on."""
         migration = self._host.tree.migration
         if migration is None or (migration.link != self.id and migration.generation != self._generation):
             self.end("the cluster has changed its phase or link")
@@ -363,7 +363,7 @@ class Link:
             self._host.offload(job, self._on_compared)
 
     def _on_compared(self, result: Resync | Exception) -> None:
-        """Handle the result of comparing the leader's snapshot with the cluster's tree."""
+        """Finish the sync once ZooKeeper's snapshot is compared with the cluster's tree, or fail if it is unusable."""
         if self.stage is not Stage.COMPARING:
             return
         if isinstance(result, Exception):
@@ -442,7 +442,7 @@ class Link:
             self.end(f"the cluster is more than {BACKLOG_BYTES_LIMIT} bytes behind ZooKeeper")
 
     def _command(self, txn: bytes) -> bytes:
-        """Wrap a txn in a LEGACY_TXN command, and complete the pending request that caused it, if any."""
+        """Wrap a ZooKeeper txn in a Raft command. If znoded sent the request, add what is needed to reply to it."""
         session, cxid, *_ = TXN_HEADER.unpack_from(txn)
         pending = self._pending.get(cxid)
         if pending is None or pending.session != session:
@@ -466,14 +466,14 @@ class Link:
             self.end("the cluster's log takes no writes; is the disk full?")
 
     def touch(self, zxid: int = 0) -> None:
-        """Send a PING that lists the active sessions. After the cutover it lists none, so ZooKeeper expires them."""
+        """PING ZooKeeper's leader with the active sessions. Once znoded has taken over, list none, so they expire."""
         if self._has_acknowledged:
             active = self._host.take_active_sessions()
             touches = b"" if self._migration.phase is Phase.OWN else b"".join(_TOUCH.pack(*each) for each in active)
             self._output.append(encode_packet(Kind.PING, zxid, touches))
 
     def _revalidate(self, session: int, timeout_ms: int, pending: _Pending | None) -> None:
-        """Send REVALIDATE, after which ZooKeeper accepts the session's writes from this link only."""
+        """Send REVALIDATE, after which ZooKeeper accepts the session's writes only over this observer connection."""
         self._revalidating.append(pending)
         self._output.append(encode_packet(Kind.REVALIDATE, -1, _TOUCH.pack(session, timeout_ms)))
 

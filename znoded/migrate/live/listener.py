@@ -1,4 +1,4 @@
-"""Handles a server's live migration events: forwards writes, disconnects clients, and waits for ZooKeeper's commits."""
+"""A server's part in a live migration: forwards writes to ZooKeeper, awaits its commits, and disconnects clients."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ _PHASE_LINES = {
 
 
 class LinkListener(Protocol):
-    """Receives the tree's events that concern the connection to ZooKeeper. Implemented by `Follower`."""
+    """Is told of writes to forward to ZooKeeper, and of ZooKeeper's txns as they are applied. `Follower` is one."""
 
     def forward(self, link: int, index: int, command: bytes) -> None: ...
     def stray_write(self, link: int, txn: Txn) -> None: ...
     def rehearse(self, txn: Txn, change: Change) -> None: ...
     def applied(self) -> None:
-        """Called after a batch of Raft entries has been applied, or a snapshot loaded."""
+        """Let the connection to ZooKeeper proceed, after a batch of Raft entries is applied or a snapshot is loaded."""
 
 
 class MigrationListener(TreeObserver):
-    """Passes the tree's migration events on to this server's clients and to its connection to ZooKeeper.
+    """Reacts to migration commands as the tree applies them: forwards writes to ZooKeeper, or disconnects clients.
 
-    Implements `server.hooks.Migration`, through which the code that serves clients waits for ZooKeeper's commits.
+    It also lets the code that serves clients wait for ZooKeeper's commits, by implementing `server.hooks.Migration`.
     """
 
     def __init__(self, state: ServerState, availability: Availability, backend: Backend, reactor: IReactorTime) -> None:
@@ -84,7 +84,7 @@ class MigrationListener(TreeObserver):
             then(False)
 
     def state_replaced(self) -> None:
-        """Fail the pending `confirm` calls after a snapshot was loaded: it may skip the log entry that they await."""
+        """Fail all waits for ZooKeeper's commits after a snapshot is loaded, as it may skip the entry they wait for."""
         self._fail_barriers()
         self.before_replies()
 

@@ -1,7 +1,7 @@
 """Parses, merges and encodes the cluster's list of ZooKeeper's servers and their addresses.
 
-The list is replicated, and client addresses are never removed from it. The operator deletes them from zoo.cfg before
-the cutover, which is just when they must be checked.
+The list is replicated, and keeps every client address that it has ever had. The operator deletes those addresses from
+zoo.cfg before the cutover, which is just when the cluster must check that they are closed.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ def merge_servers(*lists: Iterable[OldServer]) -> list[OldServer]:
 def retreat_targets(
     servers: Iterable[OldServer], serving: Mapping[str, bool], listed: Iterable[str]
 ) -> list[OldServer]:
-    """Return the ZooKeeper servers that clients can be sent back to, each with one distinct, working client address.
+    """Return the ZooKeeper servers that clients can be sent back to, each with a working client address of its own.
 
-    `serving` maps each working address to whether it uses TLS. Only addresses with a server's first client port are
-    used, since clients cannot switch between plain and TLS. If none of those works, a non-TLS address from `listed`,
-    the operator's `migrate.client_addresses`, is used instead.
+    `serving` maps each working address to whether it uses TLS. A server's address must have the same port as its first
+    configured address, since clients cannot switch between plain and TLS. A server without one gets a working non-TLS
+    address from `listed`, the operator's `migrate.client_addresses`.
     """
     spares = [address for address in listed if serving.get(address) is False]
     found: dict[str, OldServer] = {}

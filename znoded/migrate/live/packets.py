@@ -1,4 +1,4 @@
-"""Encodes and decodes the packets of ZooKeeper's quorum port (protocol facts 15.2 and 15.6). No I/O.
+"""Encodes and decodes the packets of ZooKeeper's quorum port (docs/internals/protocol.md, 15.2 and 15.6). No I/O.
 
 Neither a packet nor the snapshot after SNAP has a length prefix, so the reader parses both to find their end.
 """

@@ -16,7 +16,7 @@ from znoded.net.tls.key_stores import Password
 
 
 class QuorumContexts:
-    """Provides TLS contexts for quorum ports. Stores load on first use and on change, so startup never needs them."""
+    """Provides TLS contexts for quorum ports. The key stores are read on first use and on change, not at startup."""
 
     def __init__(self, settings: QuorumTls) -> None:
         self._settings = settings

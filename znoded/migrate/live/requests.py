@@ -1,8 +1,8 @@
-"""Translates the cluster's commands into requests to ZooKeeper's leader. No I/O.
+"""Translates the commands in znoded's Raft log into requests to ZooKeeper's leader. No I/O.
 
 The leader trusts its observers, and one malformed record stops all writes of a 3.9 ensemble. So every record is fully
-decoded and re-encoded. A command that ZooKeeper must not or need not see becomes a placeholder: a multi of one check.
-The cluster replies by itself when the placeholder's txn arrives, which keeps the session's replies in order.
+decoded and re-encoded. A command that ZooKeeper must not or need not see is replaced by a no-op (a multi of one check).
+When ZooKeeper commits the no-op, znoded builds the real reply, which keeps the session's replies in order.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _RECORDS: dict[int, type[Record]] = {
 
 
 class Request(NamedTuple):
-    """A request to ZooKeeper. `txn_request` has the details needed to reply to the client once the txn arrives."""
+    """A write to forward to ZooKeeper. `txn_request` is kept, to reply to the client once ZooKeeper has committed."""
 
     op: int
     record: bytes
@@ -58,7 +58,7 @@ class Abilities(NamedTuple):
 
 
 def to_request(op: int, record: bytes, abilities: Abilities) -> Request:
-    """Translate a command into a ZooKeeper request. Never raises: an invalid one becomes a no-op with an error code."""
+    """Translate a client's write for ZooKeeper. Never raises: an invalid one becomes a no-op with an error reply."""
     try:
         return _request(op, record, abilities)
     except Refused as refused:
@@ -109,7 +109,7 @@ def _portable_op(op: Op) -> Op:
 
 
 def _check(op: int, request: Record, abilities: Abilities) -> None:
-    """Raise Refused or JuteError for an invalid request that some ZooKeeper release would not reject cleanly."""
+    """Raise Refused or JuteError for a null path, bad flags, TTL or ACL, or a znode type that ZooKeeper lacks."""
     match request:
         case SetDataRequest(None) | SetAclRequest(None):
             raise Refused(ErrorCode.BAD_ARGUMENTS)

@@ -35,7 +35,7 @@ class Resync(NamedTuple):
     """The result of comparing ZooKeeper's snapshot with the cluster's tree.
 
     `zxid` is ZooKeeper's zxid after the snapshot and the txns sent with it. `pieces` are encoded batches of the changes
-    that the cluster must apply. They are empty if `loss` describes a write that ZooKeeper has lost.
+    that the cluster must apply. If ZooKeeper has lost a write, `loss` describes it and there are no pieces.
     """
 
     zxid: int
@@ -47,8 +47,8 @@ class Resync(NamedTuple):
 def resync(dump: Dump, ours: Tree, our_zxid: int, is_mixed: bool) -> Resync:
     """Compute the changes that turn `ours` into the tree in `dump`. Raises MigrationError or JuteError.
 
-    An `our_zxid` of 0 skips the check for lost writes. `is_mixed` means that loading an earlier dump was interrupted,
-    so some znodes of `ours` are ahead of `our_zxid`.
+    `our_zxid` is the zxid of `ours`. Unless it is 0, a write that `dump` lacks is reported as a loss. `is_mixed` means
+    that loading an earlier dump was interrupted, so some znodes of `ours` are ahead of `our_zxid`.
     """
     theirs = tree_of(dump, ours)
     found = list(differences(theirs, ours, our_zxid, is_mixed=is_mixed)) if our_zxid else []
@@ -59,7 +59,7 @@ def resync(dump: Dump, ours: Tree, our_zxid: int, is_mixed: bool) -> Resync:
 
 
 def count_strays(dump: Dump, our_zxid: int) -> Resync:
-    """Count ZooKeeper's client writes since the cutover, as a lower bound. Raises MigrationError or JuteError."""
+    """Count ZooKeeper's client writes after `our_zxid`, as a lower bound. Raises MigrationError or JuteError."""
     state, zxid = read_state(Stream(dump.chunks)), dump.zxid
     changed = (STORED_STAT.unpack(node[STAT_AT:])[1] for path, node in state.nodes.items() if path != CONFIG)
     written = {mzxid for mzxid in changed if mzxid > our_zxid}
@@ -89,8 +89,8 @@ def tree_of(dump: Dump, ours: Tree) -> Tree:
 def _keep_ours(theirs: Tree, ours: Tree, found: list[Difference]) -> None:
     """Patch ZooKeeper's tree, `theirs`, so that clients see no value go backwards when the cluster adopts it.
 
-    `found` has the differences that no write explains. For each, keep the cluster's ACL, or the higher child-create
-    count and pzxid.
+    `found` lists the znodes that differ although no write was lost. If the ACL differs, the cluster's is kept.
+    Otherwise the znode gets the higher of the two child-create counts, and of the two pzxids.
     """
     for kind, path, _ in found:
         if kind is Kind.ACL and path in ours.acls:

@@ -74,7 +74,7 @@ class Status:
     waived_checks: dict[str, list[str]] = field(default_factory=dict)
 
     def add(self, problems: Iterable[Problem], waived: Collection[Check]) -> None:
-        """Record `problems` as blockers, or as waived. Each check's problems must all be added in one call."""
+        """Record `problems` as blocking the next step, unless `waived`. Add all problems of one check in one call."""
         judgement = judge(problems, waived)
         self.blockers += judgement.blockers
         self.failed_checks |= judgement.failed
@@ -82,7 +82,7 @@ class Status:
 
 
 def status_of(tree: Tree, surveyed: SurveyResult | None, is_configured: bool, waived: Collection[Check]) -> Status:
-    """Build the migration's status from the members' reports. `surveyed` is None if the cluster was not migrating."""
+    """Build the migration's status from `surveyed`, the members' reports, which is None if there was no migration."""
     migration = tree.migration
     status = Status(
         "none" if migration is None else migration.phase.name.lower(), tree.zxid, sessions=len(tree.sessions)
@@ -128,7 +128,7 @@ def status_of(tree: Tree, surveyed: SurveyResult | None, is_configured: bool, wa
 
 
 def problems_of(tree: Tree, surveyed: SurveyResult) -> Iterator[Problem]:
-    """Yield all problems that the migration's state and the members' reports show, whichever step they block."""
+    """Yield everything that could block any step of the migration, from its state and the members' reports."""
     migration, reports = tree.migration, surveyed.reports
     if migration is None:
         return
@@ -156,7 +156,7 @@ def problems_of(tree: Tree, surveyed: SurveyResult) -> Iterator[Problem]:
 
 
 def _open_ports(reports: Mapping[int, Report]) -> dict[str, str]:
-    """Merge the members' port probes into address -> description. A successful connection overrides a failed one."""
+    """Merge the members' probes of ZooKeeper's ports into address -> finding. A successful connection has priority."""
     views = [(number, report.open_ports) for number, report in sorted(reports.items())]
     views += [(number, accepting(ports)) for number, ports in views]
     return {address: f"{text}, seen from member {number}" for number, ports in views for address, text in ports.items()}
@@ -179,9 +179,9 @@ def _port_problems(surveyed: SurveyResult, has_cut_over: bool) -> Iterator[Probl
 
 
 def _retreat_problems(surveyed: SurveyResult) -> Iterator[Problem]:
-    """Yield problems unless a majority of ZooKeeper's voters serves clients, so that clients can be sent back.
+    """Yield problems unless a majority of ZooKeeper's voters serves clients, so that clients can return to ZooKeeper.
 
-    Curator clients replace their server list with these addresses, so the list must still work if one server fails.
+    Curator clients replace their server list with those servers, so it must still work if one server fails.
     """
     candidates = [server for server in surveyed.servers if server.clients]
     wanted = [server for server in candidates if not server.is_observer] or candidates
@@ -218,10 +218,10 @@ _QUOTED_PATH = re.compile(r"""'/(?:[^'\\]|\\.)*'?|"/[^"']*'[^"]*"?""")
 
 
 def without_hidden_paths(response: Any, tree: Tree, viewer: Viewer | None) -> Any:
-    """Return JSON-like data in which each znode path with an ancestor that `viewer` may not read is masked.
+    """Return a JSON-like `response` with the znode paths hidden that lie below a znode that `viewer` may not read.
 
-    A `viewer` of None may read no znodes. Messages are built before the caller is known, some by other members. So
-    paths are found in the finished text, by the quotes that `quote_path` puts around them.
+    A `viewer` of None may read no znodes. The strings in `response` were built without knowing the caller, some by
+    other members. So paths are found in them by the quotes that `quote_path` puts around a path.
     """
     if viewer and SUPER in viewer.identities:
         return response
@@ -235,7 +235,7 @@ def without_hidden_paths(response: Any, tree: Tree, viewer: Viewer | None) -> An
 
 
 def _may_find(quoted: str, tree: Tree, viewer: Viewer | None) -> bool:
-    """Return whether `viewer` may read all ancestors of the quoted path. False if its parent has been deleted."""
+    """Return whether `viewer` may read all ancestors of a path, given as its repr. False if its parent is deleted."""
     with suppress(SyntaxError, ValueError):  # the message was truncated
         path = ast.literal_eval(quoted).encode()
         return viewer is not None and parent_of(path) in tree.nodes and viewer.may_find(tree, path)

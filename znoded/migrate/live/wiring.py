@@ -28,7 +28,7 @@ from znoded.zab_raft.replica.replica import Replica
 def make_control(
     state: ServerState, availability: Availability, replica: Replica, listener: MigrationListener, reactor: Reactor
 ) -> Control:
-    """Build the member's migration `Control`, with a `Follower` if `[migrate]` is set. Raises EnsembleError."""
+    """Build the object that runs migration steps. With `[migrate]`, it can observe ZooKeeper. Raises EnsembleError."""
     follower = None
     if state.config.migrate is not None:
         ensemble = read_ensemble(state.config.migrate.zoo_cfg)
@@ -69,7 +69,7 @@ def resolve(host: str) -> Deferred[list[str]]:
 
 
 class _InstanceFactory(Factory):
-    """A factory that returns an existing protocol without setting its `factory`: a TLS protocol needs its own."""
+    """A factory that returns an existing protocol. It does not set `protocol.factory`, as TLS has set that already."""
 
     noisy = False
 

@@ -12,7 +12,7 @@ class SlowConsumer(Protocol):
     """A client that has not read everything that was written for it."""
 
     def cut(self) -> int:
-        """Abort this client and any that share its unread output, to free that memory. Return how many were aborted.
+        """Abort this slow client, and any others waiting for the same buffers, to free them. Return the number aborted.
 
         This must call `Unread.remove_consumer`.
         """
@@ -38,11 +38,11 @@ class Unread:
 
     @property
     def is_half_full(self) -> bool:
-        """Whether over half of the limit is used, in which case large responses should be delayed."""
+        """Whether unread responses use over half of their memory limit, in which case large ones should be delayed."""
         return self.total_bytes > self._limit_bytes // 2
 
     def hold(self, shared: bytes) -> None:
-        """Add a reference to a shared buffer. The first reference adds its size to the total."""
+        """Count a buffer that is queued for several clients. Only its first reference adds to the unread bytes."""
         _, holders = self._shared.get(id(shared), (shared, 0))
         self._shared[id(shared)] = shared, holders + 1
         if not holders:
@@ -57,14 +57,14 @@ class Unread:
             self.total_bytes -= len(shared)
 
     def add(self, size_bytes: int) -> None:
-        """Add unshared bytes to the unread total, or subtract them if `size_bytes` is negative."""
+        """Add `size_bytes`, which may be negative, to the total of response bytes that clients have not read yet."""
         self.total_bytes += size_bytes
         if self.total_bytes > self._limit_bytes and not self._is_enforcing_later:
             self._is_enforcing_later = True
             self._reactor.callLater(0, self._enforce)
 
     def add_consumer(self, consumer: SlowConsumer) -> None:
-        """Register a consumer that has unread output. If it is registered already, it keeps its position."""
+        """Register a client with unread output, unless it is registered. Over the limit, the earliest are cut first."""
         self._consumers.setdefault(consumer)
 
     def remove_consumer(self, consumer: SlowConsumer) -> None:

@@ -234,7 +234,7 @@ class LimitedChannel(HTTPChannel):
         self.loseConnection()
 
     def written(self, size_bytes: int) -> None:
-        """Add `size_bytes` just written to the site's total of unread responses, if the transport's buffer is full."""
+        """Count bytes just written toward the port's limit on unread responses, if the transport's buffer is full."""
         if self.is_blocked:
             self._unread_bytes += size_bytes
             self.site.unread.add(size_bytes)
@@ -246,7 +246,7 @@ class LimitedChannel(HTTPChannel):
         self.site.unread.remove_consumer(self)
 
     def cut(self) -> int:
-        """Abort the connection to free its unread output. See `SlowConsumer`."""
+        """Abort the connection to free its unread output. Return 1, the number of clients aborted."""
         self._clear_unread()
         self.abort()
         return 1
@@ -285,7 +285,7 @@ class LimitedChannel(HTTPChannel):
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
 
     def refuse(self, refusal: Refusal, why: str = "") -> None:
-        """Send an error response without calling a handler, and close. `why` describes a bad target."""
+        """Send an error response without calling a handler, and close. `why` says what is wrong with an invalid URL."""
         status, phrase, body = self.site.refused(self, refusal, why)
         head = b"HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
         transport: Any = self.transport
@@ -376,7 +376,7 @@ class LimitedRequest(Request):
         self.content = self._body = BytesIO()
 
     def process(self) -> None:
-        """Replace `path` with the parsed one, before any rule or handler sees the request."""
+        """Reduce the request's URL to its parsed path before access checks and handlers see it, or refuse a bad URL."""
         try:
             self.path, host = parse_target(self.path)
         except InvalidTarget as error:
