@@ -1,7 +1,7 @@
-"""Looks up this member's `server.N` line in its peers' configurations, if its own has the host 0.0.0.0 or localhost.
+"""Asks the other members for this member's address, when its own configuration gives only 0.0.0.0 or localhost.
 
-A new cluster's membership needs addresses that other members can dial. The request goes over an ENTER connection, in
-place of a join request. The response is the server line, or empty if the peer's configuration has none.
+A new cluster's membership needs addresses that other members can dial. The request is sent in place of a join request.
+The response is this member's `server.N` line in the peer's configuration, or empty if there is none.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ class Listing(NamedTuple):
 
 
 class OwnLineQuery:
-    """Polls peers for this member's `server.N` line. `result` fires with it, or with "" if a cluster already exists."""
+    """Asks peers for this member's `server.N` line, to learn the address at which they can reach it.
+
+    `result` fires with the line, or with "" if a peer is already in a cluster: only a bootstrap needs the line.
+    """
 
     def __init__(self, dialler: Dialler, configured: Mapping[int, Listing]) -> None:
         self._step: Deferred[Any] = Deferred()
@@ -57,7 +60,7 @@ class OwnLineQuery:
         self._step.addBoth(self._ended)
 
     def _ended(self, result: object) -> None:
-        """Handle the end of one attempt: schedule delivery of a string result, or else a retry with the next peer."""
+        """Handle the end of a request to one peer: fire `self.result` with its answer, or else ask the next peer."""
         self._step = deferLater(
             self._dialler.reactor, 0 if isinstance(result, str) else PAUSE_S, self._finish_or_retry, result
         )

@@ -124,23 +124,23 @@ class PeerHandler(SnapshotHandler, StreamEvents, Protocol):
     def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
         """Return the response to a join request from `other`, or None if its number is not in the membership.
 
-        `seed` and `address` are the requester's. Called only once this member is in a cluster.
+        `seed` is the version of the requester's own data, if any. Called only once this member is in a cluster.
         """
 
     def abandoned(self, reason: str) -> None:
-        """Called when a recovery has replaced this member's cluster with a new one. This member must stop."""
+        """Called when `znoded recover` has made a new cluster out of this member's cluster. This member must stop."""
 
     def refused(self, cause: Cause | None) -> None:
-        """Called for every connection attempt in which a peer rejects this member.
+        """Called each time that a peer refuses to have a connection with this member.
 
-        `cause` is None if the rejection is unverified: a connecting peer claimed, before authenticating, that another
+        `cause` is None if the refusal cannot be trusted: a peer that had not yet authenticated claimed that another
         process holds this member's raft id.
         """
 
     def original_answers(self, address: str) -> None:
-        """Called when another process runs as this member at `address`, this member's address in the membership.
+        """Called on finding that this process runs on a copy of the data directory of a member that still runs.
 
-        This process therefore runs on a copy of the data directory.
+        The original has answered at `address`, which the membership records for this member.
         """
 
 
@@ -268,7 +268,7 @@ class Peers:
         return closed.addCallback(self._stop_pools)
 
     def fetch_own_line(self) -> Deferred[str]:
-        """Fetch this member's `server.N` line from a peer's configuration; "" if a cluster already exists."""
+        """Ask peers for this member's `server.N` line, for a bootstrap. Fires with "" if they have a cluster."""
         query = OwnLineQuery(self._dialler, self._configured)
         self._own_line = query.result
         query.start()
@@ -277,14 +277,15 @@ class Peers:
     def enter_cluster(self, table: Table, on_met: Callable[[], None] = lambda: None) -> Deferred[Decision]:
         """Poll the other members until this member can bootstrap or join a cluster. Fires with `Bootstrap` or `Join`.
 
-        The Deferred can be cancelled, and `stop` cancels it. For `on_met`, see `Joiner`.
+        `table` summarises this member's configuration and data for the others to compare. `on_met()` is called if it
+        has no data and a running cluster does not admit it yet. The Deferred can be cancelled, and `stop` cancels it.
         """
         self._joiner = Joiner(self._dialler, table, self._random, on_met)
         self._joiner.start()
         return self._joiner.decided.addCallback(self._set_initial_level)
 
     def adopt(self, identity: Identity) -> None:
-        """Switch to the identity that this member has durably stored after bootstrapping or joining a cluster."""
+        """Use the cluster id and raft id that this member has stored after bootstrapping or joining a cluster."""
         self._gate.identity = identity
         self._gate.pinning.warn_if_off(identity)
 
@@ -316,11 +317,10 @@ class Peers:
                 connection.refuse(f"raft id {raft_id} was removed from the cluster")
 
     def send(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> bool:
-        """Send a frame to a member. Return False if it is disconnected or too old for `kind`, or the queue is full.
+        """Send a frame to a member. Return False if it is disconnected, its release lacks `kind`, or the queue is full.
 
-        Frames stay in order within each of the two connections (see `lanes`). Dropping a FORWARD or CHANGE forces a
-        reconnect, so that no later one overtakes it; the handler then gets `opened` again. Raises ValueError if the
-        frame is too long.
+        Frames stay in order within each of the two connections (see `lanes`). If a forwarded proposal is dropped, the
+        link reconnects, so that no later proposal overtakes it. Raises ValueError if the frame is too long.
         """
         link = self._links.get(raft_id)
         if link is None or not link.connected:
@@ -357,12 +357,12 @@ class Peers:
     def fetch_server_lines(self, number: int, address: str) -> Deferred[tuple[Identity, str]]:
         """Fetch the identity of the process at `address`, and the `server.N` lines in its configuration.
 
-        The lines are empty unless that process has no data and may replace member `number`.
+        The process sends the lines only if it has no data and is able to take the place of member `number`.
         """
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address).addCallback(_file_at)
 
     def probe_own_address(self) -> None:
-        """Dial this member's own address in the membership to see which process is there, unless already probing."""
+        """Dial the address that the membership records for this member, to detect another process running as it."""
         if self._probe is None and (address := self.placement.recorded):
             self._probe = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, self.identity.number, address)
             self._probe.addBoth(self._probed, address)
@@ -436,7 +436,7 @@ class Peers:
     # Callbacks of AcceptHandler, LinkEvents and StreamEvents
 
     def accepted(self, connection: Incoming, hello: Hello) -> None:
-        """Take over an incoming connection after its handshake, and dispatch it by its purpose."""
+        """Start serving an authenticated connection: from a proxy, for frames, for a snapshot or for a request."""
         if hello.purpose is Purpose.PROXY and self._gate.proxy_access:
             self._gate.proxy_access.proxies.accepted(connection)
             return
@@ -481,7 +481,7 @@ class Peers:
             self._handler.opened(raft_id)
 
     def link_lost(self, raft_id: int, by_other: bool) -> None:
-        """Report a member as unreachable, and also as closed if it hung up and has no incoming connection."""
+        """Tell the replica that the link to a member is lost, and whether the member hung up on all connections."""
         if not self._stopped:
             self._handler.unreachable(raft_id)
         if by_other and raft_id not in self._incoming:
@@ -500,11 +500,10 @@ class Peers:
             event(argument)
 
     def _probed(self, response: Dialled | Failure, address: str) -> None:
-        """Handle the result of dialling this member's address in the membership, to detect a copied data directory.
+        """Decide whether this process runs on a copied data directory, from who answered at its recorded `address`.
 
-        This process is a copy if another process of the same cluster answers there with an equal or higher raft id. An
-        equal id is the original member, and a higher id is the member that replaced the original. The handler then gets
-        `original_answers`; any other result goes to `placement`.
+        It is a copy if another process of the same cluster answered with an equal raft id (the original member) or a
+        higher one (the original's replacement). The replica is then told, so that it stops.
         """
         self._probe = None
         if isinstance(response, Failure):
@@ -518,9 +517,9 @@ class Peers:
             self.placement.probed(found_itself)
 
     def _set_initial_level(self, decision: Decision) -> Decision:
-        """Set the required feature level after a bootstrap or join decision, and return the decision.
+        """Set the feature level (protocol version) that peers must support, on a bootstrap or join. Return `decision`.
 
-        A new cluster starts at the highest level that all its initial members allow.
+        A new cluster starts at the highest level that all its initial members support and are configured to allow.
         """
         if isinstance(decision, Bootstrap):
             self.levels.require(min([self.levels.allowed, *self.levels.reported.values()]))
@@ -536,9 +535,9 @@ class Peers:
             self._announce_level(raft_id)
 
     def _announce_level(self, raft_id: int) -> None:
-        """Send the required feature level to a member, or drop the connection if that fails or the member is too old.
+        """Tell a member which feature level (protocol version) it must support. Disconnect if it is too old.
 
-        No frame of that level may overtake the announcement, or reach a peer that does not support it.
+        Also disconnect if sending fails, since no frame that needs the new level may arrive before this message.
         """
         link, required = self._links[raft_id], self.levels.required
         if required == Level.BASE:
@@ -576,7 +575,8 @@ class Peers:
     def _close_control(self, raft_id: int) -> None:
         """Close a member's incoming control (heartbeat and vote) connection.
 
-        It must close with the entries connection, or a late heartbeat could make a dead leader seem alive.
+        Call this whenever the member's other connection, for log entries, closes. Otherwise a late heartbeat could make
+        a dead leader seem alive.
         """
         if connection := self._incoming_control.pop(raft_id, None):
             connection.close()
@@ -615,7 +615,7 @@ class Peers:
         self._handler.received(raft_id, kind, record)
 
     def _handle_request(self, connection: Incoming, other: Identity, request: bytes) -> None:
-        """Respond to a join request, or to a request for configured server lines."""
+        """Answer a peer that asks to join the cluster, or asks for `server.N` lines of this member's configuration."""
         if request == OWN_LINE_REQUEST:
             listing = self._configured.get(other.number)
             connection.send(frame(listing.line.encode() if listing else b""))

@@ -25,10 +25,10 @@ log = Logger()
 
 
 class Pinning:
-    """Checks the host names in the TLS certificates of members, proxies and a proxy's upstream.
+    """Checks that the TLS certificate of a member, a proxy or a proxy's upstream names the host expected of it.
 
-    `configured` maps member numbers to peer addresses. `verify` turns the checks on or off; with None, the default
-    stored in the cluster id applies. If `incoming` is false, only outgoing connections are checked.
+    `configured` maps member numbers to peer addresses. `verify` turns the checks on or off; None means on, except in a
+    cluster created by znoded 0.1. If `incoming` is false, only outgoing connections are checked.
     """
 
     def __init__(self, configured: Mapping[int, str], verify: bool | None = False, incoming: bool = True) -> None:
@@ -39,7 +39,7 @@ class Pinning:
         self._warned: set[str] = set()
 
     def set_members(self, members: Mapping[int, tuple[int, str]]) -> None:
-        """Update the expected hosts from the membership: raft id -> (member number, "host:port")."""
+        """Record the host that each member's certificate must name. `members` maps raft ids to (number, address)."""
         self._membership = dict(members[raft_id] for raft_id in sorted(members))
 
     def knows(self, number: int) -> bool:
@@ -47,7 +47,7 @@ class Pinning:
         return bool(self._hosts(number))
 
     def warn_if_off(self, own: Identity) -> None:
-        """Log a warning if host checks are off by default because znoded 0.1 created the cluster."""
+        """Warn if the host names in peers' certificates go unchecked because znoded 0.1 created the cluster."""
         if self._verify is None and not own.unjoined and not is_pinned(own.cell):
             log.warn(
                 "this cluster was created by znoded 0.1, so any certificate of the CA can act as any member; give each "
@@ -114,7 +114,7 @@ class Pinning:
             log.warn("accepted, but refused once {setting} = true: {why}", setting=SETTING, why=why)
 
     def _is_shared(self, peer_cert: Any, own: Any, own_number: int) -> bool:
-        """Return whether the peer and this member use one cluster-wide certificate, not tied to this member's host."""
+        """Return whether the peer's certificate has the same names as ours, none of which is this member's host."""
         try:
             theirs, ours = peer_cert.to_cryptography(), own.to_cryptography()
             is_same = (theirs.issuer, theirs.subject, host_names(theirs)) == (

@@ -1,12 +1,12 @@
-"""Decides which addresses a member may dial, so that a copy of a cluster never contacts the original. Pure.
+"""Decides which addresses a member may dial, so that a copy of a cluster never contacts the original. No I/O.
 
-A member that starts at a different address than the membership records has either moved or been copied. It first dials
-the recorded address to look for an original. Silence does not rule one out: it may be down or unreachable for now. So
-if the configuration file also gives at least half of the other members new addresses, this is assumed to be a copied
-cluster. Addresses that are in the membership but not in the file are then *left behind*, and are not dialled. The
-membership may keep them for a long time, so that set is stored in the checkpoint and sent with snapshots.
+An operator may copy a cluster's data directories to other machines, as for a test. The membership in the copies still
+has the addresses of the original, which may be running. A member that starts at another address than the membership
+records first dials the recorded one to look for its original, but the original may just be down for now. So the member
+also assumes a copy if its configuration file gives at least half of the other members new addresses.
 
-A left-behind address is dialled again only if the file lists it, or a member connects and announces it.
+Addresses that are in the membership but not in the file are then *left behind*: they are not dialled until the file
+lists them, or a member connects and announces them. They are stored in the checkpoint and sent with snapshots.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from znoded.common.addresses import listens_at
 
 
 class Placement:
-    """Tracks which peer addresses are safe to dial after this member's data directory was moved or copied.
+    """Keeps a member that runs on a copy of another cluster's data from dialling that cluster's members.
 
     `own` is this member's configured peer address, and `listed` has all configured addresses by member number.
     """
@@ -38,25 +38,25 @@ class Placement:
 
     @property
     def left_behind(self) -> frozenset[str]:
-        """The addresses in the membership that may belong to the cluster that this one was copied from."""
+        """If this cluster runs on a copy of another's data: the addresses that it inherited from that cluster."""
         own = ({self.recorded} & {self._moved_from, *self._stored}) - {"", self._own}
         return self.avoided | own
 
     @property
     def avoided(self) -> frozenset[str]:
-        """The other members' addresses that must not be dialled: the original of a copied cluster may run there."""
+        """The peer addresses not to dial: this cluster's data may be a copy, and its source may still run there."""
         addresses = self._unlisted if self._moved_from else self._unlisted & self._stored
         return frozenset(addresses).difference(self._callers.values())
 
     def load(self, left_behind: Iterable[str]) -> None:
-        """Add the addresses that a checkpoint or snapshot records as possibly belonging to the original cluster."""
+        """Add to the addresses not to dial those that a checkpoint or snapshot lists as another cluster's."""
         self._stored.update(left_behind)
 
     def set_members(self, own_id: int, members: Mapping[int, tuple[int, str]]) -> None:
-        """Recompute which addresses must not be dialled, because the original of a copied cluster may run there.
+        """Recompute which addresses not to dial, from the membership: raft id -> (member number, "host:port").
 
-        The first call detects whether this member's configured address differs from its address in the membership.
-        Later calls, made as the log is replayed, may reveal more addresses of the original cluster.
+        The first call detects whether this member is configured with another address than the membership has, so that
+        its data may be copied from another cluster. Later calls may reveal more addresses of that cluster.
         """
         others = [member for raft_id, member in members.items() if raft_id != own_id and member[1]]
         kept = {address for number, address in others if self._listed.get(number, "").lower() == address.lower()}
@@ -72,9 +72,9 @@ class Placement:
             self._moved_from = ""
 
     def probed(self, found_itself: bool) -> None:
-        """Record that dialling this member's address in the membership found no other process running as this member.
+        """Record that the check for a second process running as this member has ended without finding one.
 
-        `found_itself` means that the dial reached this very process, so that address is an alias of the configured one.
+        The check dials the address that the membership has for this member. `found_itself`: this process answered.
         """
         self.awaits_probe = False
         if found_itself:
@@ -83,15 +83,15 @@ class Placement:
     def called(self, number: int, announced: str) -> None:
         """Record the address that a connecting member announced, and allow dialling it.
 
-        That is safe because the member could only connect if an operator gave it this member's address.
+        Such a member is not from a cluster whose data this one copied: an operator gave it this member's new address.
         """
         self._callers[number] = announced
 
     def addresses(self, number: int, recorded: str, announced: str) -> list[str]:
-        """Return the addresses to try for member `number`, in order: `recorded`, the configured one, and `announced`.
+        """Return the addresses at which to dial member `number`, in order: `recorded`, the configured one, `announced`.
 
-        `recorded` is from the membership, and is omitted if it may belong to the original of a copied cluster.
-        `announced` is from the member's handshake, and is the only one until this member has probed its old address.
+        `recorded` is from the membership, and is omitted if it may belong to another cluster. `announced` is from the
+        member's handshake. Only that is used while this process is checking whether its data is a copy.
         """
         known = ["" if recorded in self.avoided else recorded, self._listed.get(number, "")]
         return [address for address in dict.fromkeys([*([] if self.awaits_probe else known), announced]) if address]

@@ -15,7 +15,7 @@ class Proxies(Protocol):
     """Takes over the incoming connections of proxies once their handshake has succeeded."""
 
     def accepted(self, connection: Incoming) -> None:
-        """Take over a proxy's connection after the handshake. Must call its `open` before returning."""
+        """Take over a proxy's connection after the handshake. This must call `connection.open` before it returns."""
 
     def gone(self, connection: PeerConnection) -> None:
         """Called when a proxy's connection has closed."""

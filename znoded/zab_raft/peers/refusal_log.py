@@ -22,7 +22,7 @@ class RefusalLog:
         self._limit = RateLimitedLog(log, seconds, _summarize, LINES_LIMIT, max_per_key=1)
 
     def add(self, host: str, where: str, reason: str) -> None:
-        """Log, subject to the rate limit for `host`, that either end rejected the connection with the peer `where`."""
+        """Log that a peer connection was refused by either end. `where` names the peer; `host` keys the rate limit."""
         # These rejections are a normal part of every bootstrap and join.
         is_expected = Cause.of(reason) in (Cause.NOT_JOINED_YET, Cause.NOT_RECORDED_YET)
         if self._limit.admit((host, reason), is_counted=not is_expected):

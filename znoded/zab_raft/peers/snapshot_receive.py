@@ -97,7 +97,7 @@ class SnapshotReceiver:
         self._advanced = True
 
     def _stepped(self) -> None:
-        """Record progress in the writer thread. Raises `_Stopped` if the transfer was aborted."""
+        """Note that storing the snapshot has advanced. Runs in the writer thread; raises `_Stopped` after an abort."""
         if self._stopped:
             raise _Stopped
         self._advanced = True

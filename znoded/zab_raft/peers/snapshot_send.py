@@ -59,7 +59,7 @@ class SnapshotSource(Protocol):
     term: int
 
     def tables(self) -> list[bytes]:
-        """Return the names of all stored tables."""
+        """Return the names of the checkpoint's key-value tables."""
 
     def items(self, table: bytes, after: bytes, count: int, max_bytes: int) -> list[tuple[bytes, bytes]]:
         """Return up to `count` (key, value) pairs of a table in key order, starting after the key `after`.
@@ -68,7 +68,7 @@ class SnapshotSource(Protocol):
         """
 
     def close(self) -> None:
-        """End the transaction."""
+        """Stop reading the checkpoint, and release the database's read transaction."""
 
 
 class StreamEvents(Protocol):

@@ -1,4 +1,4 @@
-"""The wire format of a snapshot transfer. Pure.
+"""The wire format of a snapshot transfer. No I/O.
 
     leader                                        lagging member
       header: the InstallSnapshot message        ->
@@ -8,8 +8,8 @@
       end                                        ->
                                                  <-  done
 
-While the member receives, writes or verifies, it repeats its last `stored` to show progress. Senders of every release
-understand the repetition, but receivers of 0.4 and older do not send it.
+While the member receives, writes or verifies, it repeats its last `stored` to show progress. Leaders of every release
+accept these repeats, but members of 0.4 and older do not send them.
 
 Each frame is a kind byte and a body. A chunk holds the lengths of its keys and values, the table name, all keys and
 then all values. Its checksum covers all of these.

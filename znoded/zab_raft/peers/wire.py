@@ -130,7 +130,7 @@ class Digest(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """The decision of the leader of `term` that `value` is the correct state digest at log index `at`."""
+    """The leader's ruling when members' states differ: the right state at log index `at` has the hash `value`."""
 
     term: int
     at: int

@@ -36,7 +36,7 @@ class PeerBus:
         self._handlers[kind] = handler
 
     def send(self, kind: FrameKind, payload: bytes) -> None:
-        """Send a message to the recipients of its kind. Nothing is queued for disconnected members."""
+        """Send a message to the leader or to all other members, depending on `kind`. Disconnected members miss it."""
         for raft_id in self.recipients(kind):
             if raft_id == self._own_id():
                 self.deliver(raft_id, kind, payload)

@@ -11,7 +11,7 @@ from znoded.zab_raft.replica.waiters import Waiters
 
 
 class Driver:
-    """Schedules the replica's loop and tracks failure. `on_failed(error)` is called once, at the first error."""
+    """Schedules the loop that handles Raft's output. The first error stops it, and is passed to `on_failed`."""
 
     def __init__(self, reactor: Reactor, on_failed: Callable[[BaseException], None]) -> None:
         #: Whether new commands are rejected.
@@ -28,7 +28,7 @@ class Driver:
         self._is_scheduled = False
 
     def start(self, iterate: Callable[[], None]) -> None:
-        """Set the function that runs one loop iteration. Until then, iterations do nothing."""
+        """Start running the loop: from now on, each iteration calls `iterate`."""
         self._iterate = iterate
 
     def run_once(self) -> None:
@@ -48,7 +48,7 @@ class Driver:
         self.run_once()
 
     def halt(self) -> None:
-        """Stop the loop without an error, once an orderly stop has closed the log. A last checkpoint follows."""
+        """Stop calling Raft during a clean shutdown. Unlike after `fail`, a last checkpoint may still be stored."""
         self.failed = True
         self.waiters.poke()
 

@@ -1,4 +1,4 @@
-"""Logs elections, fitness, backpressure and snapshots on behalf of the Raft core, which does no I/O."""
+"""Logs elections, member health, backpressure and snapshots on behalf of the Raft core, which does no I/O."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ class EventLog:
     # ---- fitness
 
     def fitness_changed(self, cause: str, why: str) -> None:
-        """Log that this member has become unfit or, if `cause` and `why` are empty, fit again."""
+        """Log that this member is unhealthy (`cause` is a code, `why` a sentence), or has recovered if both are ""."""
         if cause:
             self._elections.warn("this member is unfit: {why}", event="member_unfit", cause=cause, why=why)
         else:

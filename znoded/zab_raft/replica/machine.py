@@ -24,9 +24,9 @@ class Refusal(Enum):
 
 
 class Plan(NamedTuple):
-    """A planned membership change: the Raft `change`, which carries a command, and the resulting membership.
+    """A membership change that is ready to propose: the Raft configuration `change`, and the resulting `membership`.
 
-    `has_moved` means that the members whose addresses change already listen at the new ones, so they stay reachable.
+    If `has_moved`, every member whose address changes is already listening at its new address.
     """
 
     change: ConfChange
@@ -35,14 +35,17 @@ class Plan(NamedTuple):
 
 
 class Flow(NamedTuple):
-    """Identifies a command's queue in the write throttle. One `key` keeps its order; non-writes skip the rate limit."""
+    """Tells the write throttle how to treat a command.
+
+    Commands with the same `key`, such as a session's, stay in order. The rate limit is meant for those with `is_write`.
+    """
 
     key: bytes
     is_write: bool
 
 
 class Costs(NamedTuple):
-    """Functions that estimate a command's cost from the machine's current state, for scheduling."""
+    """Functions that estimate how much work a command is, in bytes, so that costly writes can be throttled."""
 
     #: Returns the bytes that a command carries, touches, records and returns.
     of: Callable[[bytes], int]
@@ -73,7 +76,7 @@ class OfflineMachine(Protocol):
 
     @property
     def history(self) -> bytes:
-        """An id shared by a cluster's states between two restores. Zxids are comparable only under the same id."""
+        """An id that changes when the cluster is restored from a backup. Zxids compare only under the same id."""
 
     def bootstrap(self, membership: Membership) -> None: ...
 
@@ -84,17 +87,16 @@ class OfflineMachine(Protocol):
     def take_changes(self) -> Changes: ...
 
     def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
-        """Apply the first entry of a new cluster. `membership` is empty for a standalone server."""
+        """Make this state the start of a new cluster at log `index`. `membership` is empty for a standalone server."""
 
 
 class StateMachine(CheckpointedMachine, Protocol):
     """The replicated state machine. All methods except `read_ahead` are called in the reactor's thread.
 
-    `load` may be called at any time, when a snapshot from the leader replaces the state and its unstored changes.
-    The snapshot may already include this member's pending proposals, which then reach `apply_batch` again.
-
-    A membership change reaches `apply_batch` as a batch of one command, the change's context. Log entries without a
-    command are skipped, so indexes may have gaps.
+    `load` may be called at any time, when a snapshot from the leader replaces the whole state. This member then resends
+    its pending proposals, so `apply_batch` must recognise commands that the snapshot already includes.
+    A membership change reaches `apply_batch` as a batch of one command. Log entries without a command are skipped, so
+    indexes may have gaps.
     """
 
     @property
@@ -107,19 +109,19 @@ class StateMachine(CheckpointedMachine, Protocol):
 
     @property
     def has_writes(self) -> bool:
-        """Whether a client has ever written to the state, also before a restore or an import."""
+        """Whether a client has ever written to the state. Writes in restored or imported data count too."""
 
     def digest_input(self) -> tuple[Changes, bytes]:
-        """Return the data to digest: a copy of each replicated table's unstored changes, and all other state."""
+        """Return what to hash on top of the checkpoint: a copy of the tables' changes, and the state in no table."""
 
     def read_ahead(self, read_table: ReadTable) -> ReadTable:
-        """Prefetch the slow parts of a snapshot's tables, and return the reader to pass to `load`.
+        """Read a snapshot's large tables into memory. Return a replacement for `read_table` to pass to `load`.
 
         Called in another thread while the old state is still in use. Nothing is applied in the meantime.
         """
 
     def work_ahead(self) -> None:
-        """Use idle time for work that would otherwise delay `apply_batch`."""
+        """Use idle time for work that `apply_batch` would otherwise do later, such as packing the change history."""
 
     def offline(self) -> OfflineMachine:
         """Return a new, empty machine of the same kind, for preparing a seed (a new cluster's initial data)."""
@@ -130,16 +132,16 @@ class LeaderListener(Protocol):
 
     @property
     def stamp_bytes(self) -> int:
-        """The length of the timestamp prefix that `stamped` may overwrite in a command."""
+        """How many leading bytes of a command hold its timestamp, which the leader may overwrite with its own time."""
 
     def lead(self, term: int) -> list[bytes]:
-        """Start leading, and return the commands to propose first. All entries of earlier terms are applied."""
+        """Start leading, and return the commands to propose first. Called once earlier terms' entries are applied."""
 
     def probe(self) -> bytes:
-        """Return a no-op command."""
+        """Return a no-op command, which the leader may propose to time a commit during a leadership transfer."""
 
     def new_term(self) -> bytes:
-        """Return the command that raises the state's feature level to the one that this leader requires of peers."""
+        """Return the command that opens a leader's term. It is proposed again to raise the cluster's feature level."""
 
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
         """Return commands that another member forwarded, with their timestamps set to this leader's time."""
@@ -162,16 +164,16 @@ class MembershipPlanner(Protocol):
         """The membership as of the last applied command, or the initial one if it has never changed."""
 
     def bootstrap(self, membership: Membership) -> None:
-        """Set the cluster's initial membership. A stored state may be loaded afterwards."""
+        """Set the cluster's initial membership. It applies until a command or a loaded checkpoint changes it."""
 
     def plan_change(self, command: bytes) -> Plan | bytes:
-        """Plan a client's membership change against the current state, or return a command that rejects it.
+        """Turn a client's reconfig command into a Raft membership change, or into a command that fails the request.
 
-        The rejection is proposed instead. A request may arrive twice, so a change already made must be rejected.
+        The leader proposes whichever is returned. A request may arrive twice, so a change already made must fail.
         """
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
-        """Return the command that rejects a planned membership change, to be proposed in its place."""
+        """Return a command to propose in place of the reconfig `command`, which fails the request when applied."""
 
     def original(self, command: bytes) -> bytes:
         """Return the client's request from which a membership command was built; any other command unchanged."""

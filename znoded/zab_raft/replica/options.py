@@ -33,7 +33,7 @@ WAITING_BYTES = 256 << 20
 
 
 def bootstrap_table(membership: Membership) -> Table:
-    """Return the summary of the configured members that empty members compare before they bootstrap a cluster."""
+    """Summarise the configured members. Members without data exchange this, to agree on the cluster to bootstrap."""
     return Table(
         digest=sha256(membership.encode()).digest(),
         voters=frozenset(membership.members[raft_id].number for raft_id in membership.voters),
@@ -43,7 +43,7 @@ def bootstrap_table(membership: Membership) -> Table:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaOptions:
-    """A replica's settings. `membership` and `table` list the configured members for a bootstrap; none if standalone.
+    """A replica's settings. `membership` has the configured members (none if standalone), and `table` their summary.
 
     The last `log_tail_bytes` of the log before the checkpoint are kept for lagging members, on disk and in memory.
     Memory holds at most another `log_backlog_bytes` of applied entries; older ones are read from disk when needed.
@@ -67,7 +67,7 @@ class ReplicaOptions:
 
     @property
     def time_scale(self) -> float:
-        """The factor that stretches the health-check periods when the election timeout is above one second."""
+        """The multiplier for the periods that measure members' health: the election timeout in seconds, at least 1."""
         return max(1.0, self.election_ms / 1000)
 
     @property
@@ -82,7 +82,7 @@ class ReplicaOptions:
 
     @property
     def lacks_own_host(self) -> bool:
-        """Whether peers cannot dial this member's address: it is a wildcard, or loopback while some are remote."""
+        """Whether this member's configured host is of no use to peers: a wildcard, or loopback with remote peers."""
         is_local = {number: is_loopback(host_of(peer)) for number, peer in self.table.addresses.items()}
         return is_wildcard(self.own_address) or (
             is_local.get(self.storage.member, False) and not all(is_local.values())
@@ -93,7 +93,7 @@ class ReplicaOptions:
         return listens_at(self.own_address, address)
 
     def with_own_line(self, line: str) -> ReplicaOptions:
-        """Return a copy with this member's addresses taken from `line`, which a peer sent. Raises BadServers."""
+        """Return a copy with this member's addresses taken from a peer's `server.N` line for it. Raises BadServers."""
         members = self.membership.by_number
         for named in parse_members(line):
             own = members[self.storage.member]

@@ -19,7 +19,7 @@ TRANSFER_REQUEST = b"T"
 
 
 class PeerEvents:
-    """The replica's `PeerHandler`. It ignores most events until the member has joined and `running` is set."""
+    """Passes frames and connection events from peers to the replica. Frames are dropped until `running` is set."""
 
     def __init__(self, driver: Driver, bus: PeerBus) -> None:
         self._driver = driver

@@ -122,12 +122,12 @@ class Replica:
 
     @property
     def required_level(self) -> int:
-        """The feature level that this member requires of every peer. It rises before the state machine's level."""
+        """The feature level (protocol version) that peers must support. In an upgrade it rises before the state's."""
         return self._startup.peers.levels.required
 
     @property
     def placement(self) -> Placement:
-        """The peer addresses that must not be dialled, since the original of a copied cluster may run there."""
+        """The object that decides which peer addresses may be dialled after this member's data was moved or copied."""
         return self._startup.peers.placement
 
     @property
@@ -142,7 +142,7 @@ class Replica:
 
     @property
     def lacks_role(self) -> str:
-        """Why this member does not yet fill its role, such as a join or repair in progress; empty if it does."""
+        """Why this member is not yet a full voter or observer, such as a join or repair in progress; else empty."""
         if self._running is None:
             return "this member waits until its cluster accepts it" if self._startup.facts.has_standing else ""
         if self._is_being_repaired:
@@ -188,7 +188,7 @@ class Replica:
 
     @property
     def stall(self) -> str:
-        """Why this member must not serve clients: it falls behind the cluster or differs from it. Empty if it may."""
+        """Why this member must not serve clients, or "": its state has stopped advancing, is missing or is wrong."""
         if self._is_being_repaired and not self.applied_index:
             waits = "this member is being repaired and waits for a snapshot from the leader"
             return waits if self.has_leader else f"{waits}. {self._startup.last_resort}"
@@ -216,9 +216,9 @@ class Replica:
 
     @property
     def grade(self) -> int:
-        """This member's health as a `Grade`, lowest is best. A worse grade counts only once it has lasted a while.
+        """This member's health as a `Grade`, lowest is best. A problem shows only once it has lasted for some seconds.
 
-        The leader is never graded `FAR` (distant from a quorum), since all requests go to it anyway.
+        The leader is never graded `FAR` (distant from a quorum): clients would gain nothing by using another member.
         """
         if (running := self._running) is None:
             return FIT
@@ -227,7 +227,7 @@ class Replica:
 
     @property
     def unfit_cause(self) -> str:
-        """Why this member is unfit, as a key of `ranking.CAUSES`; empty while it is fit."""
+        """Why this member is too unhealthy to be preferred as leader or server, such as "disk_slow"; else empty."""
         return self._running.fitness.verdicts[self._running.node.id].cause if self._running else ""
 
     def note_memory(self, is_lacking: bool) -> None:
@@ -251,7 +251,7 @@ class Replica:
 
     @property
     def has_unapplied(self) -> bool:
-        """Whether any proposal or log entry is still unapplied, not counting writes queued in the throttle."""
+        """Whether any proposal or log entry is still unapplied, not counting writes held back by the rate limit."""
         return self._running is not None and (bool(self._running.proposals.own) or self.applied_index < self.last_index)
 
     @property
@@ -289,11 +289,11 @@ class Replica:
         return list(map(self._joined.fitness.with_fitness, self._joined.members.statuses()))
 
     def level_of(self, raft_id: int) -> int:
-        """Return the feature level that another member supports; 0 while it is not connected."""
+        """Return the newest feature level (protocol version) that another member supports; 0 if it is not connected."""
         return self._startup.peers.level_of(raft_id) if self._startup.peers.connected(raft_id) else 0
 
     def file_reports(self) -> dict[int, bytes]:
-        """Return each connected member's latest report of its configuration file, by member number."""
+        """Return what each connected member says that its configuration file lists as members, by member number."""
         return self._running.members.file_reports() if self._running else {}
 
     # ---- start and stop
@@ -341,7 +341,7 @@ class Replica:
             self._running.keep_alive()
 
     def drained(self) -> Deferred[None]:
-        """Return a Deferred that fires when this member's proposals are applied, or cannot be applied for now."""
+        """Return a Deferred that fires when this member's proposals are applied, or on a timeout or full disk."""
         return self._running.drained() if self._running else succeed(None)
 
     @inlineCallbacks
@@ -396,7 +396,7 @@ class Replica:
         yield self._joined.checkpointer.in_thread(copy_checkpoint, self.directory, self._startup.store, path)
 
     def backup_source(self) -> Deferred[CheckpointSource]:
-        """Open a verified view of the applied state, which the caller must close. Fails with `CheckpointFailed`."""
+        """Store a checkpoint and verify its checksums. Fires with a read view to close, or `CheckpointFailed`."""
         return self._store_applied().addCallback(
             lambda _none: self._joined.checkpointer.in_thread(self._startup.store.source)
         )
@@ -409,10 +409,10 @@ class Replica:
     # ---- requests
 
     def propose(self, commands: list[bytes]) -> bool:
-        """Submit commands to be committed and applied in call order. Return False, doing nothing, if not `writable`.
+        """Submit commands to be committed and applied. Return False, doing nothing, if writes are not accepted now.
 
         They are sent to the leader as soon as there is one, and resent to each new leader until they are applied here.
-        Under backpressure they may be delayed, and only commands of the same `Flow` keep their order.
+        They keep their order, except that throttling may reorder the commands of different sessions.
         """
         if not self.writable:
             return False
@@ -429,7 +429,7 @@ class Replica:
     def propose_accepted(self, commands: list[bytes]) -> bool:
         """Propose commands that a proxy has already taken from its clients, even if the disk has filled up since.
 
-        They then use the log's reserved space. Return False, doing nothing, if that is not possible.
+        On a full disk they use the log's reserve. Return False, doing nothing, if not running or too many are pending.
         """
         if self.writable or self._driver.closed or not self._running or self.outstanding_bytes >= MAX_ACCEPTED_BYTES:
             return self.propose(commands)
@@ -450,10 +450,10 @@ class Replica:
         return True
 
     def propose_change(self, command: bytes) -> bool:
-        """Propose a membership change, in order with other commands. Return False if not `writable`.
+        """Propose a membership change, in order with other commands. Return False if writes are not accepted now.
 
-        Either the command or its rejection (`refused_change`) is eventually applied. A standalone member proposes it
-        as an ordinary command, which the state machine rejects.
+        The outcome arrives as an applied command, which either makes the change or fails the request. On a standalone
+        server it always fails.
         """
         if self.standalone:
             return self.propose([command])
@@ -465,9 +465,9 @@ class Replica:
     def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         """Call `then(True)` once this member has applied everything that was committed before this call.
 
-        Call `then(False)` if there is no leader. With `can_wait`, the leader's next heartbeat confirms the read, which
-        saves messages. `can_wait` is ignored during packet loss: the delay could let this member's session lease
-        expire, and the extra messages are needed to measure the loss.
+        Call `then(False)` if there is no leader. `can_wait` saves messages by waiting for the leader's next heartbeat.
+        It is ignored during packet loss: the delay could cost this member its right to serve sessions, and more traffic
+        helps to measure the loss.
         """
         self._reads.add(then, can_wait and not self._startup.peers.has_any_loss())
         self._driver.wake()
@@ -477,15 +477,15 @@ class Replica:
         self.bus.send(FrameKind.TELL, payload)
 
     def send_to_members(self, payload: bytes) -> None:
-        """Send all other members a report of the tenants' usage at this member."""
+        """Send `payload`, an encoded report of the tenants' usage at this member, to all other members."""
         self.bus.send(FrameKind.USAGE, payload)
 
     def require_level(self, level: int) -> None:
-        """Refuse peers below this feature level from now on, even if some do not support it yet. Raises OSError."""
+        """Durably refuse peers below this feature level (protocol version), even current members. Raises OSError."""
         self._startup.peers.levels.require(level)
 
     def transfer_leadership(self, number: int | None) -> None:
-        """Ask the leader to hand over to this voter, by default to the best other one. The request may be lost."""
+        """Ask the leader to hand over to voter `number` (None: the best suited other one). The request may be lost."""
         if self._joined.node.role is Role.LEADER:
             self._joined.handover.handle_request(number)
         else:

@@ -51,9 +51,9 @@ STOP_TIMEOUT_S = 2.0
 class RunningReplica:
     """Owns and ticks the components of a replica that has joined its cluster.
 
-    It receives the log's events (`LogListener`) and passes them on, because the log is built before their handlers.
-    `on_writable(flag)` is called when the disk fills up or has space again. `on_copy(evidence)` is called if the data
-    directory turns out to be a copy of a running member's.
+    It relays the log's events to the components that handle them, which are built after the log. `on_writable(flag)` is
+    called when the disk fills up or has space again. `on_copy(reason)` is called if the data directory turns out to be
+    a copy of a running member's.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class RunningReplica:
         on_writable: Callable[[bool], None],
         on_copy: Callable[[str], None],
     ) -> None:
-        """Build the components, each after those that it calls. Raises OSError."""
+        """Create and connect the replica's parts from what startup loaded, without starting them. Raises OSError."""
         node, options, directory, peers = recovered.node, recovered.options, recovered.directory, recovered.peers
         reactor, machine = driver.reactor, application.machine
         self.node = node
@@ -208,9 +208,9 @@ class RunningReplica:
         return self.members.leads and not self.proposals.waiting and self.node.applied_index == self.node.last_index
 
     def drained(self) -> Deferred[None]:
-        """Wait until this member's proposals are applied: up to a timeout or, if standalone, until the disk is full.
+        """Wait until this member's proposals are applied, or for at most `STOP_TIMEOUT_S`.
 
-        Writes queued in the throttle are ignored, since they may be waiting for a checkpoint.
+        A standalone server has no timeout, but gives up on a full disk. Writes held back by the rate limit are ignored.
         """
         own = self.proposals.own
         if self._options.standalone:

@@ -53,7 +53,7 @@ class Timings:
         self._appended.append((first_index, last_index, self._monotonic_s()))
 
     def _commit(self, index: int) -> None:
-        """Record the commit latency of the appended ranges up to `index`."""
+        """Record for each entry up to `index` how long it took from being appended to being committed."""
         now_s = self._monotonic_s()
         while self._appended and self._appended[0][1] <= index:
             first_index, last_index, appended_s = self._appended.popleft()
@@ -77,6 +77,6 @@ class Timings:
         self._checkpoint_began_s = self._monotonic_s()
 
     def checkpoint_stored(self, index: int) -> None:
-        """Record the duration, index and time of a checkpoint that has become durable."""
+        """Record how long the checkpoint at `index` took to store, and the wall-clock time at which it finished."""
         self.checkpoints.observe(self._monotonic_s() - self._checkpoint_began_s)
         self.last_checkpoint = (index, wall_ms() // 1000)

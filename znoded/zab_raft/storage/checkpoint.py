@@ -1,7 +1,7 @@
 """The checkpoint: the state machine's tables in LMDB, updated by atomic batches of changes called increments.
 
-Each table has a digest (`table_digests.py`), except "loose" tables. An item of a loose table has its own checksum, and
-matters only while another table refers to it, so it can be written ahead of its increment.
+Each table has a digest (`table_digests.py`) to detect corruption, except the "loose" tables. Their items have their own
+checksums. Nothing reads such an item until another table refers to it, so it can be written early.
 """
 
 from __future__ import annotations
@@ -100,8 +100,8 @@ class Checkpoint:
     ) -> None:
         """Open the checkpoint in the directory `path`, and finish any update that a crash interrupted.
 
-        See `CheckpointedMachine` for `loose_tables` and `check_loose`. Raises `CheckpointFailed`, or
-        `CheckpointDamaged` if the data file or the increment file is corrupt.
+        Items of `loose_tables` have their own checksums, which `check_loose` verifies. Raises `CheckpointFailed`, or
+        `CheckpointDamaged` if a file is corrupt.
         """
         #: The corruption found in this checkpoint, if any. Cleared when a replacement is installed.
         self.damage: CheckpointDamaged | None = None
@@ -138,9 +138,9 @@ class Checkpoint:
     def reading(self) -> Iterator[ReadTable]:
         """Open a read transaction, and yield a function that takes a table name and iterates once over its items.
 
-        The iterator raises `CheckpointDamaged` at the end of a corrupt table. If the `with` block cannot decode intact
-        data, `CheckpointFailed` is raised instead. A member discards a damaged checkpoint, and must not do that here,
-        because all members may have stored the same undecodable data.
+        The iterator raises `CheckpointDamaged` at the end of a corrupt table. A decoding error in the `with` block
+        becomes `CheckpointFailed` instead, so that the member does not discard the checkpoint as damaged: the checksums
+        match, so all members may have stored the same data.
         """
         with self._environment.begin() as transaction:
             try:
@@ -168,7 +168,7 @@ class Checkpoint:
             self.index, self.term = index, term
 
     def digest(self, changes: Changes, index: int) -> int | None:
-        """Return the sum of the digests that the tables in `changes` would have after these changes, without writing.
+        """Compute a combined checksum of the tables named in `changes`, as if the changes were written. Writes nothing.
 
         Return None if the checkpoint is unreadable, or is not at `index`, the log index that the changes are based on.
         """
@@ -342,18 +342,18 @@ class Checkpoint:
             self._commit(first, index, term)
 
     def _store_ahead(self, changes: Changes) -> Changes:
-        """Write the new items of `loose_tables` before the atomic update, and return the remaining changes.
+        """Write the items that need not be part of the atomic update, and return the changes that must be.
 
-        Such items have no effect until another table refers to them. Writing them early keeps the atomic update small;
-        a large one is written twice, to a file and then to LMDB. If a crash leaves them without their update, the next
-        update deletes those that it does not write again.
+        These are new items of the "loose" tables, which nothing reads until another table refers to them. This keeps
+        the atomic update small, which matters because a large update is written twice. If a crash leaves such items
+        unreferenced, the next update deletes or rewrites them.
         """
         marked = self._written_ahead()
         deleted: dict[bytes, dict[bytes, bytes | None]] = {table: {} for table, _ in marked}
         ahead: set[tuple[bytes, bytes]] = set()
 
         def new_items() -> Iterator[Chunk]:
-            """Yield the new items one by one, reading each value once: the state machine may build it on access."""
+            """Yield each item to write early as a chunk. Read each value only once, since reading may compute it."""
             for table in self._loose_tables:
                 for key, value in changes.get(table, {}).items():
                     if value is None:
@@ -377,14 +377,14 @@ class Checkpoint:
         return {**rest, **deleted, _AHEAD: dict(_ahead_markers(marked, None).items)}
 
     def _written_ahead(self) -> list[tuple[bytes, bytes]]:
-        """Return (table, key) for each item that was stored early, for an atomic update that may not have followed."""
+        """Return (table, key) of the items that were written in advance for a checkpoint update that never finished."""
         with self._environment.begin() as transaction:
             handle = self._existing_table(transaction, _AHEAD)
             markers = [] if handle is None else list(transaction.cursor(handle).iternext(values=False))
         return [(table, key) for table, _, key in (marker.partition(_SEPARATOR) for marker in markers)]
 
     def _apply_increment(self, groups: Iterable[list[Chunk]], index: int, term: int) -> None:
-        """Commit each group of changes, then the new index and term, and delete the changes' file. Safe to repeat."""
+        """Write a large update in one transaction per group, then delete the file that backs it. Safe to repeat."""
         for group in groups:
             self._commit(group, self.index, self.term)
         self._commit([], index, term)
@@ -524,11 +524,10 @@ class Checkpoint:
 
 
 class CheckpointSource:
-    """A consistent, thread-safe read view of a checkpoint's raw tables, in which long keys are still hashed.
+    """A consistent, thread-safe read view of a checkpoint's tables, exactly as they are stored in LMDB.
 
-    It shows the state as of the log entry (`index`, `term`). The checkpoint closes the view when it is itself closed or
-    needs a larger map; calls then raise `CheckpointFailed`.
-
+    It shows the state as of the log entry (`index`, `term`). The view is closed when the checkpoint closes or has to
+    enlarge LMDB's memory map; calls then raise `CheckpointFailed`.
     `on_read()` is called in the reader's thread before each chunk is read.
     """
 
@@ -549,9 +548,9 @@ class CheckpointSource:
         return self._transaction is not None
 
     def on_release_request(self, release: Callable[[int], None]) -> None:
-        """Register a callback for when a writer needs this view closed. It gets the file's growth so far, in bytes.
+        """Register `release` to be called when this open read view hinders writes to the checkpoint.
 
-        The callback runs in the writer's thread and blocks it, so it can still finish reading. It must not raise.
+        It gets the bytes by which the file grew since the view opened. The writer waits for it. It must not raise.
         """
         self._release = release
 
@@ -648,7 +647,7 @@ def _transactions(parts: Iterable[Chunk], max_items: int = sys.maxsize) -> Itera
 
 
 def _ahead_markers(keys: Iterable[tuple[bytes, bytes]], value: bytes | None) -> Chunk:
-    """Return changes that mark these (table, key) pairs as stored before their update, or with None unmark them."""
+    """Return changes to the on-disk list of items written in advance: `value` b"" adds `keys`, None removes them."""
     items = [(table + _SEPARATOR + key, value) for table, key in keys]
     return Chunk(_AHEAD, items, 0)
 
@@ -663,7 +662,7 @@ def _put(transaction: lmdb.Transaction, table: Any, items: list[Item]) -> None:
 
 
 def _as_stored(parts: Iterable[Chunk]) -> Iterator[Chunk]:
-    """Convert chunks of changes to their stored form: long keys move to a companion table, under their hash."""
+    """Rewrite changes for LMDB: an item whose key is too long for it goes to a second table, under the key's hash."""
     for part in parts:
         if long := [item for item in part.items if len(item[0]) > KEY_BYTES_LIMIT]:
             short = [item for item in part.items if len(item[0]) <= KEY_BYTES_LIMIT]
@@ -674,7 +673,7 @@ def _as_stored(parts: Iterable[Chunk]) -> Iterator[Chunk]:
 
 
 def digest_as_stored(items: Iterable[tuple[bytes, bytes]]) -> int:
-    """Return the sum of these items' checksums as the checkpoint computes it, with long keys in their hashed form."""
+    """Return the sum of the checksums that these (key, value) pairs would have in a checkpoint."""
     return digest_of(item if len(item[0]) <= KEY_BYTES_LIMIT else _long_item(*item) for item in items)
 
 

@@ -38,18 +38,21 @@ SCRUB_INTERVAL_S = 3600.0
 
 
 class CheckpointedMachine(Protocol):
-    """The state machine's interface for checkpointing. Calls come in the reactor thread, except `check_loose`."""
+    """What a state machine must provide to be checkpointed. It is called in the reactor thread unless noted."""
 
     @property
     def loose_tables(self) -> Collection[bytes]:
-        """The names of the "loose" tables, whose items matter only while an item of another table refers to them.
+        """The names of the tables whose items are only looked up through references in other tables, as for history.
 
-        New items may be stored before the references to them. These tables are never loaded as a whole, so each item
-        has its own checksum. Their keys must not exceed KEY_BYTES_LIMIT.
+        New items may therefore be stored before the references to them. These tables are never loaded as a whole, so
+        each item has its own checksum. Their keys must not exceed KEY_BYTES_LIMIT.
         """
 
     def check_loose(self, read_table: ReadTable, read_part: Callable[[bytes, bytes, slice], bytes | None]) -> str:
-        """Verify the stored items of `loose_tables`, and return an error message or "". Runs in another thread."""
+        """Verify the stored items that have their own checksums, and return an error message or "".
+
+        Runs in another thread. `read_table` reads a whole table, and `read_part(table, key, slice)` part of a value.
+        """
 
     @property
     def dirty_bytes(self) -> int:
@@ -99,7 +102,7 @@ class CheckpointListener(Protocol):
     """The callbacks through which a `Checkpointer` learns the next checkpoint's position and reports the result."""
 
     def next_increment(self) -> Increment | None:
-        """Describe a checkpoint of the current state, or return None if there is nothing to store."""
+        """Return the log position and cluster metadata for the next checkpoint; None if there is nothing to store."""
 
     def checkpoint_stored(self, snapshot: Snapshot) -> None:
         """Called when the checkpoint at `snapshot` is durable."""
@@ -145,7 +148,7 @@ class Checkpointer:
         self._schedule()
 
     def stop(self) -> None:
-        """Stop the timer and the thread pool. Wait for `idle` first."""
+        """Stop the timer and the thread pool. The caller must first wait for any checkpoint in progress (`idle`)."""
         if self._timer.active():
             self._timer.cancel()
         self._pool.stop()
@@ -205,8 +208,8 @@ class Checkpointer:
     def has_work(self, index: int) -> bool:
         """Return whether a checkpoint at the applied index `index` would have anything to write.
 
-        That can be true even if no command was applied since the last checkpoint. The state machine drops old data and
-        packs its history by itself, and those changes count towards the memory limit until they are stored.
+        That can be true even if no command was applied since the last checkpoint: the state machine also drops and
+        compresses old data in the background, and those changes take memory until they are stored.
         """
         is_changed = index == self.store.index and self._machine.dirty_bytes + self._machine.unstored_bytes > 0
         return index > self.store.index or is_changed or bool(self.store.damage)
@@ -220,10 +223,10 @@ class Checkpointer:
 
     @property
     def unstored_bytes(self) -> int:
-        """The memory held by changes that are not checkpointed yet, as counted for backpressure.
+        """The memory held by changes that are not checkpointed yet, as counted for slowing writes down.
 
-        A single large deletion can hold many times the memory limit (`unstored_limit_bytes`). Unless checkpoints are
-        failing, such a burst and the checkpoint in progress count as at most 3/4 of the limit, so that writes continue.
+        One large deletion can exceed `unstored_limit_bytes` many times over. So that writes continue, its memory plus
+        that of the checkpoint being written is capped at 3/4 of the limit, unless checkpoints are failing.
         """
         waiting_bytes = self._machine.unstored_bytes
         if self.has_failed:
@@ -239,9 +242,9 @@ class Checkpointer:
 
     @property
     def free_bytes(self) -> int | None:
-        """The memory still allowed for new changes during an oversized checkpoint; None at other times.
+        """How much of `unstored_limit_bytes` is left for new changes while a very large checkpoint is being written.
 
-        A checkpoint is oversized if the changes that it is writing exceed `unstored_limit_bytes` by themselves.
+        That is a checkpoint whose own changes exceed the limit. At all other times this is None.
         """
         limit_bytes = self._options.unstored_limit_bytes
         return limit_bytes - self._machine.unstored_bytes if self._storing_bytes > limit_bytes else None
@@ -276,7 +279,7 @@ class Checkpointer:
             busy.callback(None)
 
     def _write(self, changes: Changes, snapshot: Snapshot, damage: CheckpointFailed | None) -> None:
-        """Store the changes and compact if needed, or rebuild a damaged checkpoint. Runs in the checkpoint thread."""
+        """Write `changes` to the checkpoint, or rebuild it from them if it has `damage`. Runs in a thread."""
         if damage:
             _log.error("{damage}; it is rewritten from memory, without its history. Check the disk", damage=damage)
             rewrite(self.store, changes, snapshot.index, snapshot.term, self._machine.loose_tables)
@@ -334,7 +337,7 @@ class Checkpointer:
 
 
 def _after(deferred: Deferred[Any]) -> Deferred[None]:
-    """Return a new Deferred that fires after the current callbacks of `deferred`, without delaying later ones."""
+    """Return a new Deferred that fires when `deferred` does. Its callbacks cannot hold up those of `deferred`."""
     after: Deferred[None] = Deferred()
     deferred.addCallback(lambda _result: after.callback(None))
     return after

@@ -22,7 +22,7 @@ _CRASHES = (signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE, signal
 
 @contextmanager
 def watching_for_a_crash(state_path: str) -> Iterator[None]:
-    """Keep a marker file while the `with` block loads the checkpoint. If a crash left the marker, run `probe` first."""
+    """Guard a block that loads the checkpoint: if the last attempt crashed, first try reading in a child process."""
     marker = os.path.join(state_path, MARKER)
     if os.path.exists(marker):
         probe(state_path)

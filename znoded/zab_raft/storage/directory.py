@@ -39,7 +39,7 @@ SEED_STAMP = "seed-stamp"
 
 
 class Origin(Enum):
-    """The source of a seed, the data that a new cluster starts with. It decides how that cluster's zxids continue."""
+    """Where a new cluster's initial data came from. If later writes may be lost, the cluster skips their zxids."""
 
     #: A backup, or the surviving member after a quorum loss. Later writes may be lost.
     RESTORE = "restore"
@@ -61,8 +61,8 @@ class Meta:
     A cluster member has a `raft_id` and an `incarnation`, the directory's random id (32 hexadecimal digits); a
     standalone server has neither. Until a member has joined its cluster, `cell` is empty and `raft_id` is 0.
 
-    `seed` is set while the directory holds restored or imported data that belongs to no cluster yet; any member may
-    start on it. `stamp` then holds a file's inode and ctime, so that a copy is detected and gets its own incarnation.
+    `seed` is set while the directory holds restored or imported data that belongs to no cluster or member yet. `stamp`
+    is then the inode and ctime of the file `seed-stamp`, so that a copied directory is detected and gets its own id.
     """
 
     cell: str
@@ -215,9 +215,9 @@ class DataDirectory:
         return Identity(cell, meta.member, raft_id, bytes.fromhex(meta.incarnation))
 
     def has_other_files(self) -> bool:
-        """Return whether the directory's contents were swapped since it was locked. Thread-safe.
+        """Return whether the data directory's files were swapped behind this process's back. Thread-safe.
 
-        That is so if a volume was mounted over it, or if its id or list of files changed before it was opened.
+        That is so if a volume was mounted over it, or if its files changed between locking it and calling `open`.
         """
         for path, held in tuple(self._folders.items()):
             with suppress(OSError):  # a folder that is merely missing makes the log fail instead
@@ -232,7 +232,7 @@ class DataDirectory:
         self._find_log()
 
     def begin_empty(self) -> None:
-        """Set up the directory for an empty member, once the old files are gone. Raises DirectoryError or OSError."""
+        """Write a new `meta` file, after the member's old data was moved away. Raises DirectoryError or OSError."""
         self.has_old_files = False
         self.set_meta(self.meta)
         self._find_log()
@@ -244,10 +244,10 @@ class DataDirectory:
             os.unlink(os.path.join(self.path, SEED_STAMP))
 
     def renew(self, member: int, standalone: bool, seed: Origin | None) -> None:
-        """Assign a directory that belongs to no cluster to `member`, and generate new ids for it.
+        """Assign a directory that belongs to no cluster to `member`, with a new directory id (standalone: cluster id).
 
-        `seed` is the origin of its restored or imported data, if any. If the same member restarts on such data, the
-        directory keeps its id (incarnation), because the cluster may already have bound a raft id to it.
+        `seed` is the origin of its restored or imported data, if any. As an exception, the directory id stays if the
+        same member restarts on such data, because the cluster may already have reserved a raft id for it.
         """
         cell = os.urandom(CLUSTER_ID_BYTES).hex() if standalone and not seed else ""
         incarnation = "" if standalone else os.urandom(INCARNATION_BYTES).hex()
@@ -264,7 +264,7 @@ class DataDirectory:
     def set_initialised(self) -> None:
         """Record in `meta` that the log exists. Call this after its first segment is durable, and before any append.
 
-        The same atomic write upgrades a standalone directory from format 1, which needs no other change.
+        For a standalone server, the same write raises the directory's format number to the current one.
         """
         meta = replace(self.meta, initialised=True, format=FORMAT if self.meta.standalone else self.meta.format)
         if meta != self.meta:
@@ -283,14 +283,14 @@ class DataDirectory:
             os.close(descriptor)
 
     def _hold(self, *paths: str) -> None:
-        """Record these folders' inodes to detect a later mount, and keep the folders open so the inodes stay stable."""
+        """Remember these folders' inodes, to notice a volume mounted over them. Keeping them open pins the inodes."""
         for path in paths:
             with suppress(FileNotFoundError):  # recovery reports a missing log
                 self._descriptors.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
                 self._folders[path] = os.fstat(self._descriptors[-1])
 
     def _list_files(self) -> list[str]:
-        """Return the directory's id from `meta` and the paths of the log and checkpoint files, ignoring read errors."""
+        """Return a fingerprint of the directory: its id, then the paths of its data files. Ignores read errors."""
         found = []
         with suppress(DirectoryError, OSError):
             found.append(read_meta(self.path).incarnation)
@@ -331,7 +331,7 @@ class DataDirectory:
         return self.set_meta(self.meta)
 
     def set_meta(self, meta: Meta) -> Meta:
-        """Set `meta`, and replace its file atomically and durably unless the directory is only locked, not open."""
+        """Set and return `meta`. Once the directory has been opened, also replace its file, atomically and durably."""
         if not self.has_old_files:
             self.files.replace(self.meta_path, meta.encode())
         self.meta = meta

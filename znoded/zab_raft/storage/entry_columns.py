@@ -35,5 +35,5 @@ def columns_layout(count: int) -> Struct:
 
 @lru_cache(256)
 def lengths_layout(count: int) -> Struct:
-    """Return the Struct for the lengths of `count` entries."""
+    """Return the Struct that packs the sizes of `count` log entries, as 32-bit big-endian integers."""
     return Struct(f">{count}I")

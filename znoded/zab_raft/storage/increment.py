@@ -60,19 +60,19 @@ class Chunk(NamedTuple):
 
 
 def yield_gil(items: int = CHUNK_ITEMS) -> None:
-    """Sleep briefly so that the reactor thread gets the GIL. Call this after at most 0.5 ms of work, on `items` items.
+    """Sleep briefly so that the reactor thread gets the GIL. Call this at least every 0.5 ms of background work.
 
-    Without a real sleep, this thread would retake the GIL before the reactor wakes up. If `items` is small, the sleep
-    is skipped: waking from it would interrupt the reactor again, for very little work.
+    Without a real sleep, this thread would retake the GIL before the reactor wakes up. The sleep is skipped if only a
+    few `items` were just processed: waking from it would interrupt the reactor again, for very little work.
     """
     if items > FEW_ITEMS:
         time.sleep(YIELD_GIL_S)
 
 
 class SortedChunks:
-    """A reusable iterable of changes, in chunks sorted by key, so that neighbouring keys share LMDB page writes.
+    """Iterates over a checkpoint's changes in small batches, sorted by key so that they share LMDB page writes.
 
-    To save memory, only the keys are sorted in advance. The items are built during the iteration.
+    It can be iterated repeatedly. To save memory, it holds only the sorted keys, and looks the values up as it goes.
     """
 
     def __init__(self, changes: Changes) -> None:

@@ -43,7 +43,7 @@ SEGMENT_DIVISORS = (2, 4, 8, 16)
 class Batch:
     """One atomic write to the log: encoded entries and their hard state.
 
-    `last_index` and `last_term` are the end of the log after the write. A term of 0 means unknown.
+    `last_index` and `last_term` are the end of the log after the write. `last_term` is 0 if it is unknown.
     """
 
     first_index: int
@@ -55,9 +55,9 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class Readies(Batch):
-    """A log write that merges consecutive Raft `Ready` objects into one record.
+    """A log write that stores the entries and hard state of several Raft `Ready` objects as one record.
 
-    A later `Ready` with nothing new to store may be appended to `readies`, and then completes with this write.
+    While it is in flight, a `Ready` with nothing to store may be added to `readies`, just to wait for this write.
     """
 
     readies: list[Ready]
@@ -139,9 +139,9 @@ class Log:
 
     @property
     def has_unfilled_spare(self) -> bool:
-        """Whether to zero-fill the next segment now.
+        """Whether the preallocated file for the next segment is due to be filled with zeros.
 
-        That waits until the current segment is half full, because a checkpoint may free a segment for reuse first.
+        It is not due until the current segment is half full, because a checkpoint may free a segment for reuse first.
         """
         is_half_full = 2 * self._offset > self._size_bytes
         return self._spare is not None and self._filled_bytes < self._spare_bytes and is_half_full
@@ -156,12 +156,12 @@ class Log:
         segments: Sequence[Sealed] = (),
         last_term: int = 0,
     ) -> None:
-        """Start a new segment with the hard state and the records in `tail`, and remove all older segments.
+        """Start segment number `sequence` with the hard state and the records in `tail`, and remove all older segments.
 
         `tail` holds the entries `first_index` .. `last_index`. They are rewritten because the old segments may end in a
         torn record, or may have been read from a page cache that never reached the disk.
 
-        On a full disk, continue in the existing `segments` instead. Raises `DiskFull` if even that fails.
+        On a full disk, keep the old `segments` and append to the last instead. Raises `DiskFull` if even that fails.
         """
         base_bytes = HEADER_BYTES + sum(PREFIX_BYTES + len(payload) for payload in tail)
         try:
@@ -183,7 +183,7 @@ class Log:
         self._set_durable(hard_state, last_term, last_index)
 
     def resume(self, segments: Sequence[Sealed], hard_state: HardState, last_index: int, last_term: int) -> None:
-        """Continue in the existing segments, when the log is too long for `begin` to rewrite. Raises `DiskFull`."""
+        """At startup, reopen the existing segments for appending, without rewriting them all. Raises `DiskFull`."""
         with self._detect_disk_full():
             self._resume_in_copy(segments)
         self._set_durable(hard_state, last_term, last_index)
@@ -205,8 +205,8 @@ class Log:
         """Replace the last segment with a synced copy, and continue appending to that copy. Raises `DiskFull`.
 
         Only the last segment can be torn or unsynced: every other was durable before its successor began. The copy
-        usually fits even on a full disk, because the segment's unused blocks are freed first. Most of its blocks are
-        then unused, since writes are refused as soon as the next segment cannot be allocated.
+        usually fits even on a full disk, because the segment's unused space is freed first. That is most of the
+        segment, since a full disk stops writes just after a new segment has begun.
         """
         *sealed, last = segments
         with closing(SegmentReader(last.path)) as reader:
@@ -290,9 +290,9 @@ class Log:
     def forget(self, index: int) -> None:
         """Remove or recycle the segments whose entries are all at or before `index`, except the current segment.
 
-        A recycled file becomes a future segment without being zero-filled, which would double the bytes written. One is
-        kept in reserve besides the next segment, because a checkpoint frees several files at once, and the following
-        checkpoint often comes too late to supply the segment after that.
+        Recycling a file as a future segment saves filling a new one with zeros, which would double the bytes written.
+        Up to two files are kept for that, because a checkpoint frees several at once, and the next checkpoint often
+        comes more than one segment later.
         """
         with suppress(DiskFull), self._detect_disk_full():  # the next call continues the work
             self._forget(index)
@@ -336,7 +336,7 @@ class Log:
         self._install(header, (), full)
 
     def _install(self, header: Header, payloads: Iterable[bytes], *sealed: Sealed) -> None:
-        """Write the header and records to the preallocated file, sync it, and rename it to be the current segment."""
+        """Make the preallocated file the current segment, with these records, durably. `sealed` is its predecessor."""
         assert self._spare is not None
         offset, piece = 0, bytearray(header.encode())
         for payload in payloads:

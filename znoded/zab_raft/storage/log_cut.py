@@ -38,7 +38,7 @@ def cut_log(path: str, checkpoint_index: int, checkpoint_term: int) -> int:
 
 
 class _Tail:
-    """Collects the entries after the checkpoint from a damaged log, never mixing replaced entries with later ones."""
+    """Collects from a damaged log the entries that provably follow the checkpoint, with no gap or overwritten entry."""
 
     def __init__(self, checkpoint_index: int, checkpoint_term: int) -> None:
         self._index, self._term = checkpoint_index, checkpoint_term
@@ -48,7 +48,7 @@ class _Tail:
         self._is_superseded = False  # the checkpoint is a snapshot from the leader that superseded these entries
 
     def add(self, record: Record, is_adjacent: bool) -> None:
-        """Add the entries of the next valid record, if they continue the entries collected so far."""
+        """Add a record's entries if they continue those collected. `is_adjacent`: no corrupt data precedes it."""
         entries, commit = record.entries(), record.hard_state.commit
         if record.first_index <= self._index < record.first_index + len(entries):
             self._is_superseded = entries[self._index - record.first_index].term != self._term
@@ -66,8 +66,8 @@ class _Tail:
     def _continues(self, record: Record, is_adjacent: bool) -> bool:
         """Return whether the record's entries provably continue the entries collected so far.
 
-        A corrupt record just before this one may have overwritten the collected entry that this record follows. That is
-        ruled out if `is_adjacent` (no gap), or the entry is committed, or it has the term of the record's first entry.
+        The entry that this record follows might have been replaced by a record that is now corrupt. That is ruled out
+        if no corrupt data lies between (`is_adjacent`), or that entry is committed or in the same term as the next.
         """
         count = record.first_index - self._index - 1
         if count > len(self.entries) or (count >= 0 and any(term < self._term for term in record.terms)):
@@ -78,7 +78,7 @@ class _Tail:
 
 
 def _valid_records(path: str, note: SyncNote | None) -> Iterator[tuple[Record, bool]]:
-    """Yield (record, is_adjacent) for each valid record in the log; `is_adjacent` means that no gap precedes it."""
+    """Yield each valid record of a damaged log, and whether it follows the last one with no corrupt bytes between."""
     state = None
     for name in sorted(os.listdir(path)):
         if (sequence := sequence_of(name)) is None:

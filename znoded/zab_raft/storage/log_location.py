@@ -39,8 +39,8 @@ def separate_log(
 ) -> str | None:
     """Check, lock and return the separate log directory, or return None if the log is in the data directory.
 
-    The directory is `LOG_DIR/znoded`, created at the first start. `log_dir` defaults to the recorded location.
-    `initialised` means that the member has had a log before. `lock` takes the lock. Raises DirectoryError.
+    The directory is `LOG_DIR/znoded`, created at the first start and locked by calling `lock`. Without `log_dir`, the
+    one used before applies. If `initialised`, a log must already exist. Raises DirectoryError.
     """
     location_path = os.path.join(data_path, LOCATION_FILE)
     location = _read(location_path)
@@ -91,7 +91,7 @@ def separate_log(
 
 
 def own_log_root(data_path: str, log_dir: str | None) -> str | None:
-    """Return the separate log directory of a possibly damaged data directory, or None if it owns none."""
+    """Return the directory of a member's log if it is stored apart from `data_path` and is not another's; else None."""
     location = read_link(os.path.join(data_path, LOCATION_FILE))
     log_dir = log_dir or (location and location.path)
     if not log_dir:

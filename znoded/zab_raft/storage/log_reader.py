@@ -49,7 +49,8 @@ class LogReader:
     def read(self, end_index: int, max_bytes: int, term_runs: list[tuple[int, int]]) -> list[Entry]:
         """Return the next entries before `end_index`: as many as fit in `max_bytes`, but at least one.
 
-        Raises `LogDamaged` or `OSError`; `next_index` is then the entry that cannot be read.
+        `term_runs` has each term's (first index, term), to skip overwritten entries. Raises `LogDamaged` or `OSError`;
+        `next_index` is then the entry that cannot be read.
         """
         entries: list[Entry] = []
         records, runs = self._records(), deque(term_runs)

@@ -1,6 +1,6 @@
 """Writes the log in a dedicated thread, so that the reactor never waits for the disk.
 
-A second thread writes the sync note (see `sync_note.py`), so that the note delays no batch.
+A second thread writes the small file that records how far the log is synced, so that this delays no log write.
 """
 
 from __future__ import annotations

@@ -9,13 +9,13 @@ from znoded.zab_raft.storage.directory import DataDirectory
 
 
 def marks_in(path: str) -> set[str]:
-    """Return the names of the bootstrap marker files in a data directory. Only empty files count. Raises OSError."""
+    """Return the names of the installer's empty files in `path` that permit creating a cluster. Raises OSError."""
     files = {name: os.path.join(path, name) for name in (FIRST_START, BOOTSTRAP)}
     return {name for name, file in files.items() if os.path.isfile(file) and not os.path.getsize(file)}
 
 
 def remove_marks(directory: DataDirectory) -> None:
-    """Remove the bootstrap marker files durably, so that they permit no second bootstrap. Raises OSError."""
+    """Durably remove the installer's files that permit creating a cluster, so they work only once. Raises OSError."""
     for name in sorted(marks_in(directory.path)):
         directory.files.remove(os.path.join(directory.path, name))
         directory.files.sync_directory(directory.path)

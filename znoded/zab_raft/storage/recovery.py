@@ -1,4 +1,4 @@
-"""Reads and validates the log at startup. Its tail may be uncommitted, and may have been replaced more than once."""
+"""Reads and validates the log at startup. A later record overrides uncommitted entries at the same indexes."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ class Recovery:
         return stored
 
     def chunks(self) -> Iterator[Sequence[Entry]]:
-        """Yield the log's entries in chunks: those left on disk, then `entries`. Raises `LogDamaged` or `OSError`."""
+        """Yield the log in chunks, reading from disk what did not fit in memory. Raises `LogDamaged` or `OSError`."""
         reader = LogReader(self._path, self.unread.first_index)
         while reader.next_index < self.unread.end_index:
             yield reader.read(self.unread.end_index, TAIL_RECORD_BYTES, self._dropped_runs)
@@ -140,7 +140,7 @@ class Recovery:
         self.first_index += position
 
     def tail(self) -> Iterator[tuple[int, bytes]]:
-        """Encode `entries` as log records for a new segment, and yield (last index, payload) for each record."""
+        """Encode the recovered entries as records for a new segment, and yield (last index, payload) for each."""
         for entries in in_chunks(self.entries):
             yield entries[-1].index, encode_entries(entries[0].index, self.hard_state, entries)
 
@@ -247,7 +247,7 @@ class Recovery:
     def _replace_from(self, index: int) -> None:
         """Discard the entries from `index` on, which were never committed and which a later record replaces.
 
-        `index` may precede `first_index`, as when the earlier entries were in a segment that has been removed.
+        If `index` is before the first entry in memory, all entries in memory are discarded.
         """
         if index < self.first_index:
             self.first_index = index
@@ -266,7 +266,7 @@ class Recovery:
             )
 
     def _fit_checkpoint(self) -> None:
-        """Reconcile the log and hard state with the checkpoint. Discard a log that a leader's snapshot superseded."""
+        """Raise the term and commit index to the checkpoint's, and drop a log that does not connect to it."""
         index, term = self._checkpoint_index, self._checkpoint_term
         if not self._leads_to_checkpoint() or (self.unread and not self.segments):
             self.unread = Unread()

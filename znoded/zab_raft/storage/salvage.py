@@ -28,7 +28,7 @@ class Promises(NamedTuple):
 
 
 def salvage(log_path: str) -> Promises | None:
-    """Return the term, vote and last position of a damaged log; None if its end, which may hold a vote, is lost."""
+    """Return the term, vote and last (term, index) in a damaged log, or None if the latest vote may be lost."""
     sequences = [number for name in os.listdir(log_path) if (number := sequence_of(name)) is not None]
     if not sequences:
         return None
@@ -45,7 +45,7 @@ def salvage(log_path: str) -> Promises | None:
 
 
 def _is_cut_off(reader: SegmentReader, note: SyncNote) -> bool:
-    """Return whether the log's files end before the synced position in `note`, so later records may be lost too."""
+    """Return whether the log was truncated: it ends before the position that `note` records as synced."""
     if reader.header.salt == note.salt:
         is_wiped_out = not reader.has_header and next(reader.valid_records(), None) is None
         return (reader.size_bytes < note.end or is_wiped_out) and not note.is_final
@@ -71,9 +71,9 @@ def _promises(reader: SegmentReader, note: SyncNote | None) -> Promises | None:
 
 
 def _beyond_term(state: HardState) -> Promises:
-    """Return the state to keep if the term is known but the last entries are lost: the start of the next term.
+    """Return a safe term, vote and log end for a member that knows its term but has lost its last entries.
 
-    The member then votes only for a candidate with an entry of a later term, whose log is more up to date than the lost
-    one. The next election creates such an entry.
+    The member moves to the next term, and votes as if its log reached into that term. So it only votes for a candidate
+    whose log is more up to date than the lost one. The next election gives the others such a log.
     """
     return Promises(state.term + 1, NOBODY, LogEnd(state.term + 1, 0))

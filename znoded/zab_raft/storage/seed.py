@@ -28,8 +28,8 @@ _PARTS = ("state", "log")
 def new_seed(path: str, origin: Origin, member: int | None = None, beside: Collection[str] = ()) -> Iterator[str]:
     """Create a data directory for a new cluster, and yield its path. The caller writes a checkpoint to its `state`.
 
-    `path` must be missing or empty, except for the names in `beside`. Any member may start on it; `member`, if set, is
-    written to `myid` for a zoo.cfg. An exception undoes everything. Raises StorageError or OSError.
+    `path` must be missing or empty, except for the names in `beside`. Any member may start on it; if `member` is set,
+    ZooKeeper's `myid` file is written too. An exception undoes everything. Raises StorageError or OSError.
     """
     path, files = os.path.abspath(path), Files()
     check_unused(path, beside)
@@ -65,7 +65,7 @@ def write_seed(
     loose_tables: Collection[bytes] = (),
     beside: Collection[str] = (),
 ) -> None:
-    """Create a data directory for a new cluster, with the tables in `changes` as its checkpoint at log index 1."""
+    """Create a data directory for a new cluster (see `new_seed`), whose checkpoint holds `changes` at log index 1."""
     with (
         new_seed(path, origin, member, beside) as seed,
         closing(Checkpoint(os.path.join(seed, "state"), loose_tables=loose_tables)) as store,

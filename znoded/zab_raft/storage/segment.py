@@ -145,8 +145,8 @@ class SegmentReader:
     def __init__(self, path: str, *, lenient: bool = False, noted_salt: int = 0) -> None:
         """Map the file and parse its header. Raises `LogDamaged` if the header is invalid.
 
-        With `lenient`, an invalid header only clears `has_header`, and only `valid_records` can be used. The salt then
-        comes from the first record, or else from `noted_salt`.
+        With `lenient`, an invalid header only clears `has_header`, and only `valid_records` can be used. The random
+        number that marks the segment's records (its salt) is then taken from the first record or `noted_salt`.
         """
         self.path = path
         with open(path, "rb") as file:
@@ -224,7 +224,7 @@ def record_bytes(data: bytes | mmap.mmap, offset: int, salt: int) -> int:
 
 
 def decode_record(data: bytes | mmap.mmap, offset: int, salt: int, path: str) -> Record | None:
-    """The record at this offset of a segment, None if it is not valid."""
+    """Decode the record at `offset`, or return None if it fails its checksum or lacks the segment's random `salt`."""
     end = offset + record_bytes(data, offset, salt)
     if not offset < end <= len(data):
         return None

@@ -1,11 +1,11 @@
 """The sync note: the file `log/synced`, which records how far the log is known to be durable and committed.
 
 Without it, a corrupt last record looks like a write that a power cut interrupted. The note is a separate file, so that
-it survives damage to the end of a segment. It only repeats what is already durable, and identifies segments by their
+it survives damage to the end of a segment. It is written after the log's fsync, and identifies segments by their
 random salts. A note that is missing, torn, corrupt or left over from another log is ignored.
 
-    magic, crc32c of the rest, sequence, salt, end, hard state (term, vote, commit), last term, last index, final,
-    the salts of the earlier segments
+    magic, crc32c of the rest, segment number, salt, synced offset, term, vote, commit, last term, last index,
+    whether the log was closed, the salts of the earlier segments
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class SyncNote(NamedTuple):
     is_final: bool = False
 
     def committed(self, index: int) -> SyncNote:
-        """Return a copy of the note whose commit index is at least `index`."""
+        """Return a copy with the commit index raised to `index`, if it is lower."""
         return self._replace(hard_state=self.hard_state._replace(commit=max(index, self.hard_state.commit)))
 
     def encode(self) -> bytes:
@@ -72,7 +72,7 @@ def read_note(log_path: str) -> SyncNote | None:
 
 
 class NoteFile:
-    """Writes the file `log/synced`. Only one thread at a time may use it, which need not be the log's thread."""
+    """Writes the file that records how far the log is synced. Any thread may use it, but only one at a time."""
 
     def __init__(self, log_path: str, files: Files) -> None:
         self._log_path = log_path
@@ -82,7 +82,7 @@ class NoteFile:
         self._has_failed = False
 
     def write(self, note: SyncNote) -> None:
-        """Overwrite the note in place, which needs no free space. A failure is only logged."""
+        """Record how far the log is synced. The file is overwritten, which needs no space. Failures are only logged."""
         files = self._files
         try:
             descriptor = files.open(self._path) if os.path.exists(self._path) else files.create(self._path)

@@ -47,14 +47,14 @@ def digest_of(items: Iterable[tuple[bytes, bytes]]) -> int:
 
 
 def state_digest(tables_sum: int, rest: bytes) -> int:
-    """Hash the sum of the tables' digests and the `rest` of the state into the 64-bit digest that servers compare."""
+    """Return the 64-bit state hash that servers compare, from the checkpoint tables' checksums and all other state."""
     return int.from_bytes(hashlib.blake2b(b"%d %s" % (tables_sum % _WRAP, rest), digest_size=8).digest())
 
 
 def digest_change(transaction: Any, handle: Any | None, items: Sequence[Item]) -> int:
-    """Return the amount that the changes in `items` would add to a table's digest. `handle` is None for a new table.
+    """Return how much writing `items` would add to the checksum of the LMDB table `handle` (None: a new table).
 
-    Open the transaction with `buffers=True`: copies of the old values may take far more memory than the changes.
+    Open the LMDB transaction with `buffers=True`: copies of the old values may take far more memory than `items`.
     """
     added = digest_of([(key, value) for key, value in items if value is not None])
     if handle is None:
@@ -67,7 +67,7 @@ class TableDigests:
     """Reads and updates the digests of the checkpoint's tables within one LMDB transaction."""
 
     def __init__(self, transaction: Any, handle: Any | None) -> None:
-        """Load the digests from the LMDB table `handle`, which is None if that table does not exist yet."""
+        """Load each checkpoint table's checksum from the LMDB table `handle`; None if that does not exist yet."""
         self._transaction = transaction
         stored = [] if handle is None else list(transaction.cursor(handle))
         self._handle = handle
@@ -75,14 +75,14 @@ class TableDigests:
 
     @property
     def seal(self) -> int:
-        """The digest of the table of digests itself."""
+        """A checksum over all the tables' checksums, which detects corruption of those."""
         return digest_of([(table, _DIGEST.pack(digest)) for table, digest in self.by_table.items()]) % _WRAP
 
     def update(self, table: bytes, handle: Any, items: Sequence[Item]) -> None:
-        """Update a table's stored digest for the changes in `items`. Call this before writing them.
+        """Update the stored checksum of `table` (LMDB's `handle`) for the changes in `items`, before they are written.
 
-        If the table has no digest and `items` only deletes, none is created. Some tables must stay without a digest,
-        and this way an update can be replayed after a crash without knowing which they are.
+        Deletions alone never create a checksum. Tables whose items carry their own checksums must not get one, and a
+        replay after a crash may delete from them without knowing which tables those are.
         """
         if table not in self.by_table and all(value is None for _, value in items):
             return
@@ -111,7 +111,7 @@ def checked_chunks(
 
 
 class Tables(Protocol):
-    """A consistent read view of the checkpoint's tables. `seal` is the digest of the table of digests."""
+    """A consistent read view of the checkpoint's tables. `seal` is a checksum over all the tables' checksums."""
 
     seal: int
 
@@ -152,7 +152,7 @@ def _scan_table(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, byte
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """The index and term of the last log entry in a checkpoint. `seal` is the digest of the table of digests."""
+    """The index and term of the last log entry in a checkpoint, and a checksum (`seal`) over its tables' checksums."""
 
     index: int
     term: int
@@ -165,7 +165,7 @@ class Position:
 
     @classmethod
     def decode(cls, stored: bytes | None) -> Position:
-        """Parse the output of `encode`; None means an empty checkpoint. Raises DigestDiffers for a bad checksum."""
+        """Parse a checkpoint's stored log position; index 0 if `stored` is None. Raises DigestDiffers if corrupt."""
         if stored is None:
             return cls(0, 0, 0)
         fields = stored[: _FIELDS.size]

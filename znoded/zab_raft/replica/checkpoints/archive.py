@@ -79,7 +79,7 @@ class ArchiveWriter:
             raise CheckpointFailed(self._failure)
 
     def close(self) -> None:
-        """Release the checkpoint."""
+        """Close the read view of the checkpoint that is being archived. `next` fails from then on."""
         self._failure = self._failure or "the backup was given up"
         self._source.close()
 

@@ -65,7 +65,7 @@ class Checkpoints:
         self._saving_bytes = 0
 
     def digest(self, machine: StateMachine) -> Deferred[int | None] | None:
-        """Start computing the digest of the machine's current state. Return None if that is not possible now."""
+        """Start hashing the current state. Returns None if stopping or installing a snapshot; fires None on failure."""
         return None if self.arrival or self._driver.closed else self.checkpointer.digest(*machine.digest_input())
 
     @inlineCallbacks
@@ -82,7 +82,7 @@ class Checkpoints:
 
     @inlineCallbacks
     def _store_now(self) -> Generator[Deferred[Any], Any, bool]:
-        """Store a checkpoint. Fires with False if it fails, or if a full disk keeps applied entries out of the log."""
+        """Store a checkpoint. Fires with False if that fails, or would have to wait for the log on a full disk."""
         node, stored = self._node, self.checkpointer.begin().addCallback(lambda _none: self._driver.waiters.poke())
         yield self._driver.wait_until(
             lambda: stored.called or (not self._log.has_space and node.durably_applied_index < node.applied_index), None
@@ -159,7 +159,7 @@ class Checkpoints:
 
 
 def keep_evidence(directory: DataDirectory, store: Checkpoint) -> str:
-    """Copy a diverged state to `DATA/diverged/`, where the repair leaves it alone. Blocks.
+    """Copy a checkpoint that differs from the other members' to `DATA/diverged/`, for diagnosis. Blocks.
 
     The first copy, which is closest to the cause, and the latest are kept. Returns a sentence for the operator: where
     the copy is, or why there is none.

@@ -40,7 +40,7 @@ class SyncCounts:
         self._counted: set[int] = set()  # raft ids
 
     def connected(self, raft_id: int) -> None:
-        """Record a new connection to a member, so that its next sync is counted again."""
+        """Note that a member has reconnected, so that the metrics count one more sync when it has caught up."""
         self._counted.discard(raft_id)
 
     def snapshot_started(self, term: int, raft_id: int) -> None:
@@ -48,7 +48,7 @@ class SyncCounts:
         self._counted_in(term).add(raft_id)
 
     def tick(self, term: int, others: Mapping[int, Progress], is_connected: Callable[[int], bool]) -> None:
-        """At the leader: count the members whose logs were found to match since the last tick."""
+        """At the leader, add to the metric `from_log` each follower that has newly begun to replicate from the log."""
         counted = self._counted_in(term)
         for raft_id, progress in others.items():
             if raft_id not in counted and progress.mode is Mode.REPLICATE and is_connected(raft_id):
@@ -127,9 +127,9 @@ class SnapshotTransfer:
         self._peers.send_snapshot(message._replace(term=node.term, snapshot=snapshot), source)
 
     def tick(self) -> None:
-        """Reset the core's timeout for snapshots being verified or streamed, and update the sync counts.
+        """Keep Raft from timing out the snapshots that are being sent, and update the metrics of follower syncs.
 
-        The core cannot see whether such a transfer has stalled, so detecting that is left to the stream.
+        Raft cannot see whether a transfer has stalled. `SnapshotStream`, which sends the data, has its own timeout.
         """
         self._sources = {raft_id: source for raft_id, source in self._sources.items() if source.is_open}
         if leadership := self._node.raft.leadership:
@@ -181,7 +181,7 @@ class SnapshotTransfer:
             self._checkpoints.arrival = None
 
     def install(self, ready: Ready) -> None:
-        """Make the received snapshot the checkpoint, then begin a new log after it. A crash in between is safe."""
+        """Replace the checkpoint with the snapshot in `ready`, then restart the log. A crash in between is safe."""
         arrival = self._checkpoints.arrival
         if arrival is None or arrival.snapshot != ready.snapshot:
             raise LogDamaged(f"the data of snapshot {ready.snapshot} is missing")

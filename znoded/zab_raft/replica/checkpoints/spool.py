@@ -1,7 +1,7 @@
 """A read view of the checkpoint that tolerates slow readers, such as snapshot transfers and backups.
 
-While a reader is open, LMDB can neither reuse the pages that it sees nor enlarge its map. So at the checkpoint's
-request, the unread data is copied (spooled) to an unnamed temporary file, which disappears with the process.
+An open read transaction keeps LMDB from reusing pages and from enlarging its memory map. When that hinders writes, the
+data still to be read is copied (spooled) to an unnamed temporary file, and the transaction is closed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Items = list[tuple[bytes, bytes]]
 
 
 class SpoolingSource:
-    """Reads a checkpoint for a snapshot or backup, from a temporary copy if need be. Thread-safe; owns `source`."""
+    """Owns and reads the checkpoint view `source`, or a temporary copy once the view hinders writes. Thread-safe."""
 
     def __init__(self, source: CheckpointSource) -> None:
         self.index, self.term = source.index, source.term
@@ -57,7 +57,7 @@ class SpoolingSource:
                 raise CheckpointFailed(f"the checkpoint in {self._source.path} cannot be read: {error}") from error
 
     def passed(self, position: tuple[bytes, bytes], left_bytes: int) -> None:
-        """Record the table and key that the reader has reached, so that earlier data need not be spooled."""
+        """Record the (table, key) read so far and the bytes left, so that a temporary copy can skip what was read."""
         self._needed_after, self._left_bytes = position, left_bytes
 
     def close(self) -> None:
@@ -71,7 +71,8 @@ class SpoolingSource:
     def _release(self, grown_bytes: int) -> None:
         """Copy the unread data to a temporary file and release the LMDB view. Reading continues meanwhile.
 
-        Neither the copy nor the checkpoint's growth may use over half of the free disk space: the log needs it.
+        `grown_bytes` is how much the checkpoint file grew while the view was open. If the copy would take over half of
+        the free disk space, the view stays open. If the growth then takes half, reading fails: the log needs it.
         """
         path = self._source.path
         try:
@@ -94,7 +95,7 @@ class SpoolingSource:
 
 
 class _Spool:
-    """A temporary file of the checkpoint's chunks after a given table and key. Checksums detect a bad disk."""
+    """A temporary file with the part of a checkpoint that a slow reader has yet to read. It has checksums."""
 
     def __init__(self, source: CheckpointSource, after: tuple[bytes, bytes]) -> None:
         self._ends: list[tuple[bytes, bytes]] = []  # the last table and key of each chunk

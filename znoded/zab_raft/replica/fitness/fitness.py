@@ -43,9 +43,9 @@ from znoded.zab_raft.replica.options import ReplicaOptions
 
 
 class Fitness:
-    """Tracks the health of every member, including this one.
+    """Tracks the health of every member, including this one, to decide who should lead and serve clients.
 
-    By raft id, it holds the latest `reports`, the `ranks` computed from them, and `verdicts`: the debounced ranks.
+    By raft id, `reports` has each member's measurements, `ranks` the ratings from them, `verdicts` the lasting ratings.
     """
 
     def __init__(
@@ -107,7 +107,7 @@ class Fitness:
         self._alert_until_tick = self._ticks + self._window_ticks
 
     def tick(self, measured: Report) -> None:
-        """Send this member's report and rank all members, if a report is due."""
+        """When due, send this member's health measurements to the others, and rate every member's health anew."""
         node, now_s = self._node, self._seconds()
         self._ticks += 1
         # The step is capped, so that a single pause does not count as a lasting fault.
@@ -161,7 +161,7 @@ class Fitness:
         self._peers.send(raft_id, FrameKind.REPORT, report.encode())
 
     def _older_members(self) -> list[int]:
-        """Return the connected members that send no full report, because they run znoded 0.5 or older."""
+        """Return the connected members that send no health measurements, because they run znoded 0.5 or older."""
         unreported = self._node.configuration.members.difference(self._round_trips_ms, [self._node.id])
         return list(filter(self._peers.connected, unreported))
 
@@ -172,7 +172,7 @@ class Fitness:
         return min((each for _, each in self._round_trips_ms.get(raft_id, ())), default=0)
 
     def _quorum_cost(self, cost_of: Callable[[int], int]) -> int:
-        """Return the lowest cost within which a quorum is reached. `cost_of(raft_id)` is, say, a round-trip time."""
+        """Return the cost, such as the round-trip time, of the costliest voter in this member's cheapest quorum."""
         node, configuration = self._node, self._node.configuration
         negated = {each: -cost_of(each) for each in configuration.all_voters if each != node.id}
         return max(0, -joint_committed(configuration.voters, configuration.outgoing, negated))
@@ -180,10 +180,10 @@ class Fitness:
     # ---- the ranking
 
     def _update_ranks(self, reports: dict[int, Report]) -> None:
-        """Recompute `ranks` from the reports, and debounce them into `verdicts`.
+        """Rate each member's health from its measurements. `ranks` gets the ratings, `verdicts` the lasting ones.
 
-        Each grade has a score, which rises with time while the member has that grade and falls otherwise. The grade
-        enters the verdict when the score reaches `LASTING_S` (sooner for a full or hung disk), and leaves it at 0.
+        Each level of bad health has a timer, which runs up while the member is that bad and down otherwise. The level
+        counts as lasting from when its timer reaches `LASTING_S` (less for a full or hung disk) until it is back at 0.
         """
         before, self.verdicts = self.verdicts, {}
         scores_s, self._scores_s = self._scores_s, {}
@@ -208,16 +208,16 @@ class Fitness:
         return min(score_s + self._step_s, LASTING_S) if holds else max(score_s - self._step_s, 0.0)
 
     def has_not_recovered(self, raft_id: int) -> bool:
-        """Return whether a member that was once unfit is still worse than this member for the same cause.
+        """Return whether a member still has a problem, such as a slow disk, for which it was once rated unhealthy.
 
-        Its rank may not show that, because a member ranks as fit while the quorum needs it.
+        This compares it with this member, because its rating stays good for as long as the quorum needs it.
         """
         own = self.reports[self._node.id]._replace(commit_ms=0)
         theirs = self.reports.get(raft_id, own)
         return any(CAUSES[cause][0](theirs, own) for each, cause in self._past_causes if each == raft_id)
 
     def worst_rank(self, raft_id: int) -> Rank:
-        """Return the worse of a member's current and debounced ranks. A member without a report ranks last."""
+        """Return the worse of a member's latest and lasting health ratings; the worst possible if it sent no data."""
         return max(self.ranks[raft_id], self.verdicts[raft_id]) if raft_id in self.ranks else _ABSENT
 
     def campaign_order(self, voters: frozenset[int]) -> list[int]:
@@ -231,7 +231,7 @@ class Fitness:
 
     @property
     def longest_distance_s(self) -> float:
-        """The longest round-trip time from any fit voter to its nearest quorum."""
+        """The longest time that any healthy voter needs for a round trip to a majority of the voters."""
         fit = (
             each
             for each in self._node.configuration.voters & self.reports.keys()
@@ -240,7 +240,7 @@ class Fitness:
         return max({0, *(self.reports[each].distance_ms for each in fit)} - {UNREACHABLE}) / 1000
 
     def with_fitness(self, status: MemberStatus) -> MemberStatus:
-        """Return `status` with the member's zone, priority and reason for being unfit, if it sends reports."""
+        """Return `status` with the member's zone, leader priority and health problem added, if they are known."""
         report, verdict = self.reports.get(status.raft_id), self.verdicts.get(status.raft_id)
         if report is None or verdict is None or status.raft_id in self._older_members():
             return status
@@ -251,7 +251,7 @@ _ABSENT = Rank(FAILING, Fault.ABSENT, priority=0)
 
 
 def _assumed_report(own: Report) -> Report:
-    """Return a stand-in report for a member of an older release: this member's latencies, without its faults."""
+    """Make up a health report for a member whose release sends none: the latencies in `own`, and no faults."""
     fsync_ms = 0 if own.hangs else own.fsync_ms
     return Report(
         write_rate=own.write_rate,

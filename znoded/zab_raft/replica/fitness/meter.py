@@ -56,7 +56,7 @@ class Meter:
         self._goal_index = self._fsync_ms = 0
 
     def start(self, phase: float = 0.0) -> None:
-        """Sample this member's health about once per heartbeat. `phase` (0 to 1) varies the next sample's delay."""
+        """Start sampling CPU time, reactor lag and log write time. The first sample is in 0.5 + `phase` heartbeats."""
         delay_s = (0.5 + phase) * self._options.heartbeat_ms / 1000
         self._timer = self._reactor.callLater(delay_s, self._sample, self._reactor.seconds() + delay_s, phase)
 
@@ -72,11 +72,10 @@ class Meter:
             samples.popleft()
 
     def tick(self, leaders_commit: int, reaches_leader: bool, has_slow_disk: bool) -> Report:
-        """Check for hangs and stalls, and return a report of this member's local measurements.
+        """Check whether the disk hangs or applying has stalled, and return this member's health measurements.
 
-        While no leader is reachable, unapplied entries are not a stall, and the fsync time is not updated, since only
-        some members write then. An idle disk keeps its last fsync time. If that was slow or is missing, a write is
-        issued to measure it.
+        Without a leader, unapplied entries are not a stall, and the fsync time is frozen to stay comparable: only some
+        members write then. An idle disk keeps its last fsync time; if that is slow or missing, a test write is made.
         """
         node, log, raft = self._node, self._log, self._node.raft
         stall_ticks = STALL_ELECTIONS * raft.options.election_ticks + raft.pace.slack_ticks

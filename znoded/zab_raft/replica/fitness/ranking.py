@@ -1,6 +1,6 @@
-"""Ranks the members by their health reports, as a pure function. Safety and availability never depend on the result.
+"""Rates the members' health, to choose who should lead and serve clients. Safety and availability never depend on it.
 
-A member is unfit only if a quorum of fit voters is clearly healthier, so at most a minority can be unfit.
+A member is rated unfit only if a quorum of fit voters does clearly better (see `CAUSES`), so only a minority can be.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Grade(IntEnum):
 
 
 class Fault(IntEnum):
-    """Why a member would block all writes as the leader. The highest is the worst."""
+    """A problem that would stop all writes if the member were the leader. A higher value is worse."""
 
     NONE = 0
     NO_CHECKPOINTS = 1
@@ -59,21 +59,21 @@ class Rank(NamedTuple):
 
     @property
     def order(self) -> tuple[int, bool, int, int]:
-        """The sort key for choosing a leader; lower is better."""
+        """The sort key for choosing a leader, best first: by fault, then health, priority and distance to a quorum."""
         return self.fault, self.grade >= UNFIT, -self.priority, min(self.grade, FAR)
 
 
 def _has_slower_disk(own: Report, other: Report) -> bool:
-    """Return whether `own` reports clearly slower fsyncs than `other`.
+    """Return whether the fsyncs in the health report `own` are several times slower than those in `other`.
 
-    The threshold grows with the reactor lag of `own`, which inflates its measurement. It also grows with the commit
-    latency of `other`: an fsync that is no slower than a commit delays nothing.
+    The reactor lag of `own` is allowed for, since it inflates the measurement. So is the commit latency of `other`: an
+    fsync that ends before the cluster commits delays nothing.
     """
     return own.fsync_ms > FACTOR * (max(other.fsync_ms, other.commit_ms) + own.lag_ms) + MARGIN_MS
 
 
 def _is_busier(own: Report, other: Report) -> bool:
-    """Return whether `own` uses more CPU than `other`. If so, moving its clients would only move its slowness."""
+    """Return whether `own` uses more CPU than `other`: then load may explain its slowness, rather than a fault."""
     return own.cpu_percent > max(IDLE_PERCENT, other.cpu_percent)
 
 
@@ -104,7 +104,7 @@ CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
 
 
 def is_urgent(report: Report, last: Report) -> bool:
-    """Return whether a health report shows a fault, or a high latency (over `MARGIN_MS`) that differs from `last`."""
+    """Return whether a health report calls for more frequent reports: it has a fault, or a high latency changed."""
     latencies_ms = (
         (report.fsync_ms, last.fsync_ms),
         (report.commit_ms, last.commit_ms),
@@ -120,7 +120,7 @@ def is_urgent(report: Report, last: Report) -> bool:
 
 
 def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[int, Rank]:
-    """Compare the members' reports, and return each member's rank by raft id."""
+    """Compare the members' health reports, and rate how suited each is to lead and serve clients, by raft id."""
     unfit: dict[int, tuple[str, str]] = {}
     fit_voters = {each: reports[each] for each in configuration.all_voters if each in reports}
     for cause, (is_worse, text) in CAUSES.items():

@@ -66,7 +66,7 @@ class Report(NamedTuple):
 
     @classmethod
     def decode(cls, payload: bytes) -> Report | None:
-        """Decode a report. Return None if the payload is too short."""
+        """Decode a member's health report. Return None if the payload is too short."""
         if len(payload) < _FIELDS.size:
             return None
         *fields, zone_bytes = _FIELDS.unpack_from(payload)

@@ -25,7 +25,7 @@ ROUNDS = 3
 
 
 class Elections:
-    """Notifies the replica and the application of leader changes, and schedules early campaigns."""
+    """Announces leader changes within this process, and campaigns before the election timeout if the leader is gone."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class Elections:
         self._listener.leader_changed(self._members.number(node.leader), node.term)
 
     def replace_leader(self, node: Node) -> None:
-        """Forget a lost leader and schedule campaigns, staggered by rank, ahead of the election timeout."""
+        """Forget a lost leader, and campaign before the election timeout. Voters take turns, the best suited first."""
         others = self._fitness.campaign_order(node.configuration.voters - {node.leader})
         node.forget_leader()
         if node.id in others:

@@ -1,4 +1,4 @@
-"""Leadership transfer: on request, at a stop, and to a voter that ranks better. `decide` is the whole policy."""
+"""Transfers the leadership: on request, at shutdown, or to a healthier or preferred voter, as `decide` chooses."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Successor(NamedTuple):
 
 
 class Move(NamedTuple):
-    """A planned leadership transfer to `target`, due once a better voter has been available for `after_s`."""
+    """A plan to transfer the leadership to `target`, once this leader has had a better successor for `after_s`."""
 
     target: int
     after_s: float
@@ -57,7 +57,7 @@ def decide(
 
 
 class Handover:
-    """Transfers the leadership to another voter: on request, at shutdown, or when `decide` calls for it."""
+    """Transfers the leadership to another voter: on request, at shutdown, or when that voter is better suited."""
 
     def __init__(
         self,
@@ -104,7 +104,10 @@ class Handover:
             self._transfer(target)
 
     def handle_request(self, number: int | None) -> None:
-        """Transfer the leadership to voter `number` (None: the best other) for an operator. It stays while healthy."""
+        """Transfer the leadership to voter `number` (None: the best suited other voter) at an operator's request.
+
+        The new leader is then exempt from automatic transfers for as long as it is healthy.
+        """
         node = self._node
         target = self._best() if number is None else self._members.membership.raft_id(number)
         if target == node.id:

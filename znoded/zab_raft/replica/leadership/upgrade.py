@@ -1,6 +1,6 @@
-"""Raises the cluster's feature level as soon as every member, including learners, allows the new level.
+"""Raises the cluster's feature level (protocol version) once all members, including learners, are ready for it.
 
-The leader first records on disk that it requires the new level of its peers, which makes every peer do the same (see
+First the leader durably records that it refuses peers below the new level, and tells its peers to do the same (see
 `peers.levels`). Only then does the command that raises the level enter the log.
 """
 
@@ -17,10 +17,10 @@ _log = Logger()
 
 
 class Upgrade:
-    """Raises the cluster's feature level while this member leads."""
+    """At the leader, raises the cluster's feature level (protocol version) once every member supports a newer one."""
 
     def __init__(self, peers: Peers, machine: StateMachine, leader: LeaderListener, proposals: Proposals) -> None:
-        """Refuse peers below the state's feature level, and log any operator's cap on the level. Raises OSError."""
+        """Set up, refusing peers too old for the loaded state. Log if upgrades are on hold. Raises OSError."""
         self._peers = peers
         self._machine = machine
         self._leader = leader
@@ -35,7 +35,10 @@ class Upgrade:
             _log.info("the feature level is held at {hold}; remove the hold to finalize the upgrade", hold=hold)
 
     def before_term(self, node: Node) -> None:
-        """Require the highest feature level that all members allow. Call before building a term's first command."""
+        """Adopt the newest feature level (protocol version) that all members allow, and refuse peers below it.
+
+        Call this before building a term's first command, which carries that level.
+        """
         self._require_common_level(node)
         self._proposed_level = self._peers.levels.required
 

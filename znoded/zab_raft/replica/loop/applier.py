@@ -48,8 +48,7 @@ class Applier:
 
         An entry that removes a member waits until that member has been sent the commit. A command that changes much
         data waits while a large checkpoint is being stored, because the old and the new data would both be in memory.
-        The write throttle delays such commands before they are proposed, but not log replay, catch-up or session
-        closes.
+        Delaying proposals is not enough for that: it does not cover log replay, catch-up or session closes.
         """
         if self._proposals.removal_notice.holds():
             return 0
@@ -78,7 +77,7 @@ class Applier:
         self._proposals.own.resend()  # the snapshot may already include some of them
 
     def work_ahead(self) -> None:
-        """Let the state machine prepare for the next batch of commands while that batch waits for the disk."""
+        """Let the state machine do deferred work, such as packing its history, while a batch waits for the disk."""
         if not self._driver.failed:
             self._driver.guarded(self._machine.work_ahead)
 

@@ -1,8 +1,8 @@
-"""Slows writes down when checkpoints lag, to bound the log after the checkpoint and the unstored changes in memory.
+"""Slows writes down when checkpoints lag, to limit the log and the memory that changes take until they are stored.
 
-Once half of either limit is used, a member reports a write rate, which falls to 0 at the limit. The cluster writes no
-faster than the leader and the fastest quorum allow, and each member's `Throttle` enforces that. A follower at a limit
-drops new entries unless the quorum needs it, so it lags without slowing the cluster down.
+Once half of either limit is used, a member reports a maximum write rate, which falls to 0 at the limit. The cluster's
+rate is the lower of the leader's and the fastest quorum's, and each member's `Throttle` enforces it. A follower at a
+limit drops new entries unless the quorum needs it, so it lags without slowing the cluster down.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ SLICES = 5
 
 
 def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
-    """Return the write rate allowed for this backlog, in bytes per second.
+    """Return the write rate allowed while `backlog_bytes` await a checkpoint, in bytes per second.
 
-    It falls with the square of the remaining headroom, so small writes can continue for a long time.
+    From half of the limit on, it is proportional to the square of the room left, so the limit is approached slowly.
     """
     free_bytes = max(0, limit_bytes - backlog_bytes)
     return UNLIMITED if 2 * free_bytes > limit_bytes else 2 * free_bytes**2 // (limit_bytes * HALVING_S)
 
 
 class Backpressure:
-    """Limits the write rate while checkpoints lag: derives it from the members' `reports`, and sets the `throttle`."""
+    """Computes how fast the cluster may write while checkpoints lag, and passes that rate to the `throttle`."""
 
     def __init__(
         self,
@@ -82,10 +82,10 @@ class Backpressure:
 
     @property
     def refuses_entries(self) -> bool:
-        """Whether this follower drops new entries because its checkpoint backlog is at a limit.
+        """Whether this follower drops the leader's new entries, because too much data is waiting for a checkpoint.
 
-        It does so only if it has committed entries to checkpoint, and only under a leader that is recent enough to tell
-        it when the quorum needs it. A voter that the quorum needs keeps accepting entries.
+        It never does while the quorum needs it, or if the leader's release is too old to say when that is. Nor does it
+        if it has no committed entries to checkpoint.
         """
         node = self._node
         stored = node.raft.log.stored
@@ -101,7 +101,10 @@ class Backpressure:
         )
 
     def with_rates(self, report: Report) -> Report:
-        """Add to a health report the allowed write rates, and the log index from which a quorum needs a voter."""
+        """Return the health report with this member's and the quorum's write rate limits filled in.
+
+        `needed_from_index` is set too: a voter whose log reaches that index must keep accepting entries.
+        """
         return report._replace(
             write_rate=self._own_rate, quorum_rate=self._quorum_rate, needed_from_index=self._needed_from_index
         )
@@ -128,9 +131,9 @@ class Backpressure:
             self._driver.wake()
 
     def _allow(self, duration_s: float) -> None:
-        """Grant the throttle its write budget for the next `duration_s`.
+        """Set how many bytes of client writes may be proposed during the next `duration_s`.
 
-        The budget is 0 on a full disk: writes would fill the log's queue, and reconnecting sessions would wait there.
+        That is 0 on a full disk: writes would pile up in front of the log, and delay clients that reconnect.
         """
         rate = min(self._leader_rate, self._quorum_rate, self._max_rate) if self._is_writable() else 0
         self._throttle.tick(rate * duration_s, self.is_limited or self._checkpointer.is_behind)
@@ -151,7 +154,7 @@ class Backpressure:
         self._log_changes(max(backlog_bytes, unstored_bytes))
 
     def _best_quorum_rate(self) -> int:
-        """Return the highest write rate that a quorum allows. A stalled or unreachable voter counts as the slowest."""
+        """Return the highest write rate (bytes/s) that a quorum can checkpoint. Stalled voters count as slowest."""
         configuration, rates = self._node.configuration, self._voter_rates()
         worst = min(rates.values())
         if worst == UNLIMITED:
@@ -161,10 +164,10 @@ class Backpressure:
         return joint_committed(configuration.voters, configuration.outgoing, rates)
 
     def _best_quorum_index(self) -> int:
-        """Return the highest log index that a quorum of working voters has stored; 0 if there is no such quorum.
+        """Return the highest log index stored by a quorum of reachable, unstalled voters; 0 if there is no such quorum.
 
-        A voter below that index is not needed for commits, so it may keep dropping entries. If it caught up, it would
-        exceed its backlog limit by all the entries that it lacks.
+        Commits do not need a voter below that index. If its checkpoint lags, such a voter may go on refusing entries,
+        since catching up would add all of them to the data that awaits its checkpoint.
         """
         node = self._node
         storing = self._storing_voters()

@@ -1,7 +1,7 @@
-"""Coalescing: briefly waits for many clients that were just answered, so that their next requests share a batch.
+"""Delays a batch briefly after many clients were answered, so that their next requests all get into it.
 
-If one batch is in flight while the next fills, clients that send a request after each response split into alternating
-groups, and each group pays for a whole batch. Databases delay their group commit for the same reason.
+Otherwise clients that send a request after each response split into groups that take turns, each with the overhead of
+its own batch. Databases delay their group commit for the same reason.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class DelayTimer:
         self._since_s: float | None = None
 
     def note(self, is_holding: bool) -> None:
-        """Record whether requests are being held back now. A delay is added to `total_s` when it ends."""
+        """Record whether requests are now waiting for their batch to fill. Each finished wait adds to `total_s`."""
         if self._since_s is None:
             if is_holding:
                 self._since_s = self._monotonic_s()
@@ -34,7 +34,7 @@ class DelayTimer:
 
 
 class BatchWindow:
-    """Holds the next batch open until the expected number of requests has arrived, or a timeout expires."""
+    """Delays a batch of requests until the clients that were just answered have sent their next ones, or a timeout."""
 
     def __init__(
         self,
@@ -44,9 +44,9 @@ class BatchWindow:
         timeout_per_request_s: float,
         on_timeout: Callable[[], None],
     ) -> None:
-        """Create a window that waits for at most `max_count` requests, and not at all for fewer than `min_count`.
+        """Create the window. It does not wait if fewer than `min_count` requests are announced with `expect`.
 
-        `on_timeout` is called if the requests do not arrive in time.
+        It waits for at most `max_count` requests, and calls `on_timeout` if they do not arrive in time.
         """
         self._reactor = reactor
         self._min_count = min_count
@@ -57,13 +57,13 @@ class BatchWindow:
         self._timer: Any = None
 
     def expect(self, count: int) -> None:
-        """Start waiting until most of the `count` expected requests have arrived. A running wait is not extended."""
+        """Hold the next batch back until 7/8 of `count` requests have arrived. A wait in progress is not extended."""
         if count >= self._min_count and not self._expected:
             self._expected = min(int(count * EXPECTED_SHARE), self._max_count)
             self._timer = self._reactor.callLater(self._expected * self._timeout_per_request_s, self._give_up)
 
     def is_ready(self, waiting: int) -> bool:
-        """Return whether the batch is ready: no wait is running, or enough requests are `waiting` to end it."""
+        """Return whether a batch of `waiting` requests may go ahead, or should be held back for more to arrive."""
         if 0 < self._expected <= waiting:
             self._expected = 0
             self._timer.cancel()

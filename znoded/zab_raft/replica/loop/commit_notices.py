@@ -23,7 +23,7 @@ WAITING_S = 0.1
 
 
 class CommitNotices:
-    """Delays commit notices to followers that are not waiting for a write. Does nothing unless `delays` is set."""
+    """If `delays` is set, tells followers of new commits up to `PERIOD_S` late, unless they await a write of theirs."""
 
     def __init__(self, node: Node, driver: Driver, delays: bool) -> None:
         self._reactor = driver.reactor
@@ -38,13 +38,13 @@ class CommitNotices:
         self._notified_s = -inf
 
     def forwarded(self, member: int) -> None:
-        """Record that a follower forwarded commands, so that its commit notices are not delayed."""
+        """Record that a follower forwarded writes. It is waiting for them, so it is told of commits without delay."""
         self._forwarded_s[member] = self._reactor.seconds()
         if member in self._delayed:
             self._delay(self._delayed - {member})
 
     def schedule(self) -> None:
-        """Choose the followers whose notice of a new commit is delayed. Call this before the core sends notices."""
+        """After a commit, choose the idle followers that are told of it later. Call before taking Raft's output."""
         committed = self._node.raft.log.committed
         if committed == self._committed:
             return
@@ -96,12 +96,12 @@ class RemovalNotice:
         self._until_s = inf
 
     def proposed(self, removal: Removal) -> None:
-        """Start tracking a removal that was just proposed. All earlier entries must already be applied."""
+        """Note a proposed removal of members, so that `holds` can delay it. All earlier entries must be applied."""
         if self._listeners(removal):
             self._removal, self._until_s = removal, inf
 
     def holds(self) -> bool:
-        """Return whether applying must pause until removed members are told of the commit. Call in every iteration."""
+        """Return whether to delay applying a member's removal until it knows of the commit. Call before each apply."""
         if (removal := self._removal) is None:
             return False
         now_s = self._reactor.seconds()

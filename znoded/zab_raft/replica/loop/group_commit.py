@@ -41,8 +41,8 @@ class GroupCommit:
     def should_propose(self, waiting: int, batch_clients: int) -> bool:
         """Return whether to propose the `waiting` proposals now. Call this in every loop iteration.
 
-        `batch_clients` is the number of distinct clients in the last batch. The leader may wait for one more write from
-        each, so a burst from a single client causes no wait.
+        `batch_clients` is the number of distinct clients in the last batch. If there were many, the leader waits
+        briefly for their next writes. Many writes from a single client cause no such wait.
         """
         node = self._node
         if not waiting and batch_clients < LARGE_BATCH_COMMANDS:

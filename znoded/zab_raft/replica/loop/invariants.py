@@ -24,7 +24,7 @@ class Invariants:
         self._durable, self._durable_index = ready.hard_state[:2], ready.log_end[0]
 
     def check_state(self) -> None:
-        """Check that indexes are in order and that term, vote and commit never go back. Call before each Ready."""
+        """Check that checkpoint <= applied <= committed <= last index, and that term, vote and commit never go back."""
         raft, log, (term, vote) = self._raft, self._raft.log, self._seen
         if (
             not log.stored.snapshot.index

@@ -39,7 +39,7 @@ class LogReads:
         self._is_replaying = False
 
     def read_unapplied(self) -> None:
-        """Start reading the next unapplied entries that startup left on disk, if the Raft core needs them."""
+        """Start reading from disk the next entries to apply, if the log was too long to load whole at startup."""
         log = self._node.raft.log
         if self._is_replaying or self._driver.failed or not (wanted := log.wanted_from_disk):
             return
@@ -95,8 +95,8 @@ class LogReads:
     ) -> None:
         """Pass the entries read for a follower to the Raft core, or handle the read error.
 
-        After a leadership change they are dropped: they may have been uncommitted, and replaced since.
-        A member that cannot read an entry which it has yet to apply stops, and its next start repairs the log.
+        The entries are dropped if the leadership has changed, since they may have been replaced. A read error is fatal
+        if this member has not applied the entry yet; its next start then repairs the log.
         """
         self._reading.discard(raft_id)
         if self._driver.failed or leadership is not self._node.raft.leadership:

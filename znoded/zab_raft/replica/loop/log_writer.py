@@ -42,7 +42,7 @@ class LogListener(Protocol):
 
 
 class LogWriter:
-    """Groups the parts that write the log: its thread, its write queue, the durability record and log retention."""
+    """Holds the objects that write the log, queue its writes, note how far it is synced, and decide what to keep."""
 
     def __init__(
         self, recovered: Recovered, driver: Driver, make_thread: Callable[..., LogThread], listener: LogListener
@@ -75,7 +75,7 @@ class Retention:
         self._writes.append((last_index, size_bytes))
 
     def measure_space(self, log_path: str, checkpoint_file: str) -> None:
-        """Limit the log kept for followers that catch up to half of the space available to the log. Blocks."""
+        """Recompute how much log may be kept for lagging followers: at most half of the log's disk space. Blocks."""
         try:
             usable_bytes = (self._bytes + shutil.disk_usage(log_path).free) // 2
             self._advancing_bytes = min(usable_bytes, ADVANCING_BYTES + 2 * os.path.getsize(checkpoint_file))
@@ -102,10 +102,10 @@ class Retention:
 
 
 class WriteQueue:
-    """Queues Readies for the log thread in order, and merges them when the disk falls behind.
+    """Queues Raft's `Ready` objects to be written to the log in order, and merges them when the disk falls behind.
 
-    `append(batch)` submits a record to the log thread; `install(ready)` starts installing a snapshot.
-    A snapshot is a barrier: it waits for the writes in flight, and later Readies wait until `installed` is called.
+    The callback `append` starts writing a batch, and the callback `install` starts installing a snapshot. A snapshot is
+    a barrier: it waits for the writes in flight, and later writes wait until `installed` is called.
     """
 
     def __init__(
@@ -128,7 +128,7 @@ class WriteQueue:
         return self.is_installing or any(ready.snapshot for ready in self._waiting)
 
     def write_s(self, since_s: float) -> float | None:
-        """Return the longer of the current and the last write's durations; None if idle since `since_s`."""
+        """Return how long log writes take: the last, or the current one if longer. None if idle since `since_s`."""
         if self.began_s is not None:
             return max(self._took_s, self._seconds() - self.began_s)
         return self._took_s if self._ended_s > since_s else None
@@ -194,7 +194,10 @@ class NoteSchedule:
         self._ticks_behind = 0
 
     def tick(self, committed_index: int) -> None:
-        """Write the sync note if it is due. Entries up to `committed_index` must be durable at this member."""
+        """Record on disk how far the log is durable and committed, if writes have paused or `BUSY_TICKS` have passed.
+
+        Entries up to `committed_index` must be durable at this member.
+        """
         note = self._log.durable.committed(committed_index)
         if note != self._written:
             self._ticks_behind += 1

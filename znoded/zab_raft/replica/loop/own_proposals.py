@@ -42,9 +42,9 @@ class OwnProposals:
     """
 
     def __init__(self, original: Callable[[bytes], bytes], stamp_bytes: int = 0) -> None:
-        """Create an empty queue. `original` maps an applied membership command back to the client's request.
+        """Create an empty queue. The arguments serve to recognise a proposal that the leader changed before applying.
 
-        The first `stamp_bytes` of a command are ignored in comparisons, since a leader may put its own time there.
+        `original` undoes the rewriting of a membership change. The first `stamp_bytes` may hold the leader's time.
         """
         self._original = original
         self._stamp_bytes = stamp_bytes
@@ -59,13 +59,13 @@ class OwnProposals:
         return len(self._proposals) + len(self._ahead)
 
     def add(self, proposals: Sequence[Proposal]) -> None:
-        """Append new, unsent proposals."""
+        """Queue proposals to be sent to the leader."""
         self._proposals += proposals
         self.unsent += len(proposals)
         self.size_bytes += sum(map(len, proposals))
 
     def add_ahead(self, commands: Sequence[bytes]) -> None:
-        """Track commands that this member, as leader, has put into its log ahead of all queued proposals."""
+        """Remember commands that this leader put straight into its log, to resend them if the leader changes."""
         self._ahead += commands
         self.size_bytes += sum(map(len, commands))
 
@@ -111,7 +111,7 @@ class OwnProposals:
         self._forget(done)
 
     def _forget(self, count: int) -> None:
-        """Drop the first `count` proposals, now applied. Some may be marked unsent after a leader change."""
+        """Remove the first `count` proposals, which were applied, even those that are waiting to be resent."""
         proposals = self._proposals
         sent = len(proposals) - self.unsent
         size_bytes = sum(map(len, proposals[:count]))

@@ -32,7 +32,7 @@ HALVED_COMMANDS = 16
 class Proposals:
     """Routes proposals to the leader's Raft core.
 
-    A proposal passes the `throttle`, stays in `own` until it is applied, and queues in `waiting` at the leader.
+    A proposal is first throttled, then sent to the leader and queued there. Its sender keeps it until it is applied.
     """
 
     def __init__(
@@ -81,7 +81,7 @@ class Proposals:
         self._driver.wake()
 
     def flush(self, node: Node) -> None:
-        """Send unsent proposals to the leader. At the leader, also propose the next batch if it is due."""
+        """Forward new proposals to the leader. At the leader, pass the queued ones to Raft when a batch is ready."""
         if self.own.unsent:
             self._send_to_leader(node)
         waiting = len(self.waiting)
@@ -98,18 +98,18 @@ class Proposals:
         self.waiting[:0] = commands
 
     def leader_changed(self, node: Node) -> None:
-        """Handle a leader change: resend unapplied proposals, and drop the leader's queue if no longer leading."""
+        """Resend unapplied proposals to the new leader. A former leader drops those it had yet to pass to Raft."""
         if node.role is not Role.LEADER:
             self.waiting.clear()
             self._change_waits = False
         self.own.resend()
 
     def can_resume(self, node: Node) -> bool:
-        """Return whether a blocked membership change can proceed, now that all earlier entries are applied."""
+        """Return whether a membership change was waiting for all earlier entries to be applied, and they now are."""
         return self._change_waits and self._members.leads and node.applied_index == node.last_index
 
     def forwarded(self, node: Node, raft_id: int, record: Forward | Change) -> None:
-        """Queue proposals that a follower forwarded, or drop them if this member does not lead their term.
+        """Queue a follower's commands or membership change. Drop them unless this member is leader in `record.term`.
 
         Dropping is safe: the follower resends all of them to the next leader, in order.
         """
@@ -123,7 +123,7 @@ class Proposals:
             self.waiting.extend(proposals)
 
     def _send_to_leader(self, node: Node) -> None:
-        """Forward unsent proposals to the leader, or queue them locally once this member is ready to lead.
+        """Send new proposals to the leader. If that is this member, queue them once it has applied all earlier terms.
 
         Proposals that cannot be sent are resent after a reconnect.
         """
@@ -186,7 +186,7 @@ class Proposals:
         del self.waiting[0]
 
     def _try_change(self, node: Node, plan: Plan) -> Refusal | None:
-        """Propose a membership change's next step, or return why not. Raises Refused if a retry may succeed."""
+        """Propose a membership change's next step. Return a reason to reject it, or raise Refused to be retried."""
         try:
             after = after_change(node.configuration, plan.change)
             before = plan.membership if plan.has_moved else self._planner.membership

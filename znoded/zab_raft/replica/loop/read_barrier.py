@@ -42,12 +42,12 @@ class ReadBarrier:
             self._in_flight[self._count] = reads
 
     def confirmed(self, contexts: Iterable[int]) -> None:
-        """Release the reads of these requests, whose read index is confirmed and applied."""
+        """Let the reads proceed whose read index is confirmed and applied. `contexts` are read index request ids."""
         for context in contexts:
             _notify(self._in_flight.pop(context), True)
 
     def failed(self, contexts: Iterable[int]) -> None:
-        """Schedule the reads of these failed read index requests for a retry at the next tick."""
+        """Retry at the next tick the reads whose read index request failed. `contexts` are the requests' ids."""
         for context in contexts:
             self._to_retry += self._in_flight.pop(context)
 

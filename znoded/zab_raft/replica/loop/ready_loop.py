@@ -1,7 +1,7 @@
 """The loop that passes each Ready of the Raft core to the disk, the other members and the state machine.
 
-    propose -> own proposals -> leader -> core -> Ready -> log thread, other members -> committed -> state machine
-
+A proposal is forwarded to the leader, whose Raft core appends it. One Ready then has the entry written to the log and
+sent to the other members. A later Ready reports it as committed, and the state machine applies it.
 All input of one reactor iteration is stepped into the core first, so that its output is handled as one batch.
 """
 

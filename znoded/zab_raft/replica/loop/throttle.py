@@ -1,8 +1,8 @@
 """Throttles writes before they are proposed, at the member that received them. Sessions get equal shares.
 
-Under backpressure, all writes are rate-limited. At all times, the total cost of the heavy (costly) writes in flight is
-limited to a window, because reads and session keep-alives wait until all committed entries are applied. The shares, the
-rate and the window are measured in a command's cost in bytes, as the application estimates it.
+There are two limits. While checkpoints lag (backpressure), the rate of all writes is limited. At all times, only so
+many costly writes may be in flight, because reads and session keep-alives wait until all committed entries are applied.
+Both limits, and the sessions' shares, count a command's cost in bytes as the application estimates it.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ UNQUEUED_SHARE = 1 / 4
 
 
 class Throttle:
-    """Delays writes as needed, in order within each session, and then adds them to `own` to be sent to the leader.
+    """Holds back writes that exceed the rate or in-flight limit, then queues them in `own` for the leader.
 
-    Commands that open, resume or close a session normally skip the rate limit. Once `waiting_limit_bytes` are queued
-    they wait too, because each new connection could queue another write.
+    Each session's writes stay in order. Commands that open, resume or close a session skip the rate limit until
+    `waiting_limit_bytes` are held back. Then they wait too, or new connections could add writes without bound.
     """
 
     def __init__(
@@ -74,13 +74,14 @@ class Throttle:
         self.release()
 
     def pace(self) -> None:
-        """Start rate limiting at once, with the last tick's budget. Called when the checkpoint begins to lag."""
+        """Start limiting the write rate now rather than at the next tick, because checkpoints have begun to lag."""
         self._is_paced, self._max_charge_bytes = True, inf
 
     def tick(self, allowed_bytes: float, is_limited: bool) -> None:
-        """Set the write budget until the next tick. `is_limited` means that backpressure is on.
+        """Allow `allowed_bytes` of writes until the next tick. `is_limited` turns the enforcement of this limit on.
 
-        After backpressure ends, the rate limit stays until the writes that were queued during it are released.
+        Once it is false again, the limit is still enforced until the writes that were held back have all been passed
+        on.
         """
         self._is_paced |= is_limited
         self._max_charge_bytes = allowed_bytes if allowed_bytes and not is_limited else inf

@@ -1,10 +1,9 @@
 """Binds each raft id permanently to one data directory, identified by its random id (its incarnation).
 
-The member that bootstraps the cluster binds the members that responded to it. Every other binding is committed in the
-log before an empty member gets its id. So no two directories ever vote under one id, whichever members they meet.
-An empty member whose id is taken gets a new id: see `replacement`.
-
-Below feature level 4 there are no bindings, and each member trusts the first incarnation that it saw.
+This pairing is called a binding. The bootstrap binds the members that took part in it. Every other binding is committed
+in the log before the joining member gets its raft id. So no two directories ever vote under one id.
+A member that has lost its data gets a new id: see `replacement`.
+Clusters below feature level 4 have no bindings: each member trusts the first directory that it saw for an id.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ _APPLICANT = Struct(">Q16s")
 
 
 class Binder:
-    """Decides whether a member without data may take a raft id. At the leader, ties raft ids to data directories."""
+    """Gives each raft id to one data directory, so that a member that lost its data cannot vote under its old id."""
 
     def __init__(self, peers: Peers, replacer: Replacer, has_writes: Callable[[], bool]) -> None:
         self._has_writes = has_writes
@@ -42,8 +41,9 @@ class Binder:
     ) -> str:
         """Return why the joining member `other` may not take `raft_id` yet, or "" if it may.
 
-        Unless that would lose the member's own data (`seed`), this asks the leader to assign the id to the member's
-        data directory. If another directory owns the id, the leader is asked for a new id, and `advice` is appended.
+        A raft id is reserved for one data directory. This asks the leader to reserve it for that of `other`, or for a
+        new id if it is taken; the reason then ends with `advice`. `seed` is the version of any data that `other`
+        brings: the leader is not asked if joining would discard writes in it.
         """
         owner = self._owner(cluster, raft_id)
         has_bindings = raft_id in cluster.bindings or self._peers.levels.required >= Level.SAFETY
@@ -71,7 +71,7 @@ class Binder:
         return f"{Cause.NOT_RECORDED_YET} {other.number} yet"
 
     def take_applicant(self, node: Node, cluster: ClusterState, applicant: bytes) -> None:
-        """Handle an empty member's request for a raft id at the leader: queue a binding or a replacement."""
+        """At the leader, take a joining member's (raft id, directory id): grant it that raft id, or else a new one."""
         if len(applicant) != _APPLICANT.size or node.role is not Role.LEADER:
             return
         raft_id, incarnation = _APPLICANT.unpack(applicant)
@@ -84,12 +84,15 @@ class Binder:
         return cluster.bindings.get(raft_id) or self._peers.incarnations.known.get(raft_id)
 
     def _is_taken(self, node: Node, cluster: ClusterState, raft_id: int, incarnation: bytes) -> bool:
-        """Return whether a data directory other than `incarnation` owns `raft_id`. Assume so for an unknown voter."""
+        """Return whether another data directory owns `raft_id`. A voter's id with no known owner counts as taken."""
         owner = self._owner(cluster, raft_id)
         return raft_id in node.configuration.all_voters if owner is None else owner != incarnation
 
     def next_change(self, node: Node, cluster: ClusterState) -> ConfChange | None:
-        """Return a change that ties unassigned raft ids to data directories, or None. Clears the join requests."""
+        """Return a Raft change that records which data directory owns each raft id that has no owner yet, or None.
+
+        Pending requests from joining members are consumed, whether or not they are granted.
+        """
         applicants, self._applicants = self._applicants, {}
         unbound = node.configuration.members - cluster.bindings.keys()
         if not unbound or self._peers.levels.required < Level.SAFETY:

@@ -44,7 +44,7 @@ Addresses = Mapping[int, tuple[int, str]]
 
 
 class BootstrapRecord(NamedTuple):
-    """Records how a cluster began from existing data: that data's version, the first index and the highest raft id."""
+    """Describes a bootstrap from existing data: its version, and the new cluster's first index and highest raft id."""
 
     seed: SeedMark
     at: int
@@ -62,10 +62,11 @@ class BootstrapRecord(NamedTuple):
 class ClusterState(NamedTuple):
     """The cluster metadata in a checkpoint: the Raft configuration at its index, and the initial membership.
 
-    A member that joins later has neither before its first snapshot, only the `addresses` that it got on joining.
-    `bindings` maps each raft id in use to its data directory's id, and `foundation` records a bootstrap from existing
-    data. Both need feature level 4. `term_starts` has where recent terms began, with gaps if a version before 0.6 ran.
-    `left_behind` has the peer addresses that may belong to the cluster that this one was copied from.
+    Until its first snapshot, a member that joined later knows only its peers' `addresses`.
+    `bindings` maps each raft id to the id of the data directory that owns it (from feature level 4).
+    `foundation` is set if the cluster was bootstrapped from existing data (from feature level 4).
+    `term_starts` has the log indexes at which recent terms began, with gaps if a version before 0.6 ran.
+    `left_behind` has addresses not to dial, because they came with data that was copied from another cluster.
     """
 
     configuration: Configuration
@@ -91,18 +92,18 @@ class ClusterState(NamedTuple):
         return self._replace(bindings={**dict(bindings), **self.bindings})
 
     def reconfigured(self, configuration: Configuration) -> ClusterState:
-        """Return a copy with this configuration, and without the bindings of removed raft ids."""
+        """Return a copy with this Raft configuration, forgetting the data directory ids of removed members."""
         bindings = {raft_id: each for raft_id, each in self.bindings.items() if not configuration.has_left(raft_id)}
         return self._replace(configuration=configuration, bindings=bindings)
 
     def would_lose(self, raft_id: int, seed: SeedMark) -> bool:
-        """Return whether an initial member's own data (`seed`) has writes that the cluster was bootstrapped without."""
+        """Return whether an initial member would lose writes by joining: its data, at version `seed`, was not used."""
         if self.foundation is None:
             return raft_id in self.initial_membership.members
         return raft_id <= self.foundation.highest_id and not seed.is_within(self.foundation.seed)
 
     def changes(self) -> Changes:
-        """Encode this state as table changes for a checkpoint."""
+        """Encode this cluster metadata as key-value pairs to write to the checkpoint."""
         return {
             CLUSTER_TABLE: {
                 _CONFIGURATION: encode_configuration(self.configuration),

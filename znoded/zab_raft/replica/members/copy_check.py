@@ -1,6 +1,6 @@
 """Detects that this process runs on a copy of a data directory while the original member is still running.
 
-The check ends once this process has seen a leader. From then on, no other process can take its raft id from it.
+The check ends once this process has seen a leader: the cluster has then accepted it as the holder of its raft id.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ class CopyCheck:
         self._refused_periods: set[int] = set()
 
     def tick(self) -> None:
-        """Probe for a running original, and act on the evidence. Called every heartbeat until a leader is seen."""
+        """Look for another process that runs as this member, and call `on_copy` if the peers keep reporting one.
+
+        Called every heartbeat until a leader is seen.
+        """
         placement = self._peers.placement
         if not placement.is_confirmed and self._ticks % self._period_ticks == 0:
             self._peers.probe_own_address()
@@ -57,10 +60,10 @@ class CopyCheck:
         self._on_copy(f"its original answers at {address}")
 
     def refused(self, cause: Cause | None) -> None:
-        """Count a peer's refusal as evidence of a copy if it says that another process holds this raft id.
+        """Count a refusal in which a peer says that another process has this raft id. Many mean that this is a copy.
 
-        A process that has reached itself at the member's recorded address is not the copy. It ignores a plain "already
-        connected" refusal (`HELD`), and waits for the other process to exit.
+        A plain "already connected" (`HELD`) is not counted if this process is the one at the member's address in the
+        membership. It is then the original, and waits for the other process to exit.
         """
         if cause is Cause.HELD_ELSEWHERE or (cause is Cause.HELD and not self._peers.placement.is_confirmed):
             self._refused_periods.add(self._ticks // self._period_ticks)

@@ -24,8 +24,8 @@ _END = Struct(">QQ")
 class TermStart(NamedTuple):
     """The position of a term's first committed entry: at index `at`, after an entry of `previous_term`.
 
-    A rolled-back quorum reuses term numbers. The `checksum` of the term's first command, which contains its leader's
-    time, distinguishes such terms; it is 0 until that command is applied.
+    Term numbers are reused if a quorum restarts from old copies of its data. The `checksum` of the term's first
+    command, which has a timestamp, tells such terms apart. It is 0 until that command is applied.
     """
 
     term: int
@@ -41,7 +41,7 @@ class Lineage(NamedTuple):
     starts: tuple[TermStart, ...]
 
     def conflict_with(self, other: Lineage) -> int:
-        """Return a log index at or before which the two members' committed entries differ; 0 if none is known."""
+        """Return a log index by which the two members have committed different entries; 0 if no conflict shows."""
         neighbours = pairwise(sorted(self._entries() + other._entries()))
         found = [later.index for each, later in neighbours if each.term < later.term and each.index >= later.index]
         checksums = {start.at: start.checksum for start in other.starts if start.checksum}
@@ -49,11 +49,11 @@ class Lineage(NamedTuple):
         return min(found, default=0)
 
     def has_forgotten(self, index: int) -> bool:
-        """Return whether `index` precedes the retained term starts, and so can no longer be compared."""
+        """Return whether `index` is older than the terms in this summary, so that a conflict there would not show."""
         return len(self.starts) == MAX_TERMS and self.starts[0].at > index
 
     def _entries(self) -> list[LogEnd]:
-        """Return the committed entries whose terms are known. Within one log, later terms have higher indexes."""
+        """Return (term, index) of the last committed entry, and of the entries on both sides of each term change."""
         entries = [self.committed]
         for start in self.starts:
             entries += LogEnd(start.previous_term, start.at - 1), LogEnd(start.term, start.at)
@@ -64,7 +64,7 @@ class Lineage(NamedTuple):
 
     @classmethod
     def decode(cls, payload: bytes) -> Lineage:
-        """Decode a lineage, ignoring trailing bytes that a later release may add. Raises JuteError."""
+        """Decode a summary of a member's log, ignoring trailing bytes from a later release. Raises JuteError."""
         reader = Reader(payload)
         return cls(LogEnd(*reader.unpack(_END)), read_starts(reader))
 
@@ -74,5 +74,5 @@ def encode_starts(starts: Iterable[TermStart]) -> bytes:
 
 
 def read_starts(reader: Reader) -> tuple[TermStart, ...]:
-    """Decode a vector of term starts, and keep the last `MAX_TERMS`. Raises JuteError."""
+    """Decode a list of the log positions at which terms began, and keep the last `MAX_TERMS`. Raises JuteError."""
     return tuple(reader.vector(lambda each: TermStart(*each.unpack(_START)), _START.size) or ())[-MAX_TERMS:]

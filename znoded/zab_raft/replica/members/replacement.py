@@ -1,9 +1,8 @@
 """The leader replaces a member that has come back without its data, as `znoded members replace` does.
 
-One log entry removes the old raft id, and adds a learner that is bound to the new data directory. The new process must
-answer at the member's address, and the old process must be gone. So two processes with the same member number never
-evict each other in turn. The new process may be at another address if nothing has answered at the old address for
-`SILENT_S`: see `new_address`.
+One log entry removes the old raft id, and adds a learner for the new data directory. The old process must be gone, so
+that two processes with one member number cannot keep replacing each other. The new process must normally answer at the
+member's address. Another address is accepted once the old one has been silent for `SILENT_S`: see `new_address`.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ MAX_WARNINGS = 64
 
 
 class _Applicant(NamedTuple):
-    """An empty process that the leader has verified as a replacement, with its `server_lines` if it has moved."""
+    """A process that may replace a member that lost its data. The last two fields are set if its address differs."""
 
     incarnation: bytes
     new_address: str = ""
@@ -52,7 +51,7 @@ class _Applicant(NamedTuple):
 
 
 class Replacer:
-    """Gives a new raft id to members that come back without their data. Disabled if `command` is None."""
+    """Gives a new raft id to members that come back without their data, if given a `command` to build the change."""
 
     def __init__(self, node: Node, peers: Peers, options: ReplicaOptions, command: MembershipCommand | None) -> None:
         self._node = node
@@ -77,7 +76,7 @@ class Replacer:
         self._warned: set[tuple[int, str]] = set()
 
     def count_silence(self, membership: Membership) -> None:
-        """Add a tick to each unresponsive member's silence. Runs on all members, so a new leader has the counts."""
+        """Count the ticks since each member was last heard from. All members do, so a new leader has the counts."""
         peers = self._peers
         self._silent_ticks = {each: self._silent_ticks.get(each, 0) + 1 for each in membership.members}
         for raft_id, member in membership.members.items():
@@ -86,7 +85,7 @@ class Replacer:
         self._responsive = {each for each in self._responsive & membership.members.keys() if not self._is_silent(each)}
 
     def note_address(self, address: str, raft_id: int, membership: Membership, initial: Membership) -> str:
-        """Record a joining member's peer address. Return advice if the membership has another address, else ""."""
+        """Note a joining member's address. If the membership has another, return advice for the operator, else ""."""
         member = membership.members[raft_id]
         if address.lower() in ("", member.peer.lower()):
             return ""
@@ -108,16 +107,17 @@ class Replacer:
         )
 
     def handle_request(self, raft_id: int, incarnation: bytes) -> None:
-        """Handle an empty member's request for a raft id that belongs to another data directory.
+        """Start checking whether a process without data may replace the member that has `raft_id`.
 
-        If the old process is gone, dial the member's address to verify the requester, which retries until admitted.
+        If that member has been absent long enough, its address is dialled to see whether the requester answers there.
+        If so, a later `tick` proposes the replacement. The requester keeps asking until it is admitted.
         """
         if self._command and self._is_gone(raft_id) and raft_id not in self._identifying:
             self._identifying.add(raft_id)
             self._peers.identify(raft_id).addBoth(self._old_address_probed, raft_id, incarnation)
 
     def tick(self, membership: Membership, synced: Collection[int]) -> None:
-        """Track absent members at the leader, and propose a replacement if due. `synced` members are up to date."""
+        """At the leader, replace a long-absent member if a process without data is verified to take its place."""
         node = self._node
         if self._term != node.term:
             self._term, self._absent_ticks, self._ticks_since_last = node.term, {}, 0
@@ -147,7 +147,10 @@ class Replacer:
         self._responsive.add(raft_id)
 
     def _old_address_probed(self, found: Identity | Failure, raft_id: int, incarnation: bytes) -> None:
-        """Handle the result of dialling a member's recorded address. If nothing answers, try any new address."""
+        """Accept the requester as a member's replacement if it has answered at that member's address.
+
+        `incarnation` is the id of the requester's data directory. If nobody answered, try the requester's own address.
+        """
         self._identifying.discard(raft_id)
         if isinstance(found, Identity):
             self._note_contact(raft_id)
@@ -185,10 +188,10 @@ class Replacer:
             )
 
     def _may_replace(self, membership: Membership, synced: Collection[int]) -> bool:
-        """Return whether a replacement may be proposed: a quorum is up to date, and no other join blocks it.
+        """Return whether a member that lost its data may be replaced now: a quorum is in sync, and no other is joining.
 
-        Without a quorum, the entry would stay uncommitted in the log. If the member then came back with its old data
-        directory, the entry would commit and remove it needlessly.
+        Without a quorum, the change would stay uncommitted in the log. If the member then came back with its old data
+        directory, the change would commit and remove it needlessly.
         """
         configuration = self._node.configuration
         joining = configuration.learners & membership.voters

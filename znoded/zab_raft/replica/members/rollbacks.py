@@ -1,9 +1,9 @@
 """Keeps old copies of data directories from outvoting or overwriting newer data.
 
-A member cannot know that its directory was rolled back. So each peer connection begins with a summary of the sender's
-log (its `Lineage`), and a starting member waits briefly for these summaries before it votes. It never votes for a log
-that lacks entries which another member has committed; Raft would elect such a log only after a rollback. Members that
-have committed different entries ignore each other, so both keep their data until an operator chooses.
+A member cannot know that its directory was rolled back to an old copy. So each peer connection begins with a summary of
+the sender's log (its `Lineage`), and a starting member waits briefly for these summaries before it votes. It refuses
+its vote to a candidate that lacks entries which any member has committed. Members that have committed different entries
+ignore each other, so both keep their data until an operator chooses.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ _CHOICE = (
 
 
 class RollbackGuard:
-    """Exchanges log summaries with the peers, to detect rollbacks and conflicting commits.
+    """Detects members that restarted from an old copy of their data, by exchanging commit indexes and recent terms.
 
-    A starting member waits briefly for the summaries before it votes, and `campaign()` is called if that wait times
-    out. At the leader, `on_diverged(number, index)` reports a member that has committed a different entry.
+    A starting member does not vote until it has heard from its peers. If it gives up waiting, `campaign()` is called.
+    At the leader, `on_diverged(number, index)` reports a member that has committed a different entry.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class RollbackGuard:
 
     @property
     def fault(self) -> str:
-        """Why this member must not serve: its log conflicts with a peer's, and it has no quorum. Else empty."""
+        """Why this member must not serve, or "": a peer committed other entries, and no quorum agrees with this one."""
         conflicts = self._raft.conflicts
         if not conflicts or self._node.leader != NOBODY or self._reaches_quorum():
             return ""
@@ -88,15 +88,15 @@ class RollbackGuard:
         )
 
     def committed_at(self, raft_id: int) -> int:
-        """Return the commit index in a member's latest log summary, sent on connecting and in each term; 0 if none."""
+        """Return the commit index that a member last reported, as it does on connecting and in each term; else 0."""
         return self._lineages[raft_id].committed.index if raft_id in self._lineages else 0
 
     def opened(self, raft_id: int) -> None:
-        """Send this member's log summary to a peer that has just connected, and may have been rolled back.
+        """Send a newly connected peer this member's commit index and recent terms, so that it can detect lost data.
 
-        A follower that finds it has lost acknowledged entries gives up its raft id, and a quorum of the other members
-        must assign a new one. Without such a quorum, the leader resets the follower's match index, so that it catches
-        up under its old id. Members that have just connected do not count, since they may have been rolled back too.
+        A leader may also forget how far the peer's log matched. A follower that has lost acknowledged entries normally
+        needs a new raft id, which takes a quorum of the others. Without one, this lets it catch up under its old id.
+        Members that have just connected do not count towards that quorum, since they may have lost data too.
         """
         self._peers.send(raft_id, FrameKind.LINEAGE, self._own_lineage().encode())
         if raft_id not in self._link_ticks:
@@ -109,11 +109,11 @@ class RollbackGuard:
             self._compare(raft_id, Lineage(NO_FLOOR, ()))
 
     def received(self, raft_id: int, payload: bytes) -> None:
-        """Compare a peer's encoded `Lineage` with this member's, and record any conflict. Raises JuteError."""
+        """Check a peer's summary of its log for committed entries that differ from this member's. Raises JuteError."""
         self._compare(raft_id, Lineage.decode(payload))
 
     def refused(self, cause: Cause | None) -> None:
-        """Wait longer before voting when a peer refuses the connection, since that peer may have newer data."""
+        """Restart a starting member's wait before it votes, because a peer that may have newer data refused it."""
         if cause is Cause.REMOVED or self._ticks < MAX_REFUSED_WAITS * self._wait_ticks:
             self._prolong_wait()
 
@@ -170,9 +170,9 @@ class RollbackGuard:
             raft.abstains = False
 
     def _has_all_lineages(self) -> bool:
-        """Return whether every other member has sent its log summary.
+        """Return whether every other member has told this one its commit index and recent terms.
 
-        Members in the configuration file count too, since the data directory may predate the cluster's growth.
+        Members in the configuration file count too: this data may be an old copy, from before they were added.
         """
         others = self._node.configuration.members - {self._node.id}
         return others <= self._lineages.keys() and self._listed <= set(map(self._members.number, others))

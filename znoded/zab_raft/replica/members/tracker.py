@@ -27,7 +27,7 @@ from znoded.zab_raft.storage.increment import Changes
 
 
 class MembershipTracker:
-    """Follows membership changes and admits new members. `cluster` is the metadata as of the last applied entry."""
+    """Keeps a replica's view of the membership current, and answers join requests. `cluster` is what it stores."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class MembershipTracker:
         return raft_id == self._node.id or self._peers.connected(raft_id)
 
     def synced(self) -> frozenset[int]:
-        """Return the connected, up-to-date members. This leader is left out if its address has just changed."""
+        """Return the connected members that have caught up. A leader whose address changed in this term is left out."""
         node = self._node
         found = synced(node.progress, node.committed_index, self.is_connected)
         return found - {node.id} if self._moved_in_term == node.term else found
@@ -113,7 +113,7 @@ class MembershipTracker:
     # ---- changes
 
     def bind(self, change: ConfChange) -> None:
-        """Record a change's bindings of raft ids to data directories, just before the change is applied."""
+        """Record which data directory owns each raft id named in `change`. Call this just before applying it."""
         self.cluster = self.cluster.with_bindings(change.bindings)
 
     def note_term(self, entry: Entry) -> None:
@@ -122,14 +122,14 @@ class MembershipTracker:
         self.cluster = self.cluster._replace(term_starts=(*self.cluster.term_starts, start)[-MAX_TERMS:])
 
     def note_command(self, index: int, command: bytes) -> None:
-        """Record the command's checksum if it is the first of its term. Called for each batch's first command."""
+        """If `command` is its term's first, record its checksum, which tells apart two terms with the same number."""
         starts = self.cluster.term_starts
         if starts and starts[-1].at == index - 1:
             last = starts[-1]._replace(checksum=crc32(command))
             self.cluster = self.cluster._replace(term_starts=(*starts[:-1], last))
 
     def changes(self) -> Changes:
-        """Return the cluster metadata as table changes for a checkpoint."""
+        """Return the Raft configuration and other cluster metadata as key-value pairs to write to the checkpoint."""
         return self.cluster._replace(left_behind=self._peers.placement.left_behind).changes()
 
     def load(self, cluster: ClusterState) -> None:
@@ -139,7 +139,7 @@ class MembershipTracker:
         self._planner.bootstrap(cluster.initial_membership)
 
     def configuration_changed(self) -> None:
-        """Update the cluster metadata and the peer connections after the Raft configuration has changed."""
+        """Take over a new Raft configuration: record it, connect to added members and drop removed ones."""
         node = self._node
         self.cluster = self.cluster.reconfigured(node.configuration)
         self.note_standing()
@@ -150,9 +150,9 @@ class MembershipTracker:
         self._peers.set_members(addresses, highest_id)
 
     def note_move(self, own_address: tuple[int, str] | None) -> None:
-        """Record whether an applied change gave this member an address where it does not listen yet.
+        """Record whether the membership change just applied gave this member an address where it does not listen yet.
 
-        `own_address` is its (member number, peer address) before the change.
+        `own_address` is its (member number, peer address) before the change, or None if it was not a member.
         """
         node = self._node
         address = self.addresses.get(node.id)
@@ -161,13 +161,13 @@ class MembershipTracker:
             self._moved_in_term = node.term
 
     def note_standing(self) -> None:
-        """Record the other voters in `DATA/standing`, for a later start that finds the checkpoint or log damaged."""
+        """Save the list of other voters to a file, so that a start with damaged data knows if peers can repair it."""
         self._standing.note(self._node, self.leads)
 
     # ---- joining
 
     def admit(self, node: Node) -> None:
-        """Bind members to their data directories, replace those that lost them, and promote those that caught up."""
+        """At the leader, propose what joining members need next: a raft id for their data directory, or a vote."""
         if self._options.standalone:
             return
         self._replacer.count_silence(self.membership)
@@ -185,7 +185,7 @@ class MembershipTracker:
                 return  # the next tick tries again
 
     def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
-        """Return the response to an empty member's join request; None if its number is not in the membership."""
+        """Admit a member that asks to join, or say why it may not yet. Return None if it is not in the membership."""
         if not self.membership.members:
             number = self._directory.meta.member
             return Denied(NO_RAFT_ID, f"member {number} is new or being repaired, and does not know the members yet")
@@ -212,7 +212,7 @@ class MembershipTracker:
         )
 
     def take_applicant(self, _raft_id: int, applicant: bytes) -> None:
-        """Handle an empty member's request for a raft id, which another member has forwarded to the leader."""
+        """At the leader, queue a forwarded join request, so that the joining member is granted a raft id."""
         self._binder.take_applicant(self._node, self.cluster, applicant)
 
     # ---- the members' configuration files
@@ -222,7 +222,7 @@ class MembershipTracker:
             self._file_reports[raft_id] = report
 
     def forget_file_report(self, raft_id: int) -> None:
-        """Discard a reconnected member's report of its configuration file, which a restart may have changed."""
+        """Forget which members a reconnected peer's configuration file lists: a restart may have changed the file."""
         self._file_reports.pop(raft_id, None)
 
     def file_reports(self) -> dict[int, bytes]:

@@ -1,17 +1,18 @@
-"""Members compare digests of their state at equal log indexes. One that differs stops serving and is repaired.
+"""Members compare digests (hashes) of their state at equal log indexes. One that differs is repaired from the leader.
 
-Every few seconds the leader names the last index of its log. That request travels ahead of all later entries, so no
-member has applied past it. Each member computes its digest when it reaches the index and sends it to all others. A
-round that is lost is made up for by the next one.
+Every few seconds the leader starts a round by naming the last index of its log. That request travels ahead of all later
+entries, so no member has applied past it. Each member computes its digest when it reaches the index and sends it to all
+others. A round that is lost is made up for by the next one.
 
 The digest of a majority of the voters is the right one. Without a majority, a member that differs from the leader stops
-serving at once but keeps voting, and gives up its state only on the leader's `Verdict`. These rules leave one state:
+serving but keeps voting. It discards its state only once the leader declares the right digest in a `Verdict`.
+These rules make all members end up with the same state:
 
 - A verdict against a member counts only in the term of the leader that gave it, so two members never repair each other.
 - A leader stands by its verdict, even if late digests make a majority against it: others may have acted on it.
-- It sends one voter to repair at a time.
-- It verifies its checkpoint before it lets its own digest count, since a damaged one gives a wrong digest.
-  A sole voter is its own majority, and verifies once a proxy or an observer has differed.
+- The leader has only one voter at a time discard its state.
+- The leader verifies its checkpoint before it declares its own digest right, since damage gives a wrong digest.
+- A sole voter is its own majority, so it verifies its checkpoint whenever a proxy or an observer disagrees with it.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ class _Round:
         return next((value for value, count in votes.items() if 2 * count > len(voters)), None)
 
     def right_value(self, node: Node) -> int | None:
-        """Return the correct digest: the one that this term's leader declared, else the majority's, else None."""
+        """Return the hash of the correct state: as ruled by the current leader, else the majority's, else None."""
         return self.verdict.value if self.verdict and self.verdict.term == node.term else self.majority(node)
 
 
@@ -123,7 +124,10 @@ class Digests:
         self._differences_verified = 0
 
     def tick(self, node: Node, leads: bool) -> None:
-        """Work on any unresolved mismatch and, at the leader, start a round when due. Raises StateDiverged."""
+        """Follow up on state hashes that differ between members. At the leader, also start periodic comparisons.
+
+        Raises StateDiverged if this member's state is the wrong one.
+        """
         latest = self._rounds.get(self._status.index)
         if latest is not None and (self._status.doubt or latest.has_mismatch):
             latest.mismatch_ticks += latest.has_mismatch
@@ -159,7 +163,7 @@ class Digests:
         self.received(node, node.id, request)
 
     def received(self, node: Node, raft_id: int, record: Digest | DigestRequest | Verdict) -> None:
-        """Handle a member's digest, digest request or verdict. Raises StateDiverged."""
+        """Take a peer's state hash, or the leader's request for one or ruling on one. Raises StateDiverged."""
         if isinstance(record, Digest):
             self._add(node, raft_id, record)
         elif isinstance(record, DigestRequest):
@@ -170,12 +174,12 @@ class Digests:
             self._evaluate(node, record.at)
 
     def split(self, entries: Sequence[Entry]) -> Iterable[Sequence[Entry]]:
-        """Split committed entries at the index where a digest is due, if any. Call `applied` after each part."""
+        """Split entries after the index at which the state must be hashed, if any. Call `applied` after each part."""
         count = self._due_index - entries[0].index + 1
         return (entries[:count], entries[count:]) if 0 < count < len(entries) else (entries,)
 
     def applied(self, node: Node) -> None:
-        """Compute the digest if the state is at the requested index."""
+        """Start hashing the state machine if it has just reached the log index at which the leader asked for that."""
         index = self._due_index
         if index and index == node.applied_index and not self._is_computing:
             self._due_index = 0
@@ -232,7 +236,7 @@ class Digests:
             )
 
     def _evaluate(self, node: Node, index: int) -> None:
-        """Evaluate the digests at `index`: report diverged members, and stop serving if this member is one."""
+        """Compare the members' state hashes at `index`. Report those that are wrong; stop serving if this one is."""
         known = self._rounds.get(index)
         if known is None or node.id not in known.values:
             return
@@ -264,9 +268,10 @@ class Digests:
                 self._on_diverged(self._members.number(raft_id), index)
 
     def _give_up(self, finding: str) -> None:
-        """Start saving a copy of the diverged state, or raise StateDiverged once it is saved.
+        """Give up this member's state, which differs from the cluster's as `finding` describes.
 
-        A later tick raises the error, and only if this member still counts as diverged: the leader may have changed.
+        The first call starts saving a copy for diagnosis. A call after the copy is saved raises StateDiverged. That
+        call never comes if a new leader has meanwhile found this member's state to be right.
         """
         if self._evidence:
             raise StateDiverged(
@@ -282,9 +287,9 @@ class Digests:
     # ---- the leader's verdict
 
     def _decide(self, node: Node, latest: _Round) -> None:
-        """At the leader, declare which digest is correct after a mismatch. No new comparison starts before that.
+        """At the leader, rule which state hash is right after a mismatch: the majority's, or else the leader's own.
 
-        The declaration (a `Verdict`) is repeated every election timeout, in case the message is lost.
+        No new comparison starts before that. The ruling is repeated every election timeout, in case it is lost.
         """
         if not latest.has_mismatch:
             return
@@ -303,7 +308,7 @@ class Digests:
             self._announce(node, latest, latest.verdict)
 
     def _checkpoint_verified(self, is_sound: bool, node: Node, latest: _Round) -> None:
-        """Handle the result of verifying the leader's checkpoint. If it was damaged, start a new round."""
+        """Let the leader's state hash count if its checkpoint is sound. Otherwise have all members hash again."""
         latest.is_verifying = latest.is_verified = is_sound
         if not is_sound and node.leader == node.id:
             latest.mismatch_ticks = 0

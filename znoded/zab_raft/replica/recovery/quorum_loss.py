@@ -61,7 +61,7 @@ class QuorumLossRecovery(StoredState):
     def __init__(
         self, path: str, machine: OfflineMachine, files: Files | None = None, log_dir: str | None = None
     ) -> None:
-        """Open and load the directory, changing no more than a start would. Raises StorageError or OSError."""
+        """Lock the data directory at `path` and load its data for inspection. Raises StorageError or OSError."""
         self._files = files or Files()
         with ExitStack() as on_error:
             self.directory = DataDirectory.existing(path, self._files, log_dir)
@@ -123,7 +123,7 @@ class QuorumLossRecovery(StoredState):
     def begin_new_cluster(self, by: Initiator) -> Renewal:
         """Make this member the only member of a new cluster, or finish an interrupted recovery.
 
-        Raises StorageError or OSError, after which the recovery must be run again.
+        Return the record of the recovery, which names the operator `by`. After StorageError or OSError, run it again.
         """
         record = self.unfinished
         if record is None:

@@ -23,10 +23,10 @@ _log = Logger()
 
 @dataclass(frozen=True, slots=True)
 class Renewal:
-    """The record of one quorum-loss recovery: who ran it, when, and on which data.
+    """The record of one run of `znoded recover`, which makes a new cluster out of one member after a quorum loss.
 
     `begun` and `finished` are times (ISO 8601, UTC); `finished` is empty until the recovery is complete. `old_members`
-    are ZooKeeper server lines. `last_index`, `last_term` and `commit_index` describe the old log: entries after
+    are the old `server.N` lines. `last_index`, `last_term` and `commit_index` describe the old log: entries after
     `commit_index` were not known to be committed. The new cluster begins at `first_index` in `term`.
     """
 
@@ -51,7 +51,7 @@ class Renewals:
     """Reads and writes a data directory's records of quorum-loss recoveries."""
 
     def __init__(self, directory: str, files: Files | None = None) -> None:
-        """Load the records from `DATA/renewals`, if it exists. Raises DirectoryError if it is damaged."""
+        """Load the history of quorum-loss recoveries from a data directory. Raises DirectoryError if it is damaged."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._records: list[Renewal] = []
@@ -62,11 +62,11 @@ class Renewals:
             pass
 
     def of(self, cell: str) -> Renewal | None:
-        """Return the record of the recovery that created cluster `cell`; None if no recovery did."""
+        """Return the record of the `znoded recover` run that created the cluster with id `cell`, or None."""
         return next((record for record in self._records if record.new_cell == cell), None)
 
     def put(self, record: Renewal) -> None:
-        """Store the record durably, replacing any record for the same new cluster. Raises OSError."""
+        """Durably add the record of a quorum-loss recovery, or update it if it exists. Raises OSError."""
         records = [each for each in self._records if each.new_cell != record.new_cell]
         records.append(record)
         self._files.replace(self._path, _encode(records))
@@ -74,7 +74,7 @@ class Renewals:
 
 
 def log_renewal(record: Renewal) -> None:
-    """Log the recovery that made this member's cluster."""
+    """Log that this cluster was created by `znoded recover` after a quorum loss: when, by whom and from which data."""
     _log.warn(
         "cluster {record.new_cell} was created by quorum-loss recovery on {record.begun} by {record.user} on "
         "{record.host}, with znoded {record.version}, from member {record.member} of cluster {record.old_cell}: "

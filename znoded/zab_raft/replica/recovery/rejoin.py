@@ -1,8 +1,8 @@
-"""Moves a member's files aside when it rejoins under a new raft id, after exclusion or damage beyond repair.
+"""Moves a member's files aside when it rejoins under a new raft id, after it was replaced or damaged beyond repair.
 
-Such a member requests to join like an empty member. Its files are untouched until a quorum has committed its
-admission, so they are never the last copy, and a volume that was only missing can still return. Then they are moved to
-`replaced/`, which keeps two sets: the first and the latest.
+Such a member asks to join as if it had no data. Its files are untouched until a quorum has committed its admission:
+they might be the last copy, or only seem damaged because a volume is not mounted. Then they are moved to `replaced/`,
+which keeps two sets: the first and the latest.
 """
 
 from __future__ import annotations
@@ -49,14 +49,14 @@ def set_aside(directory: DataDirectory) -> None:
 def move_data(directory: DataDirectory, *first: str, keeps_all: bool = False) -> list[str]:
     """Move a data directory's files to `replaced/`, and return the folders that now hold them. Raises OSError.
 
-    The files named in `first` move first. `meta` moves only if it is among them.
+    The files named in `first` move first; the file `meta` only if named. With `keeps_all`, no older set is deleted.
     """
     names = [*first, *paths_in(directory.path, ("log", "state")), *_SMALL_FILES]
     return _move_aside(directory.files, directory.path, names, keeps_all)
 
 
 def move_log(files: Files, root: str | None, keeps_all: bool = False) -> list[str]:
-    """Move aside the log in `LOG_DIR/znoded`, if any. Return the new folders. Raises DirectoryLocked or OSError."""
+    """Move a separate log directory's files to `root/replaced/`; return where. Raises DirectoryLocked or OSError."""
     if not root or not os.path.isdir(root):
         return []
     lock = take_lock(root)
@@ -69,7 +69,7 @@ def move_log(files: Files, root: str | None, keeps_all: bool = False) -> list[st
 def _move_aside(files: Files, path: str, names: list[str], keeps_all: bool, folder: str = FOLDER) -> list[str]:
     """Move the existing files among `names` into `folder` below `path`, and return the folders that now hold them.
 
-    Copying would need space and time, so files on another volume go to a hidden folder on that volume.
+    Files on another volume go to a hidden folder there, to avoid a copy. With `keeps_all`, no older set is deleted.
     """
     elsewhere: dict[str, list[str]] = {}
     first, latest, partial = (os.path.join(path, folder, name) for name in ("first", "latest", "partial"))

@@ -1,15 +1,15 @@
-"""Repairs a damaged cluster member from the leader. `DATA/repair` records the progress.
+"""Repairs a damaged member with data from the leader. The file `repair` in its data directory records the progress.
 
-1. A start finds damage, records that a repair is due, and fails.
-2. The next start checks again. It salvages the term, the vote and the log's end (the member's promises), moves the
-   files of `log/` and `state/` to `damaged/` in each, and begins empty under its old id. The log's old end becomes
+1. The member finds damage at startup, records that a repair is due, and exits.
+2. At the next startup it checks again. It salvages its term, its vote and where its log ended, moves the files
+   to `log/damaged/` and `state/damaged/`, and begins empty under its old raft id. The log's old end becomes
    the floor: the member never votes for a log that ends before it.
 3. The leader sends a snapshot, as to a joining member. When the log reaches the floor, `DATA/repair` and the old files
    are removed. Until then they may be the last copy, which `znoded recover` and `znoded restore` read.
 
 If the term and vote are lost, repair is unsafe: the member could vote twice in a term. It is then `Excluded`,
-and rejoins under a new raft id (see `rejoin`). Repair and rejoin both need another voter. The voters are read from
-`DATA/standing`, since the configuration file may be stale.
+and rejoins under a new raft id (see `rejoin`). Repair and rejoin both need another voter. The voters are read from the
+file `standing` in the data directory, since the configuration file may be stale.
 """
 
 from __future__ import annotations
@@ -97,7 +97,10 @@ def read_repair(data_path: str, cell: str) -> Repair | None:
 
 
 def note_failure(directory: DataDirectory, error: BaseException) -> bool:
-    """Record a repair or exclusion for the next start, if `error` needs one. Return False if the write fails."""
+    """If `error` means that this member's data is unusable, record that on disk. Return False if the write fails.
+
+    The next start then fetches the data from the leader again, or rejoins the cluster under a new raft id.
+    """
     try:
         if isinstance(error, REJOINS | ClusterAbandoned):
             note_repair(directory, Stage.EXCLUDED, str(error))
@@ -121,7 +124,7 @@ def finish_repair(directory: DataDirectory) -> None:
 
 
 def begin_repair(directory: DataDirectory, due: Repair) -> Repair:
-    """Save the term, vote and log end, so that the files can be discarded. Raises LogDamaged if they are lost."""
+    """Save a damaged log's term, vote and last index before it is discarded. Raises LogDamaged if unreadable."""
     if (promises := salvage(directory.log_path)) is None:
         raise LogDamaged(due.reason)
     if due.promises == NO_PROMISES:
@@ -186,7 +189,7 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
 
 
 def note_repair(directory: DataDirectory, stage: Stage, reason: str) -> None:
-    """Schedule a repair for the next start, keeping the term, vote and log end saved by an unfinished repair."""
+    """Record that the next start must replace this member's data. A term and vote salvaged earlier are kept."""
     earlier = read_repair(directory.path, directory.meta.cell)
     _write(directory, Repair(stage, reason, earlier.promises if earlier else NO_PROMISES))
 
@@ -198,6 +201,6 @@ def _write(directory: DataDirectory, repair: Repair) -> Repair:
 
 
 def forget_repair(directory: DataDirectory) -> None:
-    """Remove `DATA/repair` durably."""
+    """Durably remove the file that marks this member's data as needing repair."""
     directory.files.remove(os.path.join(directory.path, FILE_NAME))
     directory.files.sync_directory(directory.path)

@@ -28,7 +28,7 @@ class Kind(Enum):
 
 
 class Phase(Enum):
-    """How far startup has read the data directory. `Facts` fields that a later phase fills have their defaults."""
+    """How far startup has read the data directory, and so which of the `Facts` about it are known yet."""
 
     #: The `meta` and `standing` files are read. Nothing is changed yet.
     LOCKED = auto()
@@ -45,7 +45,7 @@ class Phase(Enum):
 
 
 class Pending(Enum):
-    """The repair work that `DATA/repair` requires of this start."""
+    """What this start must do about damage or a failure that an earlier run recorded in the file `repair`."""
 
     NOTHING = auto()
     #: The files are intact again, as when a volume was missing.
@@ -69,7 +69,7 @@ class Damage(Enum):
 
 
 class Answers(Enum):
-    """The outcome of contacting the peers during startup. For an empty member, see `peers.bootstrap.decide`."""
+    """What a starting member has learned from its peers, such as that no cluster exists yet, or that it may join."""
 
     NONE = auto()
     NO_CLUSTER = auto()
@@ -79,7 +79,7 @@ class Answers(Enum):
 
 
 class Facts(NamedTuple):
-    """The inputs from which `decide` chooses the next startup action."""
+    """What startup knows so far about the configuration, the data directory and the peers. The input of `decide`."""
 
     #: The configuration lists no members.
     standalone: bool
@@ -103,7 +103,7 @@ class Facts(NamedTuple):
 
 
 class Action(Enum):
-    """A step for `Startup` to perform. `refusals` has the messages of the actions that abort the start."""
+    """A step for `Startup` to perform. The STOP and REFUSE actions abort the start with an error."""
 
     INSPECT = auto()
     RELEASE_UNUSED = auto()
@@ -137,7 +137,7 @@ class Action(Enum):
 
 
 def decide(facts: Facts) -> Action:
-    """Return the next startup action, given what is known so far. Call again after each, until one runs or aborts."""
+    """Return the next startup step for these facts. Call again after each, until it is RUN or aborts the start."""
     if facts.phase is Phase.REJOINING:
         return Action.SET_FILES_ASIDE if facts.peers is Answers.WELCOME else Action.ASK_PEERS
     if facts.damage is not Damage.NONE:
@@ -180,7 +180,7 @@ def _when_locked(facts: Facts) -> Action:
 
 
 def _changes_role(facts: Facts) -> bool:
-    """Return whether the configured role (standalone, sole member, member number) differs from the directory's."""
+    """Return whether the member was reconfigured: renumbered, switched to or from standalone, or given first peers."""
     if facts.kind is not Kind.MEMBER:
         return facts.kind in (Kind.STANDALONE, Kind.SEED) and not facts.standalone
     is_one_of_several = facts.has_standing and facts.has_other_voters

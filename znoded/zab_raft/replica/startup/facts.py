@@ -1,4 +1,4 @@
-"""Inspects a data directory for the inputs of `decision`: its kind, any damage or pending repair, and other voters."""
+"""Finds out what startup needs to know about a data directory: what it holds, any damage, and if other voters exist."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def kind_of(path: str, meta: Meta | None, has_checkpoint: bool = False) -> Kind:
 
 
 def pending_of(directory: DataDirectory, repair: Repair | None) -> Pending:
-    """Return the repair work that remains. Files that were found damaged are checked again."""
+    """Return the next step of a damaged member's recorded `repair`, if any. The damaged files are checked again."""
     if repair is None or repair.stage is Stage.REFILLING:
         return Pending.NOTHING
     if repair.stage is Stage.EXCLUDED:
@@ -48,7 +48,7 @@ def damage_of(directory: DataDirectory, error: StorageError) -> Damage:
 
 
 def has_other_voters(options: ReplicaOptions, cluster: str | None) -> bool:
-    """Return whether the cluster has other voters, according to `DATA/standing` or else the configuration."""
+    """Return whether there are other voters, as last recorded on disk for this `cluster` id, or else as configured."""
     if options.standalone:
         return False
     if (standing := read_standing(options.storage.data_dir, cluster)) and standing.cell:

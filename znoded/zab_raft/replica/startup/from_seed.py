@@ -1,9 +1,9 @@
 """Bootstraps a new cluster from existing data, called a seed.
 
 `StoredState.bootstrap` does this after a restore, an import or a quorum-loss recovery, and when a standalone server
-becomes a cluster. The new cluster's first entry is written straight to the checkpoint, and is in no log. So the other
-members must get the data as a snapshot. They are not told the initial members, and join with an empty Raft
-configuration: until the snapshot arrives, they can vote but cannot campaign.
+becomes a cluster. The data becomes the new cluster's first checkpoint, and is in no log. So the other members must get
+it as a snapshot. They join with an empty Raft configuration: until the snapshot arrives, they can vote but cannot
+campaign.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ log = Logger()
 
 
 class StoredState:
-    """A checkpoint and its whole log, replayed into an offline machine, including possibly uncommitted entries.
+    """A stopped member's state, loaded from its checkpoint and its whole log, including possibly uncommitted entries.
 
     `hard_state.commit` is the last index known to be committed; (`last_index`, `last_term`) is the last entry.
     """
@@ -71,9 +71,9 @@ class StoredState:
         index: int,
         term: int,
     ) -> None:
-        """Atomically store the state as the first checkpoint of a new cluster. Raises StorageError.
+        """Atomically store the loaded data, which came from `origin`, as a new cluster's first checkpoint.
 
-        `index` and `term` exceed those of every log entry, so the next start drops the log as stale.
+        `index` and `term` must exceed those in the old log, so that the next start drops it. Raises StorageError.
         """
         # An older version would ignore the zxid base or the bindings. The first leader raises the level further.
         directory.require_level(max(Level.SAFETY, directory.meta.level))
@@ -87,7 +87,7 @@ class StoredState:
             self._store.write(self.machine.take_changes(), self.last_index, self.last_term)
 
     def _runs(self, entries: Sequence[Entry]) -> Iterator[tuple[int, list[bytes]]]:
-        """Yield (first index, commands) for each consecutive run of commands after the checkpoint."""
+        """Yield (first index, commands) for the entries after the checkpoint, split at entries without a command."""
         commands = []
         for entry in entries:
             data = entry.data
@@ -106,7 +106,7 @@ class StoredState:
 
 
 class Seed(StoredState):
-    """Existing data (a seed) from which a member can bootstrap a cluster. It stays usable after a crash at any step."""
+    """Restored, imported or standalone data from which a member can bootstrap a cluster. A crash never loses it."""
 
     def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, origin: Origin) -> None:
         super().__init__(store, read_log(directory, store), machine)
@@ -127,13 +127,13 @@ class Seed(StoredState):
         )
 
     def listed_in(self, table: Table) -> Table:
-        """Add this data's version and origin to `table`, the summary that members compare before a bootstrap."""
+        """Describe this member's initial data in a copy of `table`, which members exchange before a bootstrap."""
         return table._replace(
             seed=self.mark, was_standalone=self._origin is Origin.STANDALONE, is_seed_empty=not self.machine.has_writes
         )
 
     def bootstrap_cluster(self, membership: Membership, decision: Bootstrap) -> None:
-        """Bootstrap a new cluster from this data, or a standalone server if `membership` is empty."""
+        """Start a new cluster from the restored or imported data, or a standalone server if `membership` is empty."""
         directory, seed_zxid = self._directory, self.machine.zxid
         index, configuration = max(self.last_index, decision.unused_zxid) + 1, membership.configuration
         stays_unused = self.mark.history == UNUSED and len(membership.members) == 1  # see `was_always_alone`
@@ -150,7 +150,7 @@ class Seed(StoredState):
         )
 
     def set_aside(self) -> None:
-        """Move this data to a backup folder and empty the directory, in order to join an existing cluster."""
+        """Move this member's initial data to a backup folder, so that it can join an existing cluster without data."""
         directory, store, files = self._directory, self._store, self._directory.files
         self.store_all()
         paths = (os.path.join(directory.path, f"unused-seed-{number}") for number in count(1))
@@ -186,7 +186,7 @@ def take_seed(directory: DataDirectory, store: Checkpoint, machine: OfflineMachi
 
 
 def clear(directory: DataDirectory, store: Checkpoint) -> None:
-    """Remove the log and the checkpoint, once their data has been moved to a backup folder or found unused."""
+    """Remove the log and the checkpoint. The caller must have backed their data up, or know that it has no writes."""
     files = directory.files
     for name in os.listdir(directory.log_path):
         if sequence_of(name) is not None:

@@ -20,7 +20,7 @@ _OWN_COPY = re.compile(r"unused-seed-[0-9]+|(.+\.)?backup-[0-9a-f]+")
 
 
 def neighbours(path: str) -> list[str]:
-    """Return the parent and child directories of `path` whose `meta` file says that they may hold data."""
+    """Return those of the parent and direct children of `path` that are znoded data directories and may hold data."""
     path, real_path = os.path.abspath(path), os.path.realpath(path)
     places = {os.path.dirname(path), os.path.dirname(real_path)}
     with suppress(OSError):
@@ -29,7 +29,7 @@ def neighbours(path: str) -> list[str]:
 
 
 def neighbour_error(path: str, new_machine: Callable[[], OfflineMachine]) -> str:
-    """Return an error message if a parent or child of `path` is a used data directory, or else ""."""
+    """Return an error message if a parent or child of `path` is a data directory with writes or votes; else ""."""
     found = next((each for each in neighbours(path) if not is_unused_at(each, new_machine())), "")
     return found and (
         f"{found} is a data directory, so no second one is begun in {path}, one level away. To use its data, set "
@@ -38,7 +38,7 @@ def neighbour_error(path: str, new_machine: Callable[[], OfflineMachine]) -> str
 
 
 def check_neighbours(path: str, new_machine: Callable[[], OfflineMachine]) -> None:
-    """Raise DirectoryError if a parent or child of `path` is a used data directory. Called before an import."""
+    """Raise DirectoryError if a parent or child of `path` is a data directory with writes or votes. For imports."""
     if why := neighbour_error(path, new_machine):
         raise DirectoryError(why)
 

@@ -60,7 +60,7 @@ _log = Logger()
 
 
 class Recovered(NamedTuple):
-    """The result of startup, from which a `RunningReplica` is built. All recovered entries are durable in `log`."""
+    """What startup hands to the running replica: the open files, the peer network, and a Raft node with its log."""
 
     options: ReplicaOptions
     directory: DataDirectory
@@ -75,10 +75,10 @@ class Recovered(NamedTuple):
 
 
 class Startup:
-    """Starts a replica by performing the actions that `decide` chooses. Call `open`, then `enter`.
+    """Takes a replica from its data directory to a running Raft node, step by step. Call `open`, then `enter`.
 
     `open` sets `directory`, `store` and `peers` as it proceeds.
-    An excluded member starts as an empty member, and has no `store` until it has rejoined.
+    A member that needs a new raft id ignores its files, and has no `store` until it has rejoined.
     """
 
     directory: DataDirectory
@@ -117,7 +117,7 @@ class Startup:
 
     @inlineCallbacks
     def open(self, application: Application) -> Generator[Deferred[Any], Any, None]:
-        """Read the directory and listen for peers. Closes everything if it fails with StorageError or OSError."""
+        """Open the data directory and the peer port. Closes everything if it fails with StorageError or OSError."""
         self._application = application
         try:
             self._lock_directory()
@@ -188,7 +188,7 @@ class Startup:
         self._driver.guarded(self._raise_refusal, decide(self.facts))
 
     def _prepare(self) -> Action:
-        """Perform all startup actions that need no response from a peer, and return the action that follows."""
+        """Do the part of startup that needs no peer, such as repairing and loading files. Return the next step."""
         action = self._advance()
         if action not in REFUSALS:
             self._open_peers()
@@ -198,7 +198,7 @@ class Startup:
         return action
 
     def _advance(self) -> Action:
-        """Perform local actions, and return the first action that runs the member, needs the peers or aborts."""
+        """Perform startup steps on disk until the next step is to ask the peers, to run or to abort. Return it."""
         steps = {
             Action.INSPECT: self._inspect,
             Action.RELEASE_UNUSED: self._release_unused,
@@ -391,7 +391,7 @@ class Startup:
             _log.warn("cannot record that this member has met a cluster: {error}", error=error)
 
     def _recover(self) -> Recovered:
-        """Load the checkpoint into the machine and the log into a Raft node. Raises StorageError or OSError."""
+        """Load the checkpoint into the state machine and the log into a Raft node. Raises StorageError or OSError."""
         options, directory, store, floor = self.options, self.directory, self.store, self.floor or NO_FLOOR
         remove_marks(directory)
         if self._renewal:
@@ -429,7 +429,7 @@ class Startup:
 
 
 def _enter(directory: DataDirectory, store: Checkpoint, decision: Bootstrap | Join, membership: Membership) -> None:
-    """Durably record that an empty member has joined a cluster, or bootstrapped one with `membership`. Atomic."""
+    """Atomically record that a member without data has joined a cluster, or bootstrapped one with `membership`."""
     if isinstance(decision, Bootstrap):
         cluster_id, raft_id = new_cluster_id(), membership.raft_id(directory.meta.member) or NOBODY
         cluster = ClusterState.initial(membership)
@@ -448,9 +448,9 @@ def _enter(directory: DataDirectory, store: Checkpoint, decision: Bootstrap | Jo
 
 
 def _open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
-    """Open the log for writing: rewrite a short log, or resume a long one.
+    """Open the log for writing. A log that fits in memory is rewritten as one segment; a longer one is continued.
 
-    Return the last index and the size in bytes of each segment or record, for log retention.
+    Return (last index, size in bytes) of each rewritten record or continued segment, for log retention.
     """
     if recovery.unread:
         log.resume(recovery.segments, recovery.hard_state, recovery.last_index, recovery.last_term)

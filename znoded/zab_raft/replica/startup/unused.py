@@ -1,7 +1,7 @@
 """Detects and resets unused data directories, which never voted in a multi-member cluster or stored a client's write.
 
-A restore or an import may overwrite such a directory. Otherwise the directory keeps its zxids and sessions. A directory
-that cannot be read counts as used.
+A restore or an import may overwrite such a directory. Startup may detach it from its cluster, but normally keeps its
+zxids and sessions. A directory that cannot be read counts as used.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ _log = Logger()
 
 
 def was_always_alone(cluster: ClusterState, highest_id: int) -> bool:
-    """Return whether a cluster began empty with one member, and has never assigned another raft id."""
+    """Return whether a cluster began with one member and no data, and `highest_id` is still that member's raft id."""
     return cluster.initial_membership.members.keys() == {highest_id}
 
 
 def is_unused(directory: DataDirectory, machine: OfflineMachine) -> bool:
-    """Return whether a locked, unopened directory holds no client's write and no vote in a multi-member cluster.
+    """Return whether a data directory holds no client's write and no vote in a multi-member cluster.
 
-    If the result is True, this has opened `directory`; if False, it may have. Raises OSError.
+    `directory` must be locked but not yet opened. This may open it, and always has if it returns True. Raises OSError.
     """
     with suppress(StorageError):
         if _may_be_unused(directory.path):
@@ -53,7 +53,7 @@ def is_unused(directory: DataDirectory, machine: OfflineMachine) -> bool:
 
 
 def is_unused_at(path: str, machine: OfflineMachine) -> bool:
-    """Return whether `path` is an unused data directory on which no member is running."""
+    """Return whether `path` is a stopped member's directory, with no client's write or multi-member vote in it."""
     with suppress(StorageError, OSError):
         if _may_be_unused(path):
             with closing(DataDirectory(path, 0, lock_only=True)) as directory:
@@ -62,7 +62,7 @@ def is_unused_at(path: str, machine: OfflineMachine) -> bool:
 
 
 def release(directory: DataDirectory, keeps_state: bool) -> None:
-    """Detach a data directory without client writes from its cluster. A crash leaves the directory unused.
+    """Make a data directory that no client has written to belong to no cluster. This can be repeated after a crash.
 
     With `keeps_state`, its state becomes a new cluster's initial data. Otherwise it is marked for `clear` to erase.
     """
@@ -73,7 +73,7 @@ def release(directory: DataDirectory, keeps_state: bool) -> None:
 
 
 def erase_if_unused(path: str, machine: OfflineMachine, log_dir: str | None = None) -> None:
-    """Remove the files of an unused data directory, to make way for a restore or import. Raises OSError."""
+    """Empty a data directory for a restore or import, if it holds no write or vote that matters. Raises OSError."""
     with suppress(StorageError, NotADirectoryError):
         if not _may_be_unused(path):
             return
@@ -96,7 +96,7 @@ def has_large_checkpoint(path: str) -> bool:
 
 
 def _may_be_unused(path: str) -> bool:
-    """Return False if checks that need no lock show the directory to be used. Raises DirectoryError or OSError."""
+    """Return whether a quick, lock-free look finds no client data or other voters. Raises DirectoryError or OSError."""
     meta = read_meta(path)
     if meta.seed in (Origin.RESTORE, Origin.IMPORT) or has_large_checkpoint(path):
         return False
