@@ -1,8 +1,8 @@
 """Caches for results that need a tree walk: the totals of a subtree, and the order of a lock's contenders.
 
 A command may need these repeatedly, so the result of a long walk is cached, and every change of a znode updates it.
-That slows writes a little, so the caches are cleared after as many changes as the walks took steps. The cost of a
-repeated walk is thus amortized over writes: n commands take O(n + tree) steps in all, and not O(n * tree).
+That slows writes a little, so the caches expire: if the walks took k steps, they are cleared after k changes. The cost
+of a repeated walk is thus amortized over writes: n commands take O(n + tree) steps in all, and not O(n * tree).
 
 The caches are not replicated, and never affect a result.
 """
@@ -39,7 +39,7 @@ class Totals(NamedTuple):
 class Indexes:
     """Caches the total size of subtrees, and the order of each lock's contenders.
 
-    Code that changes a znode's size must call `update`, unless the attribute `credit` is 0: nothing is cached then.
+    Code that changes a znode's size must call `update`. It may skip that while the caches are empty (`credit` is 0).
     """
 
     def __init__(self, tree: Tree) -> None:
@@ -55,7 +55,7 @@ class Indexes:
         self._contenders: dict[bytes, LockQueue] = {}
 
     def update(self, path: bytes, added_nodes: int, added_data_bytes: int, added_acl_bytes: int = 0) -> None:
-        """Update the cached results after a znode was created, set or deleted, or its ACL changed."""
+        """Adjust the cached subtree sizes and lock queues after a znode changed. A negative amount is a decrease."""
         if not (added_nodes or added_data_bytes or added_acl_bytes):
             return
         if self.credit <= 1:
@@ -73,7 +73,7 @@ class Indexes:
             queue.change(contender, added_nodes > 0)
 
     def totals(self, top: bytes) -> Totals:
-        """Return the totals of the subtree at `top`; all 0 if `top` does not exist."""
+        """Return the znode count and the bytes of the subtree at `top`; all 0 if `top` does not exist."""
         tree = self._tree
         if top not in tree.nodes:
             return Totals()
@@ -148,7 +148,8 @@ class _Walk:
 def _contender(path: bytes) -> Contender | None:
     """Parse a path as an entry in a lock's queue, or return None if it is not one.
 
-    A read-lock marker counts anywhere in the name, however long, so that all releases apply the same lock-delays.
+    It is a reader if `__rlock__` or `__READ__` is anywhere in its name, although `parse` searches only the name's end.
+    The result changes replicated state, so every version of znoded must use this same rule.
     """
     contender = parse(path)
     return contender._replace(is_shared=True) if contender and is_shared(path) else contender

@@ -1,9 +1,9 @@
-"""zxid jumps, which start a restored or imported cluster above every zxid that was issued before.
+"""Makes a restored or imported cluster skip ahead (*jump*) to a zxid above every zxid that was issued before.
 
-A backup shows neither later writes nor earlier restores. Only the wall clock orders these, so the new cluster starts
-at the zxid that equals the time in microseconds since 1970. No cluster commits a million entries a second, so zxids
-never overtake the clock. They stay below 2^53, which JSON clients read exactly, until the year 2255, and their upper
-32 bits are an ordinary ZooKeeper epoch.
+A backup cannot tell which zxids were issued after it was taken, or by an earlier restore of it. So the new cluster
+starts at the zxid that equals the time in microseconds since 1970. No cluster commits a million entries a second, so
+zxids never overtake the clock. They stay below 2^53, which JSON clients read exactly, until the year 2255, and their
+upper 32 bits are an ordinary ZooKeeper epoch.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _GAP = struct.Struct(">qq")
 
 
 class Gap(NamedTuple):
-    """A range of skipped zxids, excluding both ends. They may have been assigned to writes that are now lost."""
+    """The zxids strictly between these two, which a restore or recovery skipped because lost writes may have them."""
 
     last_kept: int
     first_new: int
@@ -35,8 +35,8 @@ class Gap(NamedTuple):
 class Jumps(NamedTuple):
     """The stored record of a cluster's zxid jumps: the ranges of zxids that it skipped, as after a restore.
 
-    A jump goes to the wall clock time in microseconds plus `lead`. `lead` is 0 unless an imported ZooKeeper's zxids
-    were ahead of the clock.
+    To skip ahead, the cluster sets its zxid to the wall clock time in microseconds, and adds the offset `lead`. That
+    offset is 0 unless the zxids of an imported ZooKeeper were ahead of the clock.
     """
 
     gaps: tuple[Gap, ...] = ()
@@ -44,15 +44,15 @@ class Jumps(NamedTuple):
 
     @classmethod
     def of_format_1(cls, index: int) -> Jumps:
-        """Infer past zxid jumps from a log index, because storage format 1 did not record them.
+        """Infer which zxids a cluster has skipped from its current log index. Storage format 1 did not record them.
 
-        In that format, only a recovery produced an index of 2^40 or more.
+        In that format, `znoded recover` added 2^40 to the log index, and nothing else produced so high an index.
         """
         jumped = index - index % _FORMAT_1_JUMP
         return cls((Gap(-1, jumped),)) if jumped > 0 else cls()
 
     def after_loss(self, zxid: int, now_us: int) -> tuple[int, Jumps]:
-        """Return the zxid to restart at when the writes after `zxid` are lost, and a `Jumps` that records the skip."""
+        """Choose a clock-based zxid to restart at when writes after `zxid` are lost. Return it and the new record."""
         first = now_us + self.lead
         if first <= zxid:  # the clock is wrong, but still distinguishes one restore from the next
             first = zxid + FALLBACK_JUMP + now_us % FALLBACK_JUMP
@@ -62,25 +62,28 @@ class Jumps(NamedTuple):
         return first, self._replace(gaps=gaps)
 
     def after_import(self, zxid: int, now_us: int) -> tuple[int, Jumps]:
-        """Return the zxid to start at after importing ZooKeeper's data up to `zxid`, and the updated `Jumps`."""
+        """Choose the first zxid for a cluster that imports ZooKeeper's data: above `zxid`, and at least `now_us`.
+
+        Return that zxid, and a copy of this record whose `lead` says how far the zxid is ahead of the clock.
+        """
         first = max(now_us + self.lead, (zxid >> EPOCH_SHIFT) + SPARE_EPOCHS << EPOCH_SHIFT)
         return first, self._replace(lead=first - now_us)
 
     def precedes_loss(self, zxid: int) -> bool:
-        """Return whether writes after `zxid` may have been lost, for example by a restore from a backup.
+        """Return whether `zxid` predates the cluster's latest loss of writes, such as a restore from a backup.
 
         A client whose last zxid is `zxid` may then have seen watch events for writes that the cluster does not have.
         """
         return bool(self.gaps) and zxid < self.gaps[-1].first_new
 
     def is_lost(self, zxid: int) -> bool:
-        """Return whether a jump skipped `zxid`, which may therefore belong to a lost write."""
+        """Return whether a restore or recovery skipped `zxid`, because a lost write may have had that zxid."""
         return any(gap.last_kept < zxid < gap.first_new for gap in self.gaps)
 
     def skipped_to(self, zxid: int) -> int | None:
-        """Return the zxid reached by the jump that skipped `zxid`, or None if no jump is known to have skipped it.
+        """If a restore or recovery skipped `zxid`, return the zxid at which the cluster resumed; otherwise None.
 
-        Jumps from storage format 1 are ignored, because their start was not recorded.
+        Skips from storage format 1 are ignored, because their start was not recorded.
         """
         return next((gap.first_new for gap in self.gaps if 0 <= gap.last_kept < zxid < gap.first_new), None)
 

@@ -1,7 +1,7 @@
-"""The size of the whole tree, and its limits: `limits.keyspace_bytes`, and the memory of the voters (see `memory`).
+"""Measures the whole tree, and refuses writes that exceed `limits.keyspace_bytes` or a voter's memory.
 
-A znode's size is its path, its data, 72 bytes of Stat and length, and its ACL unless that is open. The limits are
-replicated, so every member refuses the same writes. Feature level 1 has no limits.
+A znode counts its path, its data, a fixed 72 bytes (Stat and data length), and its ACL unless that is open. The limits
+are replicated, so every member refuses the same writes. Feature level 1 has no limits.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def measure(tree: Tree) -> int:
 
 
 def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
-    """Raise Refused if this growth exceeds the keyspace or memory limit. A multi may reuse space that it freed."""
+    """Raise Refused if adding `added_bytes` exceeds the tree's size limit or, with the overhead, its memory limit."""
     undo, total_bytes = tree.undo, tree.keyspace_bytes + added_bytes
     is_freed = undo is not None and total_bytes <= undo.keyspace_bytes
     if added_bytes > 0 and total_bytes > tree.keyspace_limit_bytes and not is_freed:
@@ -49,7 +49,7 @@ def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
 def set_limit(tree: Tree, setting_bytes: int) -> None:
     """Set the limit on the tree's size from the leader's `limits.keyspace_bytes`: 0 is none, negative is the default.
 
-    The first call also determines the default, high enough that a large upgraded or imported tree can double in size.
+    The default is computed once per cluster, high enough that a large upgraded or imported tree can double in size.
     """
     if not tree.keyspace_default_bytes:
         tree.keyspace_default_bytes = max(DEFAULT_LIMIT_BYTES, 2 * tree.keyspace_bytes)

@@ -1,7 +1,7 @@
 """Avoids copying a large parent znode for each child that one command creates or deletes.
 
-A znode is one `bytes` object, so changing its Stat copies its data. A command with many operations buffers the end of
-a large parent's Stat (cversion to pzxid) here, and copies the znode once, on success. Rollback needs no old copy.
+A znode is one `bytes` object, so changing its Stat copies its data. A command with many operations therefore buffers
+the parent's new child counters (the Stat from cversion to pzxid) here, and copies the znode once, on success.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ LARGE_BYTES = 1024
 
 
 class LargeZnodes:
-    """Buffers Stat updates of large parent znodes until the end of a command. It is empty between commands."""
+    """Defers the Stat updates of parent znodes with much data until a command ends, to copy each znode only once."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
@@ -29,11 +29,11 @@ class LargeZnodes:
         self._before: dict[bytes, tuple[bytes, bool]] = {}
 
     def end_of(self, parent: bytes) -> bytes:
-        """Return the end of any znode's Stat (cversion to pzxid), including a buffered update."""
+        """Return a znode's encoded Stat fields from cversion to pzxid, including changes not yet written to it."""
         return self._ends.get(parent) or self._tree.nodes[parent][PARENT_END]
 
     def set_end(self, parent: bytes, end: bytes) -> None:
-        """Set the end of a parent's Stat (cversion to pzxid) after a child was created or deleted."""
+        """Replace a parent's Stat fields from cversion to pzxid with `end`, after a child was created or deleted."""
         node = self._tree.nodes[parent]
         if len(node) <= LARGE_BYTES:
             self._tree.replace(parent, with_end(node, end))
@@ -53,18 +53,18 @@ class LargeZnodes:
         return self._tree.nodes[path]
 
     def defer(self) -> None:
-        """Start buffering the Stat updates of large parents, until `commit` or `roll_back`."""
+        """Start buffering Stat updates of parents over `LARGE_BYTES` in size, until `commit` or `roll_back`."""
         self._is_deferring, self._parent_bytes = True, self._tree.dirty.parent_bytes
 
     def commit(self) -> None:
-        """Write the buffered Stat updates to the tree, and stop buffering."""
+        """Write the parents' Stat updates that were buffered since `defer` to the tree, and stop buffering."""
         self._is_deferring = False
         self._before.clear()
         while self._ends:
             self._copy(*self._ends.popitem())
 
     def roll_back(self) -> None:
-        """Restore the large parents' Stats and dirty marks. Call this after `Undo` has restored the znodes."""
+        """Undo a failed multi's Stat updates of large parent znodes. Call this after `Undo` restored the znodes."""
         tree = self._tree
         self._is_deferring = False
         self._ends.clear()

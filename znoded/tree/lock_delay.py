@@ -42,13 +42,13 @@ _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NO
 
 
 def delay_ms(tree: Tree, parent: bytes) -> int:
-    """Return the lock-delay configured for the lock at `parent`; 0 if it is unset or not a number."""
+    """Return how long the lock at `parent` stays taken after its holder's session expires; 0 if unset or invalid."""
     option = tree.nodes.get(ROOT + parent)
     return 0 if option is None else parse_delay_ms(data_of(option))
 
 
 def to_keep(tree: Tree, session: Session) -> set[bytes]:
-    """Return the paths of an expiring session's ephemerals that hold a lock with a lock-delay."""
+    """Return an expiring session's ephemerals that hold a lock which is configured to stay taken for a while."""
     if ROOT not in tree.nodes:
         return set()
     contenders: dict[bytes, list[bytes]] = {}
@@ -63,7 +63,7 @@ def to_keep(tree: Tree, session: Session) -> set[bytes]:
 
 
 def keep(tree: Tree, path: bytes) -> None:
-    """Rename an ephemeral of the expiring session with the prefix `kept-`, so that it keeps blocking its lock."""
+    """Rename an expired session's lock znode to `kept-NAME`. It retains its sequence number, so others still wait."""
     zxid, parent = tree.zxid, parent_of(path)
     node, acl, before = tree.nodes[path], tree.acls.get(path), tree.large.end_of(parent)
     remove_node(tree, path)
@@ -90,10 +90,10 @@ def keep(tree: Tree, path: bytes) -> None:
 
 
 class Delays:
-    """Times the lock-delays: tracks when this member first saw each znode that is kept after its session expired.
+    """Times how long each lock has stayed taken since its holder's session expired (the lock-delay).
 
-    The znode's mtime is not used, because it comes from an earlier leader's wall clock. A clock that is ahead of that
-    one, or is set forward, would release the lock early. So each member times the delay from its own first sighting.
+    Each member counts from when it first saw the lock's znode without a session. The znode's mtime comes from an
+    earlier leader's wall clock, so using it could release the lock early if clocks differ or are set forward.
     """
 
     def __init__(self) -> None:
@@ -101,7 +101,7 @@ class Delays:
         self._since_ms: dict[tuple[bytes, int], int] = {}
 
     def expired(self, tree: Tree, now_ms: int, limit: int) -> list[tuple[bytes, int, int]]:
-        """Return up to `limit` lock znodes of expired sessions whose lock-delay is over, as (path, mzxid, pzxid).
+        """Return up to `limit` lock znodes that have outlived their session long enough, as (path, mzxid, pzxid).
 
         Also starts timing the delay of each such znode that it sees for the first time. `now_ms` is monotonic time.
         """

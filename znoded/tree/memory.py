@@ -38,12 +38,12 @@ def estimate(tree: Tree) -> int:
 
 
 def spare_bytes(tree: Tree) -> int:
-    """Return the unused part of the tree's memory capacity in this process."""
+    """Return how much of the memory that this process allows for the tree is still unused."""
     return max(0, tree.options.capacity_bytes - estimate(tree))
 
 
 def smallest_voter(tree: Tree) -> int:
-    """Return the member number of the voter with the least memory (the lowest on a tie), or -1 without a limit."""
+    """Return the number of the voter with the least memory for the tree (the lowest on a tie), or -1 if unknown."""
     return next((number for number, size in tree.voter_memory.items() if size == tree.memory_limit_bytes), -1)
 
 
@@ -53,7 +53,7 @@ def link_overhead(tree: Tree, path: bytes, parent: bytes) -> int:
 
 
 def acl_overhead(tree: Tree, path: bytes, acl: Acls | None, *, is_set: bool = False) -> int:
-    """Return the memory overhead of `acl` (None: open) on a znode. `is_set` means that the znode has it already."""
+    """Return the memory that `acl` costs on a znode beyond its encoded size. Pass `is_set` if it is already there."""
     if acl is None:
         return 0
     is_shared = tree.shared_acls.znodes_with(acl) > is_set
@@ -66,7 +66,7 @@ def _distinct_acl_bytes(acl: Acls) -> int:
 
 
 def measure_overhead(tree: Tree) -> int:
-    """Compute `Tree.overhead_bytes` from scratch. The root does not count as a child."""
+    """Estimate from scratch the memory that the tree's objects and tables take beyond paths, znodes and ACLs."""
     nodes, parents, acls = tree.nodes, tree.children, tree.acls
     return (
         (ZNODE_BYTES * (len(nodes) - 1) + sum(map(len, nodes)) - len(b"/"))
@@ -81,13 +81,13 @@ def encode(voter_memory: Mapping[int, int]) -> bytes:
 
 
 def load(tree: Tree, encoded: bytes) -> None:
-    """Set the voters' memory capacities, and thus the tree's memory limit, from the result of `encode`."""
+    """Decode and store how much memory each voter has for the tree. The smallest amount becomes the tree's limit."""
     tree.voter_memory = dict(_VOTER.iter_unpack(encoded))
     tree.memory_limit_bytes = min(tree.voter_memory.values(), default=NO_LIMIT)
 
 
 def command(time_ms: int, term: int, voter_memory: Mapping[int, int]) -> bytes:
-    """Build the command that stores each voter's memory capacity.
+    """Build the log command that records how much memory each voter has for the tree.
 
     It is ignored once the Raft `term` is over, since the next leader may have newer values.
     """
@@ -95,7 +95,7 @@ def command(time_ms: int, term: int, voter_memory: Mapping[int, int]) -> bytes:
 
 
 def set_memory(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply a SET_MEMORY command: store the voters' memory capacities, unless the command's term is over."""
+    """Apply SET_MEMORY: store how much memory each voter has for the tree. Ignored if from another Raft term."""
     if tree.level < Command.SET_MEMORY.level:
         raise Refused(ErrorCode.UNIMPLEMENTED)
     if len(record) % _VOTER.size != LONG.size:

@@ -1,8 +1,8 @@
 """The tree's limits and switches. Those that affect the result of a command are replicated.
 
-NEW_TERM carries the leader's values, so a command has the same result at every member, and when the log is replayed
-under another configuration. Each replicated option is one `_replicated` field of `TreeOptions`, which defines its
-configuration key, its stored form, and its check in a migration rehearsal.
+A new leader logs its values, so a command has the same result at every member, and when the log is replayed under
+another configuration. Each such option is one `_replicated` field of `TreeOptions`. That field defines its
+configuration key, its stored form, and how a migration checks ZooKeeper's writes against it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Usage: TypeAlias = "Callable[[Tree, bytes, int], int]"
 
 
 class Option(NamedTuple):
-    """The metadata of a replicated `TreeOptions` field. Below feature level `level`, the field keeps its default."""
+    """Describes a tree option that the leader replicates. It keeps its default until the cluster reaches `level`."""
 
     #: The attribute of `Config` that holds the option's value.
     key: str
@@ -50,7 +50,7 @@ def _children_bytes(tree: Tree, path: bytes, owner: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class TreeOptions:
-    """The tree's limits and switches. Replicated fields are stored in order, as bool or long: add new ones last."""
+    """The tree's settings. Checkpoints store the `_replicated` ones in order, as bool or long: add new ones last."""
 
     ttl_nodes: bool = _replicated(True, "tree.ttl_nodes", refusal="TTL nodes are off: set tree.ttl_nodes")
     enforce_quota: bool = _replicated(True, "tree.enforce_quota")
@@ -78,7 +78,7 @@ class TreeOptions:
     acl_entries: int = _replicated(1_000, "limits.acl_entries", refusal="the ACL is too long: raise limits.acl_entries")
 
     def configured(self, config: object) -> TreeOptions:
-        """Return a copy with the replicated options taken from a `Config`."""
+        """Return a copy in which the options that all members must share have their values from a `Config`."""
         return replace(self, **{name: attrgetter(option.key)(config) for name, option in REPLICATED.items()})
 
     def encode(self, level: int = Level.BASE) -> bytes:
@@ -87,12 +87,12 @@ class TreeOptions:
         return layout.pack(*(getattr(self, name) for name in names))
 
     def with_encoded(self, encoded: bytes, level: int = Level.BASE) -> TreeOptions:
-        """Return a copy with the replicated options decoded from the result of `encode`. Raises JuteError."""
+        """Return a copy with the options that all members share read from `encode(level)`. Raises JuteError."""
         names, layout = _stored_at(level)
         return replace(self, **_DEFAULTS | dict(zip(names, Reader(encoded).unpack(layout), strict=True)))
 
     def exceeded_by_create(self, tree: Tree, path: bytes, owner: int) -> Iterator[str]:
-        """Yield the names of the limits that a new znode would exceed."""
+        """Yield the names of the limits that a new znode would exceed. `owner` is its session if ephemeral, or 0."""
         for name, option in REPLICATED.items():
             if option.usage is not None and option.usage(tree, path, owner) > getattr(self, name):
                 yield name

@@ -24,10 +24,10 @@ def attach_session(time_ms: int, session: int, attach: int, timeout_ms: int) -> 
 
 
 def close_unconnected(time_ms: int, session: int, attach: int, sequence: int) -> bytes:
-    """Build the command that closes a session with no connection, as the HTTP API does.
+    """Build the command that closes a session from outside its client's connection, as the HTTP API does.
 
-    `attach` identifies the session's last connection, and `sequence` is the number of its next command. The close is
-    refused if the session writes first.
+    `attach` identifies the session's latest connection, and `sequence` is the number of its next command. The close is
+    refused if another command of the session is applied before it.
     """
     return encode_command(time_ms, session, attach, sequence, Op.CLOSE_SESSION, b"", b"")
 
@@ -38,21 +38,18 @@ def expire_session(time_ms: int, session: int, attach: int, term: int) -> bytes:
 
 
 def commit_probe(time_ms: int) -> bytes:
-    """Build a no-op command, to test that the log commits.
-
-    It expires session 0, which never exists, so it has no effect at any feature level.
-    """
+    """Build a no-op command, to see whether the cluster can commit. It expires session 0, which never exists."""
     return expire_session(time_ms, 0, 0, 0)
 
 
 def sweep_node(time_ms: int, path: bytes, mzxid: int, pzxid: int) -> bytes:
-    """Build the command that deletes an expired container, TTL or lock-delay znode if it still has these zxids."""
+    """Build the command that deletes an expired container, TTL znode or leftover lock, if it still has these zxids."""
     record = encode_ustring(path) + encode_long(mzxid) + encode_long(pzxid)
     return encode_command(time_ms, 0, 0, 0, Op.DELETE_CONTAINER, b"", record)
 
 
 def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, level: int = Level.BASE) -> bytes:
-    """Build the command that starts a leader's term. `cell_secret` is used only if the cluster has no secret yet."""
+    """Build a new leader's first command, which replicates its options. `cell_secret` is ignored if one is set."""
     record = encode_long(term) + encode_buffer(cell_secret) + encode_buffer(options.encode(level))
     if level >= Level.ONE_ENGINE:
         limit_bytes = UNSET if options.keyspace_bytes is None else options.keyspace_bytes
@@ -61,23 +58,23 @@ def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, 
 
 
 def accepted_reconfig(command: bytes, membership: bytes, text: bytes) -> bytes:
-    """Wrap a client's reconfig command as accepted by the leader. `text` is the configuration without its version."""
+    """Wrap a client's reconfig with the accepted result: the new `membership`, and its `server.N` lines as `text`."""
     return _wrap_reconfig(command, ErrorCode.OK, membership, text)
 
 
 def refused_reconfig(command: bytes, err: ErrorCode) -> bytes:
-    """Wrap a client's reconfig command as refused by the leader with `err`."""
+    """Wrap a client's reconfig in a log command that changes nothing and answers the client with the error `err`."""
     return _wrap_reconfig(command, err, b"", b"")
 
 
 def _wrap_reconfig(command: bytes, err: ErrorCode, membership: bytes, text: bytes) -> bytes:
-    """Build a DECIDED_RECONFIG around a client's command. Raises JuteError if that command is truncated."""
+    """Build the log command that holds a client's reconfig and the leader's verdict. Raises JuteError if truncated."""
     time_ms, session, attach, sequence, _, _ = Reader(command).unpack(HEAD)
     record = encode_int(err) + encode_buffer(membership) + encode_buffer(text) + encode_buffer(command)
     return encode_command(time_ms, session, attach, sequence, Command.DECIDED_RECONFIG, b"", record)
 
 
 def new_membership(time_ms: int, membership: bytes, text: bytes) -> bytes:
-    """Build a SET_MEMBERSHIP command, which is idempotent. `text` is the configuration without its version."""
+    """Build the idempotent command that stores an encoded `membership`. `text` lists it as `server.N` lines."""
     record = encode_long(time_ms) + encode_buffer(membership) + encode_buffer(text)
     return encode_command(time_ms, 0, 0, 0, Command.SET_MEMBERSHIP, b"", record)

@@ -80,7 +80,7 @@ def count(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
 
 
 def node_created(tree: Tree, path: bytes) -> None:
-    """Handle the creation of a znode below /zookeeper/quota: load new limits, or fill in new stats."""
+    """Handle a new znode in /zookeeper/quota: load a zookeeper_limits, or write the usage to a zookeeper_stats."""
     limits_changed(tree, path)
     top = _quota_path(path, _STATS)
     if top:
@@ -96,7 +96,7 @@ def node_set(tree: Tree, path: bytes) -> None:
 
 
 def limits_changed(tree: Tree, path: bytes) -> None:
-    """If `path` is a limits znode, reload its quota, or remove the quota if the znode was deleted."""
+    """If `path` is a quota's zookeeper_limits znode, reload the quota, or remove it if the znode was deleted."""
     top = _quota_path(path, _LIMITS)
     if top:
         node = tree.nodes.get(path)
@@ -167,7 +167,7 @@ def _parse_values(text: bytes) -> dict[bytes, int]:
 
 
 def _quota_path(path: bytes, name: bytes) -> bytes:
-    """Return /PATH if `path` is /zookeeper/quota/PATH followed by `name`, or else empty bytes."""
+    """Return /PATH if `path` is /zookeeper/quota/PATH plus the suffix `name`, such as /zookeeper_stats; else b""."""
     return path[len(ROOT) : -len(name)] if path.startswith(ROOT_SLASH) and path.endswith(name) else b""
 
 

@@ -49,8 +49,8 @@ ROLES_PAGE_TENANTS = 20
 def read(tree: Tree, op: int, path: bytes, identities: Identities, has_role: int = False) -> SplitReply:
     """Answer a getData, exists, getChildren or getChildren2, without setting a watch. An empty path means the root.
 
-    `has_role` skips the check of tenant roles. If the path contains a NUL, `exists` fails with BAD_ARGUMENTS, while the
-    other ops treat it as any missing znode.
+    Set `has_role` if the client's tenant role is known to allow the read. Return (error code, body, rest of the body).
+    A path with a NUL makes `exists` fail with BAD_ARGUMENTS; the other ops treat it as any missing znode.
     """
     path = path or b"/"
     if not (has_role or tree.roles_let_read(path, identities)):
@@ -175,9 +175,9 @@ def who_am_i(identities: Identities) -> Reply:
 
 
 def own_roles(tree: Tree, identities: Identities, start: int) -> Reply:
-    """Answer the variant of whoAmI that lists the client's tenant roles, one page from the tenant at index `start`.
+    """List the client's roles in each tenant, for znoded's extension of whoAmI.
 
-    The list is empty for the superuser.
+    The reply is one page, which skips the first `start` tenants. It is empty for the superuser.
     """
     tenants = {} if tree.tenants is None or SUPER in identities else tree.tenants.by_name
     end = start + ROLES_PAGE_TENANTS

@@ -18,7 +18,7 @@ _RECEIPT = struct.Struct(">qq")  # session id, zxid
 
 
 def encode(receipts: Mapping[int, int]) -> bytes:
-    """Encode a map of session id to zxid, for a RECEIPTS command or the checkpoint."""
+    """Encode a map of session id to the zxid up to which it has received watch events, for the log or checkpoint."""
     return b"".join(_RECEIPT.pack(*receipt) for receipt in sorted(receipts.items()))
 
 
@@ -33,7 +33,7 @@ def receipts_command(time_ms: int, receipts: Mapping[int, int]) -> bytes:
 
 
 def record_receipts(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply a RECEIPTS command: advance each session's zxid of received events. A duplicate command is harmless."""
+    """Record, for each session listed in `record`, up to which zxid its client has got its watch events. Idempotent."""
     for receiver, zxid in decode(record).items():
         if receiver in tree.sessions and tree.receipts.get(receiver, 0) < zxid <= tree.zxid:
             tree.receipts[receiver] = zxid

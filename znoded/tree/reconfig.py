@@ -1,8 +1,8 @@
 """Membership changes, and their publication in /zookeeper/config (protocol facts 12).
 
-The leader plans a change against the state in which it will be applied, and proposes the result or an error code. The
-tree only stores and publishes that result. `text` is ZooKeeper's configuration text without its last line, the version,
-which is the zxid of the change. `membership` is the encoded `Membership`, which is opaque here.
+The leader works out the result of a reconfig, and proposes the new membership or an error code. The tree only stores
+and publishes that result. In this module, `membership` is an encoded `Membership`, and `text` is the same in
+ZooKeeper's `server.N` lines. The `version` line, which is the zxid of the change, is added when it is applied.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _DATA_CHANGED = int(EventType.NODE_DATA_CHANGED)
 class CheckedReconfig(NamedTuple):
     """A reconfig request that meets its preconditions, and its sender's encoded identities.
 
-    `operator` is None for a client's request, and `BY_TOKEN` or `BY_FILES` if a member makes the change itself.
+    `operator` is None for a client, `BY_TOKEN` for an admin request, and `BY_FILES` for edited configuration files.
     """
 
     request: ReconfigRequest
@@ -44,13 +44,13 @@ class CheckedReconfig(NamedTuple):
 
 
 def reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Refuse a client's reconfig that reached the log without a leader's decision, as on a standalone server."""
+    """Refuse a raw reconfig in the log, as on a standalone server. In a cluster, the leader resolves it beforehand."""
     ReconfigRequest.decode(Reader(command, at))
     raise Refused(ErrorCode.UNIMPLEMENTED if tree.options.reconfig else ErrorCode.RECONFIG_DISABLED)
 
 
 def decided_reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Apply the leader's decision on a reconfig: raise its error, or return the new /zookeeper/config znode."""
+    """Apply a reconfig that the leader has resolved: return the new /zookeeper/config, or raise Refused if denied."""
     reader = Reader(command, at)
     err, membership, text = reader.int(), reader.buffer() or b"", reader.buffer() or b""
     if err:
@@ -59,7 +59,7 @@ def decided_reconfig(tree: Tree, session: Session, command: bytes, at: int) -> b
 
 
 def set_membership(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply a SET_MEMBERSHIP command: publish the members of a new cluster, or members that were changed by hand."""
+    """Apply SET_MEMBERSHIP: write the members of a new or manually changed cluster to /zookeeper/config."""
     reader = Reader(record)
     time_ms, membership, text = reader.long(), reader.buffer() or b"", reader.buffer() or b""
     if membership != tree.membership or not tree.config_version:
@@ -99,13 +99,13 @@ def check_request(tree: Tree, command: bytes, is_pending: bool) -> CheckedReconf
 
 
 def check_rights(tree: Tree, identities: bytes) -> None:
-    """Raise Refused unless `identities` may write CONFIG, or JuteError if malformed. ZooKeeper checks this last."""
+    """Raise Refused unless `identities` may write /zookeeper/config, a reconfig's last check. May raise JuteError."""
     if CONFIG in tree.acls and not allowed(tree.acls[CONFIG], WRITE, cached_identities(identities)):
         raise Refused(ErrorCode.NO_AUTH)
 
 
 def original(command: bytes) -> bytes:
-    """Return the client's command inside a DECIDED_RECONFIG, for its proposer to match; any other command as it is."""
+    """Return the client's own command from a reconfig that the leader has wrapped; any other command as it is."""
     if not is_decided(command):
         return command
     reader = Reader(command, HEAD_BYTES)
@@ -116,7 +116,7 @@ def original(command: bytes) -> bytes:
 
 
 def is_decided(command: bytes) -> bool:
-    """Return whether the command is a DECIDED_RECONFIG: a reconfig with the leader's decision."""
+    """Return whether the command is a client's reconfig, wrapped by the leader with the new membership or an error."""
     return len(command) >= HEAD_BYTES and HEAD.unpack_from(command)[4] == Command.DECIDED_RECONFIG
 
 

@@ -48,9 +48,9 @@ def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
 
 
 def create_fields(record: bytes, at: int) -> CreateFields:
-    """Decode a create request into (path, data, ACL, flags, None for the TTL, end offset).
+    """Decode a create request at offset `at` into (path, data, ACL, flags, TTL, end offset). TTL is always None.
 
-    If the flags are valid, an open ACL is returned as the `OPEN_ACL` object itself.
+    As a fast path, an open ACL that is followed by valid flags is returned as the `OPEN_ACL` object itself.
     """
     try:
         (size,) = _unpack_int(record, at)
@@ -87,9 +87,9 @@ def create_ttl_fields(record: bytes, at: int) -> CreateFields:
 
 
 def multi_ops(record: bytes, at: int) -> MultiOps:
-    """Decode a multi into (op, fields) pairs. Raises JuteError if it is malformed (protocol facts 8).
+    """Decode the multi at offset `at` into (op, fields) pairs. Raises JuteError if malformed (protocol facts 8).
 
-    As in ZooKeeper, that includes any null path, and a null ACL or invalid flags in any create but a createTTL.
+    As in ZooKeeper, a null path is malformed. So are a null ACL and invalid flags in a create, except in a createTTL.
     """
     ops: MultiOps = []
     fields: tuple[Any, ...]

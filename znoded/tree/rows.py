@@ -43,9 +43,9 @@ def _encoded(table: bytes, values: Mapping[bytes, V], encode: Callable[[V], byte
 
 
 def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
-    """Return about `limit_bytes` of the history as lazily read table rows.
+    """Return about `limit_bytes` of the newest history of znode changes, as rows for a proxy's snapshot.
 
-    The newest rows come first, so if a segment is dropped before it is read, the copied history just starts later.
+    The rows are read lazily, newest first. If old history is dropped meanwhile, the proxy just gets less of it.
     """
     history = tree.history
     (segments, blocks), oldest = history.log.kept(), history.oldest

@@ -92,22 +92,22 @@ def split_id(session_id: int) -> tuple[int, int]:
 
 
 def next_attach(attach: int, member: int, mark: int) -> int:
-    """Return the attach (connection number) for a session that reconnects to `member`, given the highest known one.
+    """Return the id for a session's new connection to `member`. It is higher than `attach`, the last known such id.
 
-    The result is unique across members. If two connections race for a session, the higher attach ends up owning it.
-    `mark` is a random number chosen at process start: a proposal from before a restart may still be in flight, and must
-    not be mistaken for this process' own.
+    If two connections race for a session, the higher id ends up owning it. The id contains `member`, so it is unique
+    across members. It also contains `mark`, a random number chosen at process start, so that a command proposed before
+    a restart is not mistaken for one of this process.
     """
     return ((attach >> MARK_BITS + MEMBER_BITS) + 1) << MARK_BITS + MEMBER_BITS | mark << MEMBER_BITS | member
 
 
 def attach_member(attach: int) -> int:
-    """Extract from an attach (connection number) the number of the member that accepted the connection."""
+    """Return the number of the member that accepted the client connection with id `attach`."""
     return attach & (1 << MEMBER_BITS) - 1
 
 
 def attach_mark(attach: int) -> int:
-    """Extract from an attach (connection number) the random id of the process that accepted the connection."""
+    """Return the random id of the server process that accepted the client connection with id `attach`."""
     return attach >> MEMBER_BITS & (1 << MARK_BITS) - 1
 
 
@@ -119,15 +119,15 @@ def session_password(cell_secret: bytes, session_id: int) -> bytes:
 
 
 def _new_password(tree: Tree, session_id: int) -> bytes:
-    """Derive a new session's password. A migration uses ZooKeeper's formula, so that the session can move back."""
+    """Derive a new session's password from the cluster's secret or, during a migration, exactly as ZooKeeper does."""
     return zookeeper_password(session_id) if tree.migration else session_password(tree.cell_secret, session_id)
 
 
 def password_unless_ended(tree: Tree, session_id: int) -> bytes | None:
     """Return a session's password, or None if the session has ended.
 
-    An unknown id that is newer than the last one from its member may belong to a session that has not been replicated
-    here yet. Its password is then computed from the id.
+    An unknown session may just not be replicated here yet. That is assumed if its id is higher than all that the
+    issuing member is known to have used, and the password is then computed from the id.
     """
     session = tree.sessions.get(session_id)
     if session is not None:
@@ -143,7 +143,7 @@ def _keyed_hmac(cell_secret: bytes) -> hmac.HMAC:
 
 
 def create_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply a createSession command. Refuses the id 0, and any id not above the last that the same member issued.
+    """Apply a createSession command. The session ids that a member issues must increase; others, and 0, are refused.
 
     A command can be logged twice, and a late duplicate must not revive a session that has ended.
     """
@@ -161,9 +161,9 @@ def create_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply an ATTACH command, which moves a session to a new connection.
+    """Apply an ATTACH command, which moves a session to the new connection whose id is `attach`.
 
-    Refused if this connection or a newer one already owns the session, or if a tenant's move is ending the session.
+    Refused if this or a newer connection has the session, or if it must end as its tenant moves to another cluster.
     """
     timeout_ms = Reader(record).int()
     session = tree.sessions.get(session_id)
@@ -178,7 +178,7 @@ def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def close_session(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Apply a client's closeSession. No lock-delay follows such a clean close."""
+    """Apply a client's closeSession, and return an empty reply. Unlike an expiry, it frees all locks at once."""
     tree.author = with_cause(tree.author, Cause.CLOSE, session.id)
     end_session(tree, session)
     return b""
@@ -197,7 +197,7 @@ def expire_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def end_session(tree: Tree, session: Session, kept: Set[bytes] = frozenset()) -> None:
-    """Remove a session and its ephemerals. The ephemerals in `kept` are renamed instead, for a lock-delay.
+    """Remove a session and its ephemerals. Those in `kept` are only renamed, so that their locks stay taken for now.
 
     Paths are handled in sorted order, because every member must fire the same events.
     """

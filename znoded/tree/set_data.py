@@ -35,9 +35,10 @@ _FIRST_RESERVED = quota.ROOT_SLASH
 
 
 def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Apply a setData and return the new Stat. Raises JuteError, or Refused in ZooKeeper's order (protocol facts 3).
+    """Apply the setData request at offset `at`, and return the new Stat. Raises JuteError or Refused.
 
-    A null path is invalid, like an empty path. The request is decoded inline, because this is the most common write.
+    The checks run in ZooKeeper's order (protocol facts 3), and a null path is invalid. The request is decoded inline,
+    because this is the most common write.
     """
     try:
         (path_bytes,) = _unpack_int(command, at)

@@ -51,7 +51,7 @@ class Sizes:
             sums[2] += is_ephemeral
 
     def deny(self, path: bytes) -> None:
-        """Record that a znode was unreadable, so that its subtree is missing from the sums."""
+        """Record that a znode was unreadable, so that the reported sizes do not include its subtree."""
         self._denied_count += 1
         if len(self._denied) < MAX_DENIED:
             self._denied.append(path)

@@ -1,6 +1,6 @@
 """The sweep, which deletes emptied containers and expired TTL nodes (protocol facts 5.2).
 
-The same command deletes the ephemerals whose lock-delay has ended.
+It also deletes the lock znodes that were kept for a while after their session expired (see `lock_delay`).
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def sweep_candidates(
 
 
 def delete_container(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply a deleteContainer command, which deletes a container, a TTL node or an ephemeral kept by a lock-delay.
+    """Apply a deleteContainer command, which deletes a container, a TTL node, or an expired session's lock znode.
 
     Refused if the znode has changed since the command was proposed.
     """

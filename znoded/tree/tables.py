@@ -90,7 +90,10 @@ class Dirty:
         self._last_encoded = b""
 
     def add_writer(self, session_id: int, encoded: bytes) -> Writer:
-        """Mark a session dirty, and return its identities as (encoded, decoded or None, author for the history)."""
+        """Mark a writing session for the next checkpoint, and return (`encoded`, its decoded identities, author).
+
+        The identities are None if malformed or not cached. The author names the sender in the history of changes.
+        """
         self.sessions.add(session_id)
         author = client_author(session_id, encoded)
         if len(self.writers) < CACHED_SHORT_IDENTITIES and len(encoded) <= SHORT_IDENTITIES_BYTES:
@@ -118,29 +121,29 @@ def mark_all_dirty(tree: Tree) -> None:
 
 
 def take_changes(tree: Tree, dirty: Dirty) -> Changes:
-    """Return the changes for a checkpoint to write: the entries in `dirty`, the unstored history, and `meta`."""
+    """Return what the next checkpoint must write, by table: the keys in `dirty`, new history, and the metadata."""
     return {**_state_changes(tree, dirty), **tree.history.log.take(tree.time_ms), META: meta_of(tree)}
 
 
 def take_everything(tree: Tree) -> Changes:
-    """Return all tables, to fill an empty checkpoint. Resets the history, which was mostly in the old checkpoint."""
+    """Return the tree's whole state, to fill an empty checkpoint. The history of changes is discarded."""
     mark_all_dirty(tree)
     tree.history.log.reset(tree.zxid)
     return tree.take_changes()
 
 
 def digest_input(tree: Tree) -> tuple[dict[bytes, Changed], bytes]:
-    """Return what the members hash to detect divergence: the dirty entries by table, and part of `meta` as bytes.
+    """Return what members hash to detect divergence: the keys changed since the last checkpoint, and the metadata.
 
-    The entries are copied and stay dirty, so the cost does not depend on the size of the tree. Members of different
-    versions compare hashes, so a new key or table must stay absent until the cluster reaches its feature level.
+    The changes are copied, not consumed, and the cost does not depend on the size of the tree. Members of different
+    versions compare hashes, so a new key or table must not appear until all members support it (its feature level).
     """
     changes = _state_changes(tree, tree.dirty)
     return {table: values.copy() for table, values in changes.items()}, compared_meta(tree)
 
 
 def take_compared(tree: Tree) -> dict[bytes, Changed]:
-    """Return and clear the dirty entries that are hashed to detect divergence. For a proxy, which has no checkpoint."""
+    """Return and clear the tree's changed keys, by table. A proxy hashes them to detect that its copy has diverged."""
     dirty, tree.dirty = tree.dirty, Dirty()
     return _state_changes(tree, dirty)
 
@@ -166,7 +169,7 @@ def _state_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
 
 
 def meta_of(tree: Tree) -> Changed:
-    """Build the `meta` table from the tree. A value of None means that the key is absent."""
+    """Encode the tree's global state (zxid, term, options, membership...) as checkpoint keys. None means absent."""
     return {
         b"zxid": LONG.pack(tree.zxid),
         b"term": LONG.pack(tree.term),
@@ -189,9 +192,9 @@ def meta_of(tree: Tree) -> Changed:
 
 
 def _zxid_mapping(tree: Tree) -> Changed:
-    """Return the `meta` entries `base` and `jumps`, which map log indexes to zxids.
+    """Encode the checkpoint keys `base` (zxid minus log index) and `jumps` (the ranges of zxids that were skipped).
 
-    Both are None (absent) if the older storage format 1 implies them, so that old and new members store equal tables.
+    Both are None (absent) if they can be inferred from the zxid, so that old and new versions store equal tables.
     """
     if not tree.base and tree.jumps in (Jumps(), Jumps.of_format_1(tree.zxid)):
         return {b"base": None, b"jumps": None}
@@ -232,7 +235,7 @@ def restore_changes(tree: Tree, changes: Changes) -> None:
 
 
 def load(tree: Tree, read_table: ReadTable) -> None:
-    """Replace the state of `tree` with the contents of the tables. Does nothing if they have no zxid (a new cluster).
+    """Replace the state of `tree` with a checkpoint's tables. Does nothing if they have no zxid (a new cluster).
 
     The old znodes are dropped before the new ones are read, because both may not fit in memory.
     """

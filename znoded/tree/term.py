@@ -1,4 +1,4 @@
-"""The command NEW_TERM, by which a leader sets the term, the replicated options and the cluster's feature level."""
+"""The command NEW_TERM, by which a leader gives all members its term, its tree options and the features to enable."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class _Start(NamedTuple):
-    """The fields of a NEW_TERM record that can be decoded at any feature level. `version` is the leader's release."""
+    """The first fields of a leader's NEW_TERM command, which every release can decode. `version` is the leader's."""
 
     term: int
     cell_secret: bytes
@@ -24,7 +24,7 @@ class _Start(NamedTuple):
 
 
 def begin_term(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """Apply a NEW_TERM command. A leader also sends one mid-term to raise the feature level, which never drops."""
+    """Apply NEW_TERM: adopt the leader's term, options and feature level. The level may rise mid-term, never drop."""
     reader = Reader(record)
     start = _read_start(reader)
     if start.level > CURRENT:
@@ -40,7 +40,7 @@ def begin_term(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
 
 
 def require_known_level(record: bytes) -> None:
-    """Raise UpgradeNeeded if the record of a NEW_TERM has a level that this version does not support."""
+    """Raise UpgradeNeeded if a leader's NEW_TERM command enables features that this version of znoded lacks."""
     start = _read_start(Reader(record))
     if start.level > CURRENT:
         raise UpgradeNeeded.for_level("the log", start.level, start.version)

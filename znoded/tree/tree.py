@@ -198,7 +198,7 @@ class Tree:
 
     @property
     def has_writes(self) -> bool:
-        """Whether a client has ever written, even before a restore or an import. A migration counts as a write."""
+        """Whether the tree shows any client's write, including restored or imported ones. True during a migration."""
         if self.migration is not None:
             return True
         for path, node in self.nodes.items():  # a deletion shows in the parent's pzxid
@@ -270,7 +270,7 @@ class Tree:
             yield session_id, attach, sequence, err, body
 
     def require_known(self, command: bytes) -> None:
-        """Raise UpgradeNeeded if `apply` returned UNIMPLEMENTED because the command needs a newer znoded.
+        """Raise UpgradeNeeded if `command` needs a newer znoded. Call this when `apply` has returned UNIMPLEMENTED.
 
         Other members have applied the command, so this member must not skip it.
         """
@@ -284,13 +284,13 @@ class Tree:
             require_known_level(command[HEAD_BYTES + identities_bytes :])
 
     def move_zxid(self, zxid: int) -> None:
-        """Set the zxid of the current or last applied command. Later commands count up from it."""
+        """Set the tree's zxid, which also renumbers a command that is being applied. Later ones count up from it."""
         self.base += zxid - self.zxid
         self.zxid = zxid
 
     @property
     def orders_writes(self) -> bool:
-        """Whether this cluster orders writes itself. False while a migration follows ZooKeeper or blocks writes."""
+        """Whether this cluster commits writes itself. False while a migration sends them to ZooKeeper or stops them."""
         return self.migration is None or self.migration.phase is Phase.OWN
 
     # ---- permissions
@@ -328,9 +328,10 @@ class Tree:
             raise
 
     def require_role(self, perm: int, path: bytes) -> None:
-        """Raise Refused if the sender has no tenant role with `perm` at `path`, or writes to a tenant frozen by a move.
+        """Raise Refused unless the tenant at `path` grants `perm` to the client whose command is being applied.
 
-        Call this before other checks, so that the error does not reveal which znodes exist.
+        Writes are also refused while the tenant moves to another cluster. Call this before other checks, so that the
+        error does not reveal which znodes exist.
         """
         if self.tenants is not None:
             is_allowed = self.tenants.allows(perm, path, self.sender())
@@ -343,17 +344,17 @@ class Tree:
             check_frozen(self, perm, path)
 
     def roles_let_read(self, path: bytes, identities: Identities) -> bool:
-        """Return whether the current tenant roles let `identities` read `path`, or learn that it does not exist."""
+        """Return whether the tenant that has `path`, if any, lets `identities` read it. The znode need not exist."""
         return self.tenants is None or self.tenants.allows(READ, path, identities)
 
     def may_see_hashes(self, path: bytes, acl: Acls | None, identities: Identities) -> bool:
-        """Return whether `identities` may see an ACL's password hashes: both `acl` and the roles must grant ADMIN."""
+        """Return whether `identities` may see an ACL's password hashes: `acl` and the tenant must both grant ADMIN."""
         return allowed(acl, ADMIN, identities) and (
             self.tenants is None or self.tenants.allows(ADMIN, path, identities)
         )
 
     def may_read(self, path: bytes, acl: Acls | None, identities: Identities) -> bool:
-        """Return whether both the tenant roles and `acl`, a znode's current or past ACL, grant `identities` READ."""
+        """Return whether both the znode's tenant and `acl` (its current or a past ACL; None is open) grant READ."""
         return allowed(acl, READ, identities) and self.roles_let_read(path, identities)
 
     # ---- primitive updates, used by the operations
@@ -449,7 +450,7 @@ class Tree:
 
     @property
     def unstored_bytes(self) -> int:
-        """The memory held by history and by copies of large parent znodes until the next checkpoint is stored."""
+        """The memory that the next checkpoint will free: recent change history, and rewritten large parent znodes."""
         return self.history.log.unstored_bytes + self.dirty.parent_bytes
 
     def take_changes(self) -> tables.Changes:
@@ -459,7 +460,7 @@ class Tree:
         return tables.take_changes(self, dirty)
 
     def take_history(self) -> tables.Changes:
-        """Return the history's unstored changes, and discard all other dirty marks. For a tree without a checkpoint."""
+        """Return the new records of the change history, for a proxy to store. Forget which znodes have changed."""
         self.dirty = tables.Dirty()
         self.dirty_bytes = 0
         return self.history.log.take(self.time_ms)

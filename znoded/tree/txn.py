@@ -1,6 +1,7 @@
 """The TXN command, used for all HTTP API writes: evaluate compares, then atomically apply one of two lists of ops.
 
-A member proposes it in its own session. The record names the session that will own any new ephemerals.
+The member that serves the request proposes the command under its own internal session. New ephemerals belong to another
+session, which the request names as `owner`.
 """
 
 from __future__ import annotations
@@ -125,7 +126,7 @@ def _compare(left: int | bytes, relation: int, right: int | bytes) -> bool:
 
 
 def _apply_op(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -> OpResult:
-    """Apply one op of a transaction and return its result. Raises Refused or JuteError."""
+    """Apply one op of `session`'s transaction. New ephemerals belong to `owner`. Raises Refused or JuteError."""
     path = op.path or b""
     if op.kind == Kind.GET:
         if path not in tree.nodes:

@@ -1,4 +1,4 @@
-"""The request and reply records of TXN, the command for HTTP API writes. ZooKeeper clients cannot send it.
+"""The wire layouts of TXN, the etcd-style transaction behind HTTP API writes. The classes explain the fields.
 
 request   long owner, vector<compare>, vector<op> then, vector<op> otherwise
 compare   ustring path, int target, int relation, buffer value, long number
@@ -40,7 +40,7 @@ class Relation(IntEnum):
 
 
 class Kind(IntEnum):
-    """The type of a transaction op. PUT creates or sets a znode; if ephemeral, it sets only its session's own znode."""
+    """The type of a transaction op. PUT creates or sets a znode; an ephemeral PUT fails on another owner's znode."""
 
     GET = 0
     CREATE = 1
@@ -89,7 +89,7 @@ OpResults: TypeAlias = Annotated[tuple[OpResult, ...] | None, vector_of(Codec(Op
 
 @record
 class TxnRequest(Record):
-    """A compare/then/otherwise transaction. `owner` is 0, or a session that must be alive and owns new ephemerals."""
+    """A transaction: run `then` if all `compares` hold, else `otherwise`. `owner` is 0, or new ephemerals' session."""
 
     owner: Long
     compares: Compares

@@ -147,13 +147,13 @@ def with_next_aversion(node: bytes) -> bytes:
 
 
 def with_child_created(node: bytes, zxid: int) -> bytes:
-    """Return a parent znode, or just its `CHILD_FIELDS`, updated for a child created at `zxid`."""
+    """Return `node` with its Stat updated for a child created at `zxid`. The Stat from cversion on suffices too."""
     # On the wire, cversion is 2 * creations - children, so both a create and a delete add one.
     cversion, *middle, count, _ = CHILD_FIELDS.unpack_from(node, -_CHILD_FIELDS_AT)
     return node[BEFORE_CHILD_FIELDS] + CHILD_FIELDS.pack(next_count(cversion), *middle, count + 1, zxid)
 
 
 def with_creates(node: bytes, creates: int, pzxid: int) -> bytes:
-    """Return `node` (a znode or its `CHILD_FIELDS`) with a new pzxid and a new count of children ever created."""
+    """Return `node` (a znode, or its Stat from cversion on) with a new pzxid and count of children ever created."""
     _, *middle, count, _ = CHILD_FIELDS.unpack_from(node, -_CHILD_FIELDS_AT)
     return node[BEFORE_CHILD_FIELDS] + CHILD_FIELDS.pack(lead(2 * creates, count), *middle, count, pzxid)

@@ -61,7 +61,7 @@ class TreeView(Protocol):
         """Return the descendants of `path` whose data or children changed after `zxid`, parents first."""
 
     def may_read(self, path: bytes) -> bool:
-        """Return whether the watcher may read a znode now or, if it was deleted, may learn of the deletion."""
+        """Return whether the watcher may read a znode. For a deleted one, the nearest existing ancestor decides."""
 
 
 def catch_up(
@@ -116,24 +116,24 @@ def catch_up(
 
 
 class _Triggered:
-    """Finds the one-shot watches that need no event of their own, because a persistent watch's event fires them."""
+    """Finds the one-shot watches that a reconnected client fires anyway, on events resent for persistent watches."""
 
     def __init__(self, replayed: Iterable[Missed]) -> None:
         self._events = {(event.event_type, event.path) for event in replayed}
 
     def has_data_watch(self, path: bytes) -> bool:
-        """Return whether a replayed event triggers a data watch on `path`."""
+        """Return whether any missed event that the client is already being sent fires its data watch on `path`."""
         return any((event_type, path) in self._events for event_type in (CREATED, DATA_CHANGED, DELETED))
 
     def has_child_watch(self, path: bytes) -> bool:
-        """Return whether a replayed event triggers a child watch on `path`."""
+        """Return whether any missed event that the client is already being sent fires its child watch on `path`."""
         return (CHILDREN_CHANGED, path) in self._events or (DELETED, path) in self._events
 
 
 def _replay(
     watches: Watches[W], view: TreeView, zxid: int, persistent: list[bytes], recursive: list[bytes]
 ) -> list[Missed]:
-    """Return the events that persistent watches missed after `zxid`: in order from the history, or else synthesized."""
+    """Return the events that persistent watches missed after `zxid`, from the history or, failing that, the tree."""
     changes = view.changes_after(zxid, [*persistent, *recursive])
     if changes is None:
         return _synthesize(view, zxid, persistent, recursive)

@@ -52,7 +52,7 @@ Lasting = dict[tuple[int, bytes], tuple[W, ...]]
 class Watches(Generic[W]):
     """Stores the watches of all of a member's connections (watchers), and finds those to notify of an event.
 
-    `watcher in watchers` tests whether a watcher has any watch, faster than a method call. Do not modify `watchers`.
+    The keys of the read-only attribute `watchers` are the connections that have any watch, for a fast `in` test.
     """
 
     def __init__(self, pulse: Callable[[], None] = lambda: None) -> None:
@@ -146,7 +146,7 @@ class Watches(Generic[W]):
         self._leave_tables(before, path, watcher, after)
 
     def _forget_path(self, path: bytes, watcher: W, modes_by_path: dict[bytes, int]) -> None:
-        """Remove `path` from the watcher's `modes_by_path` and from the usage counts, once its last watch is gone."""
+        """Remove `path` from a watcher's paths, counts and memory. Call this when it has no watch left on `path`."""
         self.memory_bytes -= WATCH_BYTES + 2 * len(path)
         if self._counts_by_top is not None:
             _count(self._counts_by_top, path, -1)
@@ -158,7 +158,7 @@ class Watches(Generic[W]):
             del self._path_bytes[watcher]
 
     def _leave_tables(self, before: int, path: bytes, watcher: W, after: int = 0) -> None:
-        """Remove `watcher` from the lookup tables it stops needing when its modes go from `before` to `after`."""
+        """Remove `watcher` from the per-path tables as its watch types (bit masks) shrink from `before` to `after`."""
         if before & _IN_DATA_TABLE and not after & _IN_DATA_TABLE:
             _remove_watcher(self._data, path, watcher)
             self._data_count -= 1
@@ -191,10 +191,10 @@ class Watches(Generic[W]):
         return list(targets)
 
     def fire_groups(self, event_type: int, path: bytes, lasting: Lasting[W]) -> list[tuple[W, ...]]:
-        """Fire an event's watches, and return the watchers in groups that may overlap. Faster than `fire` in bulk.
+        """Fire an event's watches, and return the watchers as one tuple per matching path and kind of watch.
 
-        `lasting` caches the groups, so events that match the same persistent watches share a tuple and do no work per
-        watcher. It starts empty, and is valid until a watch is added or removed.
+        A watcher may be in several tuples. For many events this is faster than `fire`, since the tuples are cached in
+        `lasting`. Pass an empty dict at first, and reuse it until a watch is added or removed.
         """
         matches = []
         if event_type != _CHILDREN_CHANGED:

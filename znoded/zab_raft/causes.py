@@ -1,4 +1,4 @@
-"""Phrases by which code recognises why a peer refused a connection, or why `DATA/repair` was written.
+"""Phrases by which code recognises why a peer refused a connection, or why a member marked its data for repair.
 
 Released versions send, store and match these phrases, so they must not change.
 """
@@ -12,7 +12,7 @@ HANDSHAKE_FAILS = "it answers, but the handshake fails"
 
 
 class Cause(StrEnum):
-    """A cause of a refusal or repair. Each value is the substring that identifies the cause in a message."""
+    """Why a peer refused a connection, or a member's data needs repair. Each value is a substring of the error text."""
 
     NOT_JOINED_YET = "is not in a cell yet"
     NOT_RECORDED_YET = "the leader has not recorded the data directory of member"
@@ -27,5 +27,5 @@ class Cause(StrEnum):
 
     @classmethod
     def of(cls, message: str) -> Cause | None:
-        """Return the cause whose phrase occurs in `message`, or None if the message is only informational."""
+        """Return the known cause that a peer's refusal or a repair's reason mentions, or None if it has none."""
         return next((cause for cause in cls if cause in message), None)

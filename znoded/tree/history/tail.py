@@ -1,7 +1,7 @@
-"""The history's blocks and segments while they are still in memory.
+"""The newest part of the history of znode changes, which is still in memory.
 
-A block may reference the recorded znodes instead of copying them, and is concatenated only when it is stored or read.
-So the history of a deletion needs no more memory than the deleted znodes did.
+Changes are packed into blocks, and blocks are grouped into segments. A block may be a list of pieces that point to the
+changed znodes, and is joined only when stored or read. So recording a deletion needs no extra copy of the znodes.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from znoded.tree.history.segment import Segment, with_checksum
 
 
 class TailBlock(NamedTuple):
-    """A packed block in memory. `touched` holds the paths that it affects, each between two NULs."""
+    """An encoded block of znode changes, in memory. `touched` holds the changed paths, each between two NULs."""
 
     key: bytes
     pieces: Sequence[bytes]
@@ -25,7 +25,6 @@ class TailBlock(NamedTuple):
 
     @classmethod
     def of(cls, key: bytes, pieces: Sequence[bytes], block: Block, touched: Touched) -> TailBlock:
-        """Create a `TailBlock` from a block and its packed `pieces`."""
         paths = SEPARATOR.join((b"", *touched.absent, *touched.changed, *touched.of_children, b""))
         return cls(key, pieces, sum(map(len, pieces)), paths, block.revisions[-1], block.time_ms(len(block.paths) - 1))
 
@@ -36,12 +35,12 @@ class TailBlock(NamedTuple):
 
     @property
     def data(self) -> bytes:
-        """The packed block as one `bytes`."""
+        """The block's encoded changes, with all pieces joined into one `bytes`."""
         return b"".join(self.pieces)
 
 
 class SealedSegment(NamedTuple):
-    """A full history segment that may not be in the checkpoint yet. `HistoryLog._tail` shares its `blocks`."""
+    """A full group of blocks of znode history, maybe not in the checkpoint yet. Its `blocks` are shared, not copied."""
 
     segment: Segment
     blocks: Sequence[TailBlock]
@@ -49,7 +48,7 @@ class SealedSegment(NamedTuple):
 
 
 class BlockChanges(Mapping[bytes, bytes | None]):
-    """The updates for the checkpoint's BLOCKS table. Each value is built lazily on access, which any thread may do."""
+    """The history blocks to checkpoint, by segment key (None deletes). Each value is built on access, in any thread."""
 
     def __init__(self, added: Iterable[SealedSegment], deleted: Iterable[bytes]) -> None:
         self._blocks = {sealed.segment.key: sealed.blocks for sealed in added} | dict.fromkeys(deleted, ())

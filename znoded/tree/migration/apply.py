@@ -1,10 +1,12 @@
-"""Applies log entries to a tree that may be in a live migration. While following ZooKeeper, a write is logged twice:
+"""Applies log entries to a tree that may be in a live migration from ZooKeeper.
 
-    client write -> log -> admitted, and forwarded by the leader's link -> ZooKeeper
+While ZooKeeper is in charge, a write is logged twice: as the client's request, and as the txn that ZooKeeper commits.
+
+    client write -> log -> checked, and forwarded by the Raft leader -> ZooKeeper
                  -> LEGACY_TXN -> log -> applied at ZooKeeper's zxid -> reply, events
 
-So an entry may produce no reply, the reply to an earlier command, or replies to many held commands. Unless the cluster
-orders its own writes, only a txn advances the zxid. Like `Tree.apply`, this code is total and deterministic.
+So an entry may produce no reply, the reply to an earlier command, or replies to many that were queued in a cutover.
+While ZooKeeper is in charge, only its txns advance the zxid. Like `Tree.apply`, this is deterministic and never raises.
 """
 
 from __future__ import annotations
@@ -52,10 +54,10 @@ _NO_REPLY = HEAD.pack(0, 0, 0, 0, Command.NOTE, 0)
 
 
 def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: Listener) -> Iterator[Run]:
-    """Apply log entries lazily, and yield them in runs: (commands, iterator that applies them and yields results).
+    """Apply log entries lazily, in batches. Yield each batch as (commands, iterator that applies them one by one).
 
-    Consume all results of a run before fetching the next run. But if a command begins a migration, stop consuming that
-    run: its remaining commands come again in later runs.
+    Consume all results of a batch before fetching the next. But stop as soon as a command sets `tree.migration`: the
+    rest of that batch is then yielded again. During a migration, most entries form a batch of their own.
     """
     position = 0
     while position < len(commands):
@@ -112,7 +114,7 @@ def _error_run(command: bytes, error: int) -> Run:
 
 
 class _Entry:
-    """Applies one log entry during a migration."""
+    """Applies one log entry during a live migration from or to ZooKeeper, as the migration's phase requires."""
 
     __slots__ = ("_index", "_listener", "_migration", "_tree")
 
@@ -173,7 +175,11 @@ class _Entry:
     # ---- client commands
 
     def _admit(self, index: int, command: bytes) -> Iterator[Run]:
-        """Apply, hold or reject a client's command, or forward it to ZooKeeper, depending on the phase."""
+        """Handle a client's command during a live migration, and yield its result if it has one yet.
+
+        It is applied if this cluster is in charge, queued while writes are paused, and otherwise sent to ZooKeeper. It
+        is rejected if the queue is full or ZooKeeper is unreachable.
+        """
         migration = self._migration
         _, session_id, attach, sequence, op, _ = HEAD.unpack_from(command)
         if migration.phase is Phase.OWN:
@@ -198,7 +204,7 @@ class _Entry:
     def _is_next(self, session_id: int, attach: int, sequence: int, op: int) -> bool:
         """Return whether a command is next in its session's order, and if so record its sequence number.
 
-        False means a duplicate, whose original may still await its reply. Raises Refused if it is stale or invalid.
+        False means a duplicate. Raises Refused if it is from a replaced connection, out of order or invalid.
         """
         tree = self._tree
         if op == Op.CREATE_SESSION:
@@ -223,9 +229,9 @@ class _Entry:
         return True
 
     def _attach_frozen(self, session_id: int, command: bytes) -> Applied:
-        """Reconnect a session while writes are frozen, and drop the commands that its old connection has queued.
+        """Reconnect a session while writes are paused for an export, and drop the writes that it has queued.
 
-        They would be rejected later anyway. A closeSession stays queued, because a member may await its result.
+        They are from its old connection, so they would fail. A closeSession stays, as a member may await its result.
         """
         applied = self._tree.apply(self._index, command)
         for index, held in () if applied[3] else self._migration.take_held(session_id):
@@ -371,7 +377,7 @@ class _Entry:
             yield from self._release_held()
 
     def _commit(self, txn: Txn, request: TxnRequest, session_id: int, attach: int, sequence: int) -> Applied:
-        """Apply a txn at ZooKeeper's zxid and return the client's reply. Enter DIVERGED if the tree conflicts."""
+        """Apply a txn that ZooKeeper has committed, and return the client's reply. A conflict halts the migration."""
         tree, migration = self._tree, self._migration
         zxid_before, is_new = tree.zxid, txn.session not in tree.sessions
         tree.move_zxid(txn.zxid)

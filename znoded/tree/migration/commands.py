@@ -18,10 +18,11 @@ _TXN_REQUEST = struct.Struct(">ii?")
 
 
 class TxnRequest(NamedTuple):
-    """Describes the forwarded request that caused a ZooKeeper txn. `op` is its op, or 0 if there was none.
+    """Describes the client request that was forwarded to ZooKeeper and caused a txn. `op` is 0 if there was none.
 
-    If `is_placeholder`, the txn is a no-op that only orders the request, and `error` and `detail` are the reply.
-    Otherwise `detail` has a byte per operation of a multi: 1 if its result needs a Stat regardless of the txn's type.
+    With `is_placeholder`, ZooKeeper only committed a no-op, to give the request its place among the writes. The client
+    then gets `error` and `detail` as its reply. Otherwise `detail` has one byte per operation of a multi, which is 1 if
+    the client expects a Stat in that operation's result.
     """
 
     op: int = 0
@@ -39,25 +40,25 @@ class TxnRequest(NamedTuple):
 
 
 def decision(time_ms: int, op: int, generation: int, record: bytes = b"") -> bytes:
-    """Encode a migration command that is ignored if the phase or the ZooKeeper link has changed since `generation`."""
+    """Encode the migration command `op`. It takes effect only if the migration's state is still at `generation`."""
     return encode_command(time_ms, 0, 0, generation, op, b"", record)
 
 
 def begin(time_ms: int, phase: Phase, term: int, generation: int = 0) -> bytes:
-    """Encode MIGRATION_BEGIN, which starts a migration in `phase`.
+    """Encode MIGRATION_BEGIN, the command that starts a live migration from or to ZooKeeper.
 
-    FOLLOWING makes a new cluster replicate ZooKeeper. FROZEN pauses a running cluster's writes, for an export.
+    With FOLLOWING, a new cluster replicates ZooKeeper. With FROZEN, a running cluster pauses writes to be exported.
     """
     return decision(time_ms, Command.MIGRATION_BEGIN, generation, BEGINNING.pack(phase, term))
 
 
 def cutover(time_ms: int, generation: int, is_forced: bool) -> bytes:
-    """Encode CUTOVER: hold new writes, send ZooKeeper a marker, and take over once the marker is committed."""
+    """Encode CUTOVER: pause writes, wait until ZooKeeper has committed the earlier ones, and take over from it."""
     return decision(time_ms, Command.CUTOVER, generation, encode_boolean(is_forced))
 
 
 def link_command(op: int, link: int, record: bytes = b"", generation: int = 0) -> bytes:
-    """Encode a LINK, LINK_LOAD, LINK_UP or LINK_DOWN command for the ZooKeeper connection with id `link`."""
+    """Encode a step of connection `link` to ZooKeeper: opened (LINK), loading (LINK_LOAD), LINK_UP or LINK_DOWN."""
     return decision(0, op, generation, encode_long(link) + record)
 
 
@@ -69,7 +70,7 @@ def legacy_txn(link: int, session: int, attach: int, sequence: int, request: Txn
 
 
 def barrier(time_ms: int, token: int) -> bytes:
-    """Encode BARRIER, which completes once everything that ZooKeeper has committed so far is applied here."""
+    """Encode BARRIER, a round trip through ZooKeeper to catch up with its commits. `token` identifies the waiter."""
     return encode_command(time_ms, 0, token, 0, Command.BARRIER, b"", b"")
 
 
@@ -79,5 +80,5 @@ def note(time_ms: int, payload: bytes) -> bytes:
 
 
 def set_board(time_ms: int, board: Board) -> bytes:
-    """Encode SET_BOARD, which replaces the shared progress record if `board` has the next version number."""
+    """Encode SET_BOARD, which stores every machine's progress in a migration if `board` has the next version."""
     return encode_command(time_ms, 0, 0, 0, Command.SET_BOARD, b"", board.encode())

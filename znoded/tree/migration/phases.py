@@ -1,6 +1,7 @@
-"""Changes a migration's phase and link. Log entries cause all changes, so members make them at the same index.
+"""The state changes of a live migration: a new phase, or the end of the connection to ZooKeeper (the *link*).
 
-`INTERNAL_OPS` has the handlers for a tree that is not migrating: they reject everything but MIGRATION_BEGIN as stale.
+Only log entries cause these changes, so all members go through them at the same log index. `INTERNAL_OPS` handles
+migration commands while no migration runs: it accepts MIGRATION_BEGIN, and rejects the others as leftovers.
 """
 
 from __future__ import annotations
@@ -31,10 +32,10 @@ class Listener(Protocol):
     """Callbacks through which a member reacts to applied migration commands. They must not change the tree."""
 
     def forward(self, link: int, index: int, command: bytes) -> None:
-        """Send a command to ZooKeeper, if this member owns the connection with id `link`."""
+        """Send the command at log `index` to ZooKeeper, if this member has the connection to it with id `link`."""
 
     def drop_clients(self) -> None:
-        """Close all client connections, because their pending requests will never be answered."""
+        """Close all client connections. Called when requests may have been lost on their way to ZooKeeper."""
 
     def sessions_loaded(self) -> None:
         """Called after a ZooKeeper snapshot has replaced the tree's sessions."""
@@ -43,23 +44,23 @@ class Listener(Protocol):
         """Called when a migration begins, changes phase or ends."""
 
     def barrier_passed(self, token: int) -> None:
-        """Called once everything that ZooKeeper had committed when BARRIER `token` was proposed is applied."""
+        """Called when the tree has caught up with ZooKeeper, as the BARRIER command with this `token` asked."""
 
     def retreated(self) -> None:
-        """Called when /zookeeper/config starts to list ZooKeeper's servers, to send clients back to them."""
+        """Called when /zookeeper/config starts to list ZooKeeper's servers. Clients should then reconnect there."""
 
     def note_received(self, payload: bytes) -> None:
-        """Handle a NOTE, a message that a member broadcast through the log."""
+        """Called with a message that a member has broadcast to all members through the log (a NOTE command)."""
 
     def stray_write(self, link: int, txn: Txn) -> None:
-        """Called when ZooKeeper has committed a client's write after the cutover. The cluster lacks that write."""
+        """Called when ZooKeeper commits a client's write after this cluster took over. The tree lacks that write."""
 
     def rehearse(self, txn: Txn, change: Change) -> None:
-        """Called before each change of a ZooKeeper txn is applied, to check if znoded would have refused it."""
+        """Called before a change from ZooKeeper is applied, to record whether znoded would have refused it."""
 
 
 class NoListener:
-    """A `Listener` that does nothing, for a tree without clients."""
+    """A `Listener` that ignores all migration events, for a tree without clients."""
 
     def forward(self, link: int, index: int, command: bytes) -> None: ...
     def drop_clients(self) -> None: ...
@@ -73,7 +74,7 @@ class NoListener:
 
 
 def end_link(tree: Tree, migration: Migration, listener: Listener) -> None:
-    """Mark the link to ZooKeeper as closed. Commands that were in flight on it are never resent."""
+    """Record that the leader's connection to ZooKeeper has closed. Commands in flight on it are never resent."""
     if migration.phase is Phase.FOLLOWING:
         drop_clients(tree, migration, listener)
     migration.link, migration.is_up = 0, False
@@ -81,9 +82,9 @@ def end_link(tree: Tree, migration: Migration, listener: Listener) -> None:
 
 
 def drop_clients(tree: Tree, migration: Migration, listener: Listener) -> None:
-    """Disconnect all clients, drop held commands, and reject each session's commands until it reconnects.
+    """Disconnect all of the cluster's clients, because a migration may have lost some of their commands.
 
-    An earlier command may have been lost, and a session's sequence of commands must have no gaps.
+    A session's commands must have no gaps, so queued ones are dropped, and new ones are rejected until it reconnects.
     """
     if not migration.serves_clients:
         return
@@ -105,7 +106,7 @@ def diverge(tree: Tree, migration: Migration, listener: Listener, reason: bytes)
 
 
 def take_over(tree: Tree, migration: Migration, listener: Listener, time_ms: int, may_lack_writes: bool) -> None:
-    """Make this cluster order writes in place of ZooKeeper.
+    """Put this cluster in charge of writes, in place of ZooKeeper. `may_lack_writes` records a possible loss.
 
     The zxid jumps far ahead, so that ZooKeeper's servers refuse any client that has seen this cluster's new zxids.
     """
@@ -123,7 +124,7 @@ def take_over(tree: Tree, migration: Migration, listener: Listener, time_ms: int
 
 
 def show_config(tree: Tree, migration: Migration, time_ms: int, text: bytes | None) -> None:
-    """Set /zookeeper/config to `text`, ZooKeeper's server list. None restores the cluster's own list."""
+    """Make /zookeeper/config list ZooKeeper's servers (`text`), or with None this cluster's members again."""
     before = tree.nodes[CONFIG]
     own = data_of(before) if migration.own_config is None else migration.own_config
     if text is None and migration.own_config is None:
@@ -136,7 +137,7 @@ def show_config(tree: Tree, migration: Migration, time_ms: int, text: bytes | No
 
 
 def is_pristine(tree: Tree) -> bool:
-    """Return whether the tree is brand new: it never had a leader, and was neither restored nor imported."""
+    """Return whether the cluster is brand new: no leader has begun a term, and nothing was restored or imported."""
     return not tree.cell_secret and not tree.base and tree.migration is None
 
 
@@ -166,7 +167,7 @@ def _begin(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
 
 
 def sync(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Apply a sync request by echoing its path. Syncs are only logged while ZooKeeper orders the writes."""
+    """Apply a sync request by echoing its path. A sync goes through the log only while following ZooKeeper."""
     path = Reader(command, at).ustring()
     return encode_ustring(None if path is None else readable(path))
 

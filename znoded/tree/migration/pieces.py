@@ -1,7 +1,7 @@
 """Encodes and applies the diff between the tree and a ZooKeeper snapshot, in pieces that each fit a log entry.
 
-A piece is a sequence of items, sorted by their `Item` kind. Znodes are removed children first and added parents first,
-so the tree is well-formed after every piece and can be checkpointed between pieces.
+Each item of a piece adds or removes a session or a znode, in the order of `Item`. Znodes are removed children first and
+added parents first, so the tree is well-formed after every piece and can be checkpointed between pieces.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Item(IntEnum):
 
 
 def session_item(kind: Item, session_id: int, timeout_ms: int = 0) -> bytes:
-    """Encode a diff item that adds (SESSION) or removes (REMOVED_SESSION) a session."""
+    """Encode the addition or removal of a session, as part of making the tree match a ZooKeeper snapshot."""
     return bytes((kind,)) + _SESSION.pack(session_id, timeout_ms)
 
 
@@ -47,7 +47,7 @@ def removal_item(path: bytes) -> bytes:
 
 
 def node_item(tree: Tree, path: bytes) -> bytes:
-    """Encode a diff item with a znode's full state: data, Stat, sequence counter, kind and ACL."""
+    """Encode a znode of a ZooKeeper snapshot for the log: data, Stat, sequence counter, container or TTL, and ACL."""
     counts = _COUNTS.pack(tree.created.get(path, 0), tree.kinds.get(path, _NO_KIND))
     node = encode_buffer(path) + encode_buffer(tree.nodes[path])
     return bytes((Item.NODE,)) + node + counts + ACL_VECTOR.encode(tree.acls.get(path))
@@ -65,9 +65,9 @@ def in_pieces(items: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def load_piece(tree: Tree, reader: Reader) -> None:
-    """Apply one log entry's part of the diff to a ZooKeeper snapshot. It fires no watches and records no history.
+    """Apply one log entry's share of the changes that make the tree match a ZooKeeper snapshot.
 
-    Raises JuteError if an item is malformed or conflicts with the tree.
+    No watches fire and no history is recorded. Raises JuteError if an item is malformed or conflicts with the tree.
     """
     while reader.remaining:
         kind = reader.data[reader.position]

@@ -1,9 +1,9 @@
-"""The state of a live migration. It is replicated, and stored in the checkpoint's `meta` table.
+"""The replicated state of a live migration from or to ZooKeeper. Its phases are:
 
-FOLLOWING --cutover--> OWN --finish--> no migration
-    |   ^               | ^
-    |   +---- link --- FROZEN (export --live; --abort goes back)
-    +--> DIVERGED (cutover --force leads to OWN, follow --discard to FOLLOWING)
+- FOLLOWING: ZooKeeper is in charge, and the cluster replicates it. A cutover leads to OWN.
+- OWN: this cluster is in charge. Finishing ends the migration.
+- FROZEN: writes are paused for `export --live`. Connecting to ZooKeeper leads to FOLLOWING, and `--abort` back to OWN.
+- DIVERGED: ZooKeeper's data conflicts with the tree. `cutover --force` leads to OWN, `follow --discard` to FOLLOWING.
 """
 
 from __future__ import annotations
@@ -51,13 +51,13 @@ class Board:
     stages: Mapping[int, int] = field(default_factory=dict)
 
     def encode(self) -> bytes:
-        """Encode the board for SET_BOARD or the checkpoint. Raises struct.error if a field is out of range."""
+        """Encode every machine's migration progress for the log or checkpoint. Raises struct.error on overflow."""
         fixed = _BOARD.pack(self.version, self.is_undoing, self.turn is not None, self.turn or 0)
         return fixed + encode_vector(sorted(self.stages.items()), lambda each: _STAGE.pack(*each))
 
     @classmethod
     def decode(cls, reader: Reader) -> Board:
-        """Decode the output of `encode`. Raises JuteError if it is malformed."""
+        """Decode every machine's migration progress from the output of `encode`. Raises JuteError if malformed."""
         version, is_undoing, has_turn, turn = reader.unpack(_BOARD)
         stages = [reader.unpack(_STAGE) for _ in range(reader.int())]
         return cls(version, is_undoing, turn if has_turn else None, {each[0]: each[1] for each in stages})
@@ -65,7 +65,7 @@ class Board:
 
 @dataclass(slots=True)
 class Migration:
-    """The replicated state of a live migration. While it exists, new sessions get ZooKeeper-style passwords."""
+    """The replicated state of a live migration. While it exists, session passwords follow ZooKeeper's formula."""
 
     phase: Phase
     #: Incremented on each change of phase or link. A command that carries an older generation has no effect.
@@ -104,9 +104,9 @@ class Migration:
 
     @property
     def serves_clients(self) -> bool:
-        """Whether clients may be served in the current state of the migration.
+        """Whether clients may be served: this cluster is in charge, is connected to ZooKeeper, or queues writes.
 
-        If ZooKeeper is in charge but unreachable, it may be expiring the clients' sessions, so even pings get no reply.
+        Otherwise ZooKeeper may be expiring the clients' sessions, so even pings get no reply.
         """
         return self.phase is Phase.OWN or self.is_up or self.is_holding
 
@@ -116,12 +116,12 @@ class Migration:
         return bool(self.legacy_zxid) and not self.is_loading
 
     def hold(self, index: int, command: bytes) -> None:
-        """Queue a client's command until the cutover or freeze ends."""
+        """Queue a client's command while writes are paused, for a switch from ZooKeeper or an export to it."""
         self.held.setdefault(HEAD.unpack_from(command)[1], []).append((index, command))
         self.held_bytes += len(command)
 
     def take_held(self, session_id: int | None = None) -> list[tuple[int, bytes]]:
-        """Remove and return the queued (index, command) pairs of one session, or of all sessions, in log order."""
+        """Dequeue the (index, command) pairs that wait while writes are paused: one session's or all, in log order."""
         if session_id is None:
             taken = sorted(each for commands in self.held.values() for each in commands)
             self.held.clear()

@@ -60,7 +60,10 @@ def _skip_rehearsal(txn: Txn, change: Change) -> None: ...
 
 
 def apply_txn(tree: Tree, txn: Txn, request: TxnRequest, rehearse: Rehearse = _skip_rehearsal) -> tuple[int, bytes]:
-    """Apply a ZooKeeper txn at the tree's zxid, and return the reply's error code and body. Raises Mismatch."""
+    """Apply a txn that ZooKeeper has committed, and return the error code and body of the reply to `request`.
+
+    The caller sets `tree.zxid` first. `rehearse` sees each change. Raises Mismatch if the txn conflicts with the tree.
+    """
     tree.author = encode_author(Cause.ZOOKEEPER, txn.session)
     if txn.op == Op.MULTI:
         return 0, _failed_multi(txn) if txn.has_failed else _multi(tree, txn, request.detail, rehearse)
@@ -79,7 +82,7 @@ def apply_txn(tree: Tree, txn: Txn, request: TxnRequest, rehearse: Rehearse = _s
 
 
 def add_session(tree: Tree, session_id: int, timeout_ms: int) -> None:
-    """Add a session from ZooKeeper, and make it the owner of any ownerless ephemerals that carry its id."""
+    """Add a session from ZooKeeper, and link it to any of its ephemerals that were in the tree before it."""
     if session_id == NO_OWNER or session_id in tree.sessions:
         return
     session = tree.sessions[session_id] = Session(session_id, timeout_ms, zookeeper_password(session_id), 0, ELSEWHERE)

@@ -1,6 +1,7 @@
-"""Encodes and applies the log commands of a tenant move. They need feature level 3; `state` has the phases.
+"""Encodes and applies the log commands that move a tenant to another cluster. They need feature level 3.
 
-Each command's `Step` carries the move id and the expected generation, so a duplicate or stale command changes nothing.
+Each command names the move's id and the expected version (generation) of the tenant's record, so a duplicate or stale
+command changes nothing. The module `state` describes the phases of a move.
 """
 
 from __future__ import annotations
@@ -36,10 +37,11 @@ _NUMBERS = struct.Struct(">5Q")
 
 
 class Step(NamedTuple):
-    """The arguments of one step in moving tenant `name` between clusters. `Command` says which each MOVE_* op uses.
+    """The arguments of a log command that advances the move of tenant `name` from one cluster to another.
 
-    `lead` is how far a cluster's zxids may run ahead of the clock (see `jumps`). `zxid` and `lead` describe the other
-    cluster: the source in MOVE_RECEIVE and MOVE_ACTIVATE, and the target (`lead` only) in MOVE_FREEZE.
+    `Command` documents the fields of each MOVE_* op. `zxid` and `lead` keep the tenant's zxids growing across the move:
+    they are the peer cluster's zxid, and how far its zxids may be ahead of the wall clock in microseconds. The target
+    gets both in MOVE_RECEIVE and MOVE_ACTIVATE, and the source gets `lead` in MOVE_FREEZE.
     """
 
     name: bytes
@@ -58,7 +60,7 @@ class Step(NamedTuple):
 
     @classmethod
     def decode(cls, record: bytes) -> Step:
-        """Decode a step. Raises JuteError if it is malformed, or Refused for an invalid name or number."""
+        """Decode a tenant move's command. Raises JuteError, or Refused for a bad tenant name or too large a number."""
         reader = Reader(record)
         move_id, generation, number, zxid, lead = numbers = reader.unpack(_NUMBERS)
         name, cell, url, payload = (reader.buffer() or b"" for _ in range(4))
@@ -73,7 +75,7 @@ def step_command(time_ms: int, token: int, op: int, step: Step) -> bytes:
 
 
 def end_sessions(time_ms: int, session_ids: list[int]) -> list[bytes]:
-    """Return END_SESSIONS commands, which stop these sessions from reconnecting so that they time out."""
+    """Build the log commands that bar these sessions from reconnecting, so that they expire. Each takes a batch."""
     batches = (session_ids[start : start + MAX_SESSIONS] for start in range(0, len(session_ids), MAX_SESSIONS))
     return [encode_command(time_ms, 0, 0, 0, Command.END_SESSIONS, b"", encode_sessions(batch)) for batch in batches]
 
@@ -113,7 +115,7 @@ def _require(holds: bool) -> None:
 
 
 def _current(tree: Tree, step: Step, *phases: Phase) -> Placement:
-    """Return the tenant's move record. Raises Refused unless it matches `step` and is in one of `phases`."""
+    """Return the state of the tenant move that `step` names. Raises Refused if outdated or not in one of `phases`."""
     placement = tree.moves.of(step.name)
     _require(placement.phase in phases and (placement.move_id, placement.generation) == (step.move_id, step.generation))
     return placement
@@ -133,10 +135,10 @@ def _begin(tree: Tree, step: Step, phase: Phase, **fields: Any) -> None:
 
 
 def _raise_zxid(tree: Tree, step: Step) -> None:
-    """Raise this cluster's zxid above that of the tenant's source cluster. No write is lost, so no gap is recorded.
+    """Raise this cluster's zxid above that of the cluster that a tenant comes from, so the tenant's zxids only grow.
 
-    A restore restarts zxids at the clock plus `Jumps.lead`. That offset is raised to the source's too, so that zxids
-    stay above the source's even after a restore.
+    Also adopt the source's `Jumps.lead` if it is higher. A restore restarts zxids at the wall clock time plus that
+    offset, so they stay above the source's even after a restore.
     """
     tree.move_zxid(max(tree.zxid, step.zxid + 1))
     tree.jumps = tree.jumps._replace(lead=max(tree.jumps.lead, step.lead))
@@ -152,11 +154,11 @@ def _freeze(tree: Tree, step: Step) -> None:
 
 
 def _thaw(tree: Tree, step: Step) -> None:
-    """Abort a move at the source cluster, and make the tenant writable there again.
+    """Abort a tenant's move at the source cluster, and make the tenant writable there again.
 
-    If the source has already handed the tenant over, this is safe only if the target's copy is known to be gone. After
-    a handover, or a restore that may have lost one, the target may have issued zxids as fencing tokens. The zxid then
-    jumps to the clock time, which no such token exceeds (see `jumps`).
+    If the tenant was already handed over, this is safe only if the target's copy is known to be gone. The target may
+    have issued zxids as fencing tokens by then, so this cluster skips ahead to a higher zxid, derived from the wall
+    clock (see `jumps`). It also does so if it was restored during the move, since it may have forgotten a handover.
     """
     placement = _current(tree, step, Phase.FROZEN, Phase.RELEASED)
     may_have_left = placement.phase is Phase.RELEASED or tree.jumps.precedes_loss(placement.start_zxid)
@@ -220,9 +222,9 @@ def _activate(tree: Tree, step: Step) -> None:
 
 
 def _purge(tree: Tree, step: Step) -> None:
-    """Delete a batch of the tenant's znodes, or finish the move if none are left.
+    """Delete a batch of znodes of a tenant that has moved away, or whose arrival was aborted.
 
-    Finishing is a separate command, so that the last deletions still happen while the tenant is hidden from watchers.
+    If none are left, end the move. That takes a separate command, so that watchers never see the last deletions.
     """
     placement = _current(tree, step, Phase.RELEASED, Phase.PURGING, Phase.INCOMING, Phase.DISCARDING)
     paths = [path for path in Reader(step.payload).strings() or () if tenant_of(path) == step.name]

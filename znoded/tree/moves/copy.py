@@ -1,7 +1,7 @@
-"""Serializes a tenant for a move: its persistent znodes in a fixed order, as if its ephemerals were deleted.
+"""Serializes a tenant's persistent znodes in a fixed order, to copy them to another cluster.
 
-Deleting ephemerals during the freeze therefore does not change the copy. Every member of the source produces the same
-pieces at any time, and the target computes the same checksum from the loaded data.
+They are encoded as if the ephemerals were gone, so deleting those during the move does not change the copy. Every
+member of the source cluster produces the same bytes, and the target computes the same checksum from the loaded data.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Item(NamedTuple):
 
     @property
     def keyspace_bytes(self) -> int:
-        """The bytes that this znode counts against the keyspace limit."""
+        """The size of this znode's path, data, Stat and ACL, which counts against the limit on the tree's size."""
         return len(self.path) + len(self.node) + keyspace.acl_bytes(self.acl)
 
     def encode(self) -> bytes:
@@ -70,8 +70,8 @@ class Item(NamedTuple):
 class Manifest:
     """Lists a tenant's persistent znodes, parents first, with their total size and checksum.
 
-    Iterate over `survey()` to its end to fill in the fields. If clients can still write to the tenant, the sizes are
-    estimates and the other fields are meaningless.
+    These are known once `survey()` is exhausted. If clients can still write to the tenant, the sizes are estimates, and
+    `paths` and `checksum` are meaningless.
     """
 
     def __init__(self, tree: Tree, name: bytes) -> None:
@@ -86,7 +86,7 @@ class Manifest:
         self.checksum = ""
 
     def survey(self) -> Iterator[None]:
-        """Walk the tenant and fill in the manifest. Yields often, so that commands can be applied in between."""
+        """Collect the paths, size and checksum of a tenant's znodes. Yields often, to let other work run."""
         digest = hashlib.sha256()
         stack = [iter([root for root in self._roots if self._is_persistent(root)])]
         while stack:
@@ -107,7 +107,7 @@ class Manifest:
         self.checksum = digest.hexdigest()
 
     def piece(self, first: int) -> tuple[bytes, int]:
-        """Encode as many znodes from `paths[first:]` as fit one command. Return the bytes and the znode count."""
+        """Encode the tenant's znodes from index `first` on, as many as fit a log entry. Return (bytes, count)."""
         parts: list[bytes] = []
         size_bytes = 0
         for path in self.paths[first : first + PIECE_ZNODES]:
@@ -147,7 +147,7 @@ class Manifest:
 
 
 def purge_batch(tree: Tree, name: bytes) -> list[bytes]:
-    """Return the next paths to delete from a tenant, children first, as many as fit one command."""
+    """Return the next paths to delete when a move removes tenant `name`: children first, and one log entry's worth."""
     paths: list[bytes] = []
     size_bytes = 0
     stack: list[tuple[bytes, Iterator[bytes]]] = [(b"", filter(tree.nodes.__contains__, reversed(roots_of(name))))]
@@ -164,7 +164,7 @@ def purge_batch(tree: Tree, name: bytes) -> list[bytes]:
 
 
 def holders(tree: Tree, name: bytes, session_ids: Iterable[int]) -> tuple[list[int], int]:
-    """Return which sessions own ephemerals in tenant `name`, and how many of its locks are in a lock-delay."""
+    """Return which sessions own ephemerals in tenant `name`, and how many lock znodes there outlive their session."""
     found = []
     for session in filter(None, map(tree.sessions.get, session_ids)):
         tree.pulse()

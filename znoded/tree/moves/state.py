@@ -1,9 +1,9 @@
-"""A cluster's records of tenants that are moving or have moved. A tenant that never moved has no record.
+"""A cluster's records of tenants that move, or have moved, between clusters. `Phase` explains these phases:
 
     source   SETTLED -> FROZEN -> RELEASED -> PURGING -> AWAY        FROZEN -> SETTLED is the abort
     target   SETTLED or AWAY -> INCOMING -> SETTLED                  INCOMING -> DISCARDING -> as before, after an abort
 
-The source alone decides between release and abort, and the target becomes writable only after the release.
+The source alone decides whether to give the tenant up (RELEASED) or abort. The target takes writes only after that.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _AREAS = (b"tenants", b"quota", b"lock_delay")
 
 
 class Phase(StrEnum):
-    """The phase of a tenant's move in one cluster. The values are stored, and shown to operators."""
+    """How far a tenant's move between two clusters has got in one of them. Values are stored and shown to operators."""
 
     #: No move is in progress, and the tenant's name is not blocked.
     SETTLED = "settled"
@@ -40,7 +40,7 @@ class Phase(StrEnum):
 
 
 class Placement(NamedTuple):
-    """A tenant's move record in this cluster: its phase, and details of the last move from or to here."""
+    """A cluster's record of whether a tenant lives in it, is arriving or has left, with details of the last move."""
 
     phase: Phase = Phase.SETTLED
     #: The record's version. The freeze raises it, then a release adds 1; an abort ends 2 above the freeze's value.
@@ -78,7 +78,7 @@ class Placement(NamedTuple):
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether a move is in progress, or was interrupted and must be resumed or aborted."""
+        """Whether the tenant's move between clusters is under way, or was interrupted and awaits resume or abort."""
         return self.phase not in (Phase.SETTLED, Phase.AWAY)
 
 
@@ -96,10 +96,10 @@ class TenantState(Enum):
 
 
 class TenantStatus(NamedTuple):
-    """A tenant's state in one cluster, and its `generation`, which grows with each move. A proxy routes by these.
+    """A cluster's report on whether it has a tenant. A proxy compares the reports to route the tenant's requests.
 
-    Of the clusters that report ACTIVE or FROZEN, the one with the highest generation has the tenant. If another reports
-    MOVED with a still higher generation, the tenant is between two clusters.
+    `generation` grows with each move between clusters, so the report with the highest one counts. ACTIVE or FROZEN
+    means that this cluster has the tenant, and MOVED that the tenant is between two clusters.
     """
 
     state: TenantState
@@ -117,7 +117,7 @@ _STATES = {
 
 
 class Moves:
-    """A tree's move records, by tenant name."""
+    """Records, by tenant name, which tenants are moving or have moved between this cluster and another."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
@@ -130,21 +130,21 @@ class Moves:
         self.ending: set[int] = set()
 
     def of(self, name: bytes) -> Placement:
-        """Return the move record of tenant `name`, or `NEVER_MOVED`."""
+        """Return the state of tenant `name`'s latest move between clusters, or `NEVER_MOVED`."""
         return self.by_name.get(name, NEVER_MOVED)
 
     def at(self, path: bytes) -> Placement:
-        """Return the move record of the tenant that `path` belongs to, or `NEVER_MOVED`."""
+        """Return the state of the latest move between clusters of the tenant that has `path`, or `NEVER_MOVED`."""
         return self.of(tenant_of(path)) if self.by_name else NEVER_MOVED
 
     def tenant_status(self, name: bytes) -> TenantStatus:
-        """Return a tenant's routing state here. The result can be cached until `Tenants.changed_zxid` changes."""
+        """Return whether this cluster has a tenant, for proxies. Valid until `Tenants.changed_zxid` changes."""
         placement, tenants = self.of(name), self._tree.tenants
         settled = TenantState.ACTIVE if tenants is not None and name in tenants.by_name else TenantState.ABSENT
         return TenantStatus(_STATES.get(placement.phase, settled), placement.generation)
 
     def put(self, name: bytes, placement: Placement) -> None:
-        """Store a tenant's move record. By its phase, the tenant becomes writable, read-only or hidden from clients."""
+        """Store the state of a tenant's move between clusters, and make the tenant writable, read-only or hidden."""
         self.by_name[name] = placement
         self.frozen.discard(name)
         self.hidden.discard(name)
@@ -152,17 +152,17 @@ class Moves:
             (self.frozen if placement.phase is Phase.FROZEN else self.hidden).add(name)
 
     def unfinished(self) -> list[bytes]:
-        """Return the sorted names of the tenants whose move is in progress."""
+        """Return the sorted names of the tenants that are in the middle of a move to or from this cluster."""
         return sorted(name for name, placement in self.by_name.items() if placement.is_unfinished)
 
     def oldest_revision(self, path: bytes, with_descendants: bool = False) -> int:
-        """Return the revision from which the history of `path` is complete, or 0. Tenant moves leave gaps in it."""
+        """Return the revision before which a tenant's move left the history of `path` incomplete; 0 if none did."""
         if with_descendants and is_above_tenants(path):
             return max((placement.history_zxid for placement in self.by_name.values()), default=0)
         return self.at(path).history_zxid
 
     def meta(self) -> dict[bytes, bytes | None]:
-        """Encode the move state as entries of the checkpoint's `meta` table. None marks an unused key."""
+        """Encode the state of tenants' moves between clusters for the checkpoint. A value of None deletes its key."""
         records = {name.decode(): placement._asdict() for name, placement in self.by_name.items()}
         return {
             b"moves": json.dumps(records, sort_keys=True).encode() if records else None,
@@ -180,15 +180,15 @@ class Moves:
 
 
 def roots_of(name: bytes) -> tuple[bytes, ...]:
-    """Return the roots of a tenant's subtrees: its policy, quotas and lock-delays in /zookeeper, and then /NAME.
+    """Return the roots of all of a tenant's subtrees: its three kinds of settings in /zookeeper, and then /NAME.
 
-    A move loads them in this order, so that the policy and the quotas exist in time to count the data.
+    A move to another cluster loads them in this order, so that the policy and quotas count the data as it arrives.
     """
     return (*(b"/zookeeper/%s/%s" % (area, name) for area in _AREAS), b"/" + name)
 
 
 def tenant_of(path: bytes) -> bytes:
-    """Return the tenant name that `path` falls under, even if no such tenant exists. Empty for shared paths."""
+    """Return the tenant name that `path` falls under, even if no such tenant exists. Empty for /zookeeper itself."""
     top, _, rest = path[1:].partition(b"/")
     if top != b"zookeeper":
         return top

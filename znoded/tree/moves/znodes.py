@@ -1,7 +1,7 @@
-"""Loads and purges a moving tenant's znodes, without watch events or history.
+"""Adds or deletes the znodes of a tenant that moves between clusters, without watch events or history.
 
 Clients must not see these znodes during the move, and a large tenant would evict all other tenants' history. Only the
-root of each subtree is recorded, because its parent changes.
+tenant's topmost znodes, such as /NAME, enter the history, because they change a parent outside the tenant.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 
 
 def load_root(tree: Tree, item: Item) -> None:
-    """Add the root of a tenant's subtree. A missing parent gets /zookeeper's ACL, to grant no extra access."""
+    """Add a topmost znode of an arriving tenant. A missing parent is created with /zookeeper's ACL, for safety."""
     parent = parent_of(item.path)
     if parent not in tree.nodes:
         _create(tree, parent, b"", tree.acls.get(b"/zookeeper"))
@@ -70,7 +70,7 @@ def purge(tree: Tree, name: bytes, paths: list[bytes]) -> None:
 
 
 def post_notice(tree: Tree, name: bytes, placement: Placement) -> None:
-    """Publish a tenant's move record as JSON in /zookeeper/moves/NAME."""
+    """Show clients the state of a tenant's move between clusters, as JSON in the znode /zookeeper/moves/NAME."""
     fields = {
         "phase": placement.phase,
         "move": f"{placement.move_id:016x}",

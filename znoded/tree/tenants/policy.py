@@ -39,7 +39,7 @@ class InvalidPolicy(Exception):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Roles:
-    """The role assignments for the subtree at `path`, as an equivalent ACL. Instances compare and hash by `id()`."""
+    """The readers, writers and admins of a tenant's subtree at `path`, as an ACL. Compared and hashed by `id()`."""
 
     path: bytes
     acl: Acls
@@ -73,7 +73,7 @@ class Policy:
         return {key: getattr(self, key) for key in (*SIZES, *RATES, "secrets")}
 
     def roles_of(self, identities: Identities) -> Iterator[tuple[str, bytes]]:
-        """Yield (role, path) with the highest role of `identities` at each path where the policy grants them one."""
+        """Yield (role, path) wherever `identities` have a role. Only the best is given: admin, writer or reader."""
         for roles in filter(None, (self.roles, *reversed(self.prefixes))):
             for role, right in ("admin", ADMIN), ("writer", WRITE), ("reader", READ):
                 if allowed(roles.acl, right, identities):

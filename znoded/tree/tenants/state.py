@@ -1,8 +1,8 @@
-"""Tracks the active tenants and their usage, and checks their roles.
+"""Tracks the tenants and their usage, and checks that clients have the role that a request needs.
 
-Only `since_zxid` is stored; the rest is derived from the znodes. Before feature level 2, and in ZooKeeper, any client
-could write below /zookeeper/tenants. So a policy is in force only if it was written at or after `since_zxid`, when the
-superuser first wrote a policy at level 2.
+All of this is derived from znodes: a tenant exists if it has a policy (its limits and roles) in /zookeeper/tenants.
+ZooKeeper and feature level 1 let any client write there, so old policies are not trusted. A policy counts only from
+`since_zxid` on: the zxid at which the superuser first wrote one at feature level 2 or above.
 """
 
 from __future__ import annotations
@@ -44,10 +44,10 @@ class Finding(NamedTuple):
 
 
 class Tenant:
-    """A tenant's policy and usage. `znodes` includes its root, and `data_bytes` is the total size of its values.
+    """A tenant's policy and usage. `znodes` counts its znodes with the root, and `data_bytes` the size of their data.
 
-    `overhead_bytes` counts the rest: paths, Stats, ACLs, and the tenant's quota and lock-delay znodes.
-    `quota_refusals` and `secrets_found` are not replicated.
+    `overhead_bytes` counts the rest: paths, Stats, ACLs, and the tenant's settings in /zookeeper. The counts of refused
+    writes (`quota_refusals`) and of values that look like credentials (`secrets_found`) are not replicated.
     """
 
     __slots__ = ("data_bytes", "name", "overhead_bytes", "policy", "quota_refusals", "secrets_found", "znodes")
@@ -72,7 +72,7 @@ class Tenant:
         return None
 
     def overhead_limit(self, keyspace_limit_bytes: int) -> int | None:
-        """Return the maximum for `overhead_bytes`, or None if the policy has neither max_znodes nor max_bytes."""
+        """Return how many bytes the tenant's paths, Stats and ACLs may take; None without max_znodes or max_bytes."""
         policy, limit_bytes = self.policy, keyspace_limit_bytes // 2
         if policy.max_znodes is not None:
             limit_bytes = min(limit_bytes, policy.max_znodes * OVERHEAD_BYTES_PER_ZNODE)
@@ -102,7 +102,7 @@ class Tenants:
         return self.by_name.get(path[1:].partition(b"/")[0])
 
     def charged_for(self, path: bytes) -> Tenant | None:
-        """Return the tenant that owns `path`, or whose quota or lock-delay setting is stored there; otherwise None."""
+        """Return the tenant that `path` counts against, or None. That covers its settings in /zookeeper too."""
         return self.by_name.get(tenant_of(path)) if is_setting(path) else self.of(path)
 
     # ---- roles
@@ -144,7 +144,7 @@ class Tenants:
         return verdict
 
     def may_name_addresses(self, path: bytes) -> bool:
-        """Return whether the role check for `path` can depend on the client's IP address."""
+        """Return whether the client's IP address can decide if a tenant's policy lets it access `path`."""
         tenant = self.of(path)
         if tenant is None:
             return not self.allows(READ, path, ())
@@ -152,7 +152,7 @@ class Tenants:
         return roles is not None and any(entry.scheme == IP.name for entry in roles.acl)
 
     def unreadable_below(self, top: bytes, identities: Identities) -> Iterator[bytes]:
-        """Yield the topmost znodes below `top` where tenant roles deny READ. `top` itself must be readable."""
+        """Yield the topmost znodes below `top` that a tenant hides from `identities`. `top` must be readable."""
         start = top.rstrip(b"/") + b"/"
         found = (path for path in self._boundaries(top) if path.startswith(start) and path in self._tree.nodes)
         last = None
@@ -162,7 +162,7 @@ class Tenants:
                 yield below[:-1]
 
     def _boundaries(self, top: bytes) -> Iterator[bytes]:
-        """Yield a superset of the paths below `top` where the role check can differ from the parent's."""
+        """Yield every path below `top` where tenants' access rules may change, and possibly some other paths."""
         children = self._tree.children
         yield _QUOTAS + b"/zookeeper"
         for name in self.by_name.keys() | self.hidden if is_above_tenants(top) else (tenant_of(top),):
@@ -175,7 +175,7 @@ class Tenants:
             yield from children.get(ROOT, ())
 
     def _allows_reserved(self, perm: int, path: bytes, identities: Identities) -> bool:
-        """Check roles for a path in /zookeeper. A tenant's roles also guard its policy, quotas and lock-delays."""
+        """Return whether `identities` have `perm` at a path in /zookeeper, where tenants guard their own settings."""
         if (path + b"/").startswith(_QUOTAS + b"/zookeeper/"):  # a quota here could block or measure other tenants
             return SUPER in identities
         for root, needed in ((_QUOTAS, READ if perm == READ else ADMIN), (_LOCK_DELAYS, perm)):
@@ -195,7 +195,7 @@ class Tenants:
     # ---- tracking znode changes
 
     def changed(self, path: bytes, added_nodes: int, added_bytes: int) -> None:
-        """Update tenant usage and policies after the znode at `path` was created, set or deleted."""
+        """Update a tenant's usage after a znode was created, set or deleted. Reload its policy if that is the znode."""
         self.count(path, added_nodes, added_bytes)
         self.refresh(path)
 
@@ -209,13 +209,13 @@ class Tenants:
             self.count_overhead(path, added_nodes, 0)
 
     def count_overhead(self, path: bytes, added_nodes: int, added_acl_bytes: int) -> None:
-        """Update a tenant's `overhead_bytes` after a znode was created or deleted, or its ACL changed."""
+        """Update the bytes that a tenant's paths, Stats and ACLs take. The amounts are negative for a deletion."""
         tenant = self.charged_for(path)
         if tenant is not None:
             tenant.overhead_bytes += overhead_bytes(path, added_nodes, added_acl_bytes)
 
     def refresh(self, path: bytes) -> None:
-        """If `path` is a policy znode, reload it, and add, update or remove its tenant."""
+        """If `path` is /zookeeper/tenants/NAME, reread that tenant's policy, and add, update or remove the tenant."""
         if not path.startswith(_ROOT_SLASH):
             return
         self.changed_zxid = self._tree.zxid
@@ -254,12 +254,12 @@ class Tenants:
 
 
 def is_setting(path: bytes) -> bool:
-    """Return whether `path` is below /zookeeper/quota or /zookeeper/lock_delay."""
+    """Return whether `path` configures a quota (in /zookeeper/quota) or a lock's delay (in /zookeeper/lock_delay)."""
     return path.startswith(_SETTINGS)
 
 
 def overhead_bytes(path: bytes, added_nodes: int, added_acl_bytes: int) -> int:
-    """Return the bytes that a change adds to a tenant's overhead (paths, Stats, ACLs and settings)."""
+    """Return how many bytes, other than znode data, a change at `path` adds to its tenant: path, Stat and ACL."""
     return added_nodes * (len(path) + STAT_BYTES + SETTING_BYTES * is_setting(path)) + added_acl_bytes
 
 

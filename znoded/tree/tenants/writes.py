@@ -1,4 +1,4 @@
-"""Tenant checks on client writes: quotas, secret scanning, the freeze during a move, and policy validation."""
+"""Refuses writes that exceed a tenant's limits, hold a credential, hit a moving tenant or set an invalid policy."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
 def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: int, is_plain: bool) -> None:
     """Raise Refused if a write exceeds a tenant's quota, contains a forbidden secret, or sets an invalid policy.
 
-    Call this after all other checks: accepting the cluster's first policy switches tenants on, so that write must not
-    fail afterwards. `is_plain` means that the znode is persistent, and neither a container nor a TTL znode.
+    Call this last, because it has a side effect: the first valid policy (a znode in /zookeeper/tenants) switches
+    tenants on. `is_plain` means that the znode is persistent, and neither a container nor a TTL znode.
     """
     tenants = tree.tenants
     if tenants is not None and (tenant := tenants.of(path)) is not None:
@@ -50,10 +50,10 @@ def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: 
 def check_overhead(
     tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
 ) -> None:
-    """Raise Refused if a write exceeds a tenant's limit on overhead, such as paths and ACLs.
+    """Raise Refused if a write would make a tenant's paths, Stats and ACLs (its overhead) too large.
 
-    `max_bytes` does not count these bytes, so a tenant could otherwise fill the cluster with them.
-    `added_memory_bytes` is the growth of `Tree.overhead_bytes`.
+    `max_bytes` does not count these bytes, so a tenant could otherwise fill the cluster with them. See
+    `exceeded_overhead` for the arguments.
     """
     if found := exceeded_overhead(tree, path, added_nodes, added_acl_bytes, value_bytes, added_memory_bytes):
         tenant, limit, limit_bytes = found
@@ -64,7 +64,11 @@ def check_overhead(
 def exceeded_overhead(
     tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
 ) -> tuple[Tenant, str, int] | None:
-    """Return (tenant, limit name, limit in bytes) if a write would exceed a tenant's overhead limit, else None."""
+    """Return (tenant, limit name, limit in bytes) if a write makes a tenant's paths and ACLs too large, else None.
+
+    The `added_*` arguments are the write's growth in znodes, ACL bytes and `Tree.overhead_bytes`. `value_bytes`, the
+    size of the new data, is limited only for the tenant's settings in /zookeeper.
+    """
     tenant = tree.tenants.charged_for(path) if tree.tenants is not None and tree.level >= Level.SAFETY else None
     if tenant is None or (limit_bytes := tenant.overhead_limit(tree.keyspace_limit_bytes)) is None:
         return None
@@ -93,7 +97,7 @@ def check_frozen(tree: Tree, perm: int, path: bytes) -> None:
 
 
 def explain(tree: Tree, path: bytes, value: bytes) -> str | None:
-    """Return a message that explains why `check` rejects `value` with BadArguments, or None if it does not."""
+    """Return why a tenant refuses `value` at `path` (it holds a secret, or is an invalid policy), or None."""
     tenant = None if tree.tenants is None else tree.tenants.of(path)
     if tenant is not None and tenant.policy.secrets == "refuse" and (kind := find_secret(value)):
         return f"the value holds a secret ({kind}), and the tenant's policy refuses secrets"

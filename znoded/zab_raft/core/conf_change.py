@@ -46,8 +46,8 @@ class ChangeKind(IntEnum):
 class ConfChange:
     """A membership change: the payload of a CONFIGURATION log entry.
 
-    The core does not interpret `context` or `bindings`, which the proposer sets. `bindings` pair a raft id with an
-    incarnation (the id of a data directory), and need feature level 4.
+    Raft passes `context` and `bindings` on to the proposer's code without reading them. `bindings` pair a raft id with
+    the id of its data directory, and may be used only once all members support feature level 4.
     """
 
     kind: ChangeKind

@@ -69,7 +69,7 @@ class Leadership:
     # Calls from the driver
 
     def propose(self, commands: Sequence[bytes], *, is_urgent: bool = False) -> int:
-        """Append and replicate commands, and return the log index of the first. Raises Refused."""
+        """Append and replicate commands, and return the first log index. Raises Refused. See `Node.propose`."""
         self._check_proposable()
         if self._tail.full and not is_urgent:
             raise Refused(Reason.TAIL_FULL, f"{self._tail.bytes} bytes")
@@ -93,7 +93,7 @@ class Leadership:
         return index
 
     def read_index(self, read: Read, can_wait: bool) -> None:
-        """Queue a linearizable read until a quorum confirms this leader. Raises Refused if the queue is full."""
+        """Queue a linearizable read until a quorum confirms this leader. Raises Refused. See `Node.read_index`."""
         if self._reads.full:
             raise Refused(Reason.READS_FULL)
         self._reads.add(read, can_wait)
@@ -107,8 +107,8 @@ class Leadership:
     def transfer(self, target: int, probe: bytes) -> None:
         """Start transferring leadership to a voter, which has an election timeout to catch up. Raises Refused.
 
-        If the disks were slow recently, the no-op command `probe` is proposed to time a commit. A slow commit extends
-        the transfer's timeout.
+        If commits were slow recently, the leader first proposes the no-op command `probe` and measures how long it
+        takes to commit. If that is slow too, the voter gets more time.
         """
         if target == self._raft.id or target not in self._raft.configuration.voters:
             raise Refused(Reason.BAD_TARGET, f"{target} is no other voter of {self._raft.configuration}")
@@ -379,8 +379,8 @@ class Leadership:
     def _send_snapshot(self, member: int, progress: Progress) -> bool:
         """Send the newest snapshot to a recently active follower, and return whether it was sent.
 
-        If the snapshot is too old or does not list the follower, request a new checkpoint instead. A snapshot that ends
-        at the follower's match index is not too old: a follower under repair has discarded the entries that it matched.
+        If it ends before the follower's match index or the leader's log, or does not list the follower, request a new
+        checkpoint instead. Ending at the match index is fine, as a damaged follower may have discarded its log.
         """
         snapshot = self._log.stored.snapshot
         if not progress.recently_active:
@@ -498,7 +498,7 @@ class Leadership:
         return has_begun
 
     def _confirm_reads(self) -> None:
-        """Answer the reads of the round in flight once a quorum has acknowledged it, and start the next round."""
+        """Answer the pending reads once a quorum has acknowledged their heartbeats, and start on the next batch."""
         if not self._reads.in_flight:
             return
         if self._reads.index > self._log.committed:
@@ -514,7 +514,7 @@ class Leadership:
             self._begin_reads()
 
     def _send_read_response(self, member: int, request: int, index: int) -> None:
-        """Send a follower its read index, preceded by any delayed commit notice that it needs to apply that far."""
+        """Send a follower its read index. First send it the commit index, if that was held back to save messages."""
         if member in self._notices_delayed and member in self.progress and self.progress[member].lacks_commit(index):
             self._send_append(member, even_if_empty=True)
         self._raft.send(ReadResponse(self._raft.id, member, self._raft.term, request, index, False))

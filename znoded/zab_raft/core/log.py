@@ -59,9 +59,9 @@ class RaftLog:
 
     @property
     def wanted_from_disk(self) -> range:
-        """The indexes of the entries that the driver must read from disk before they can be applied.
+        """The indexes of the committed entries that startup left on disk, and that must be loaded to be applied.
 
-        The driver adds a prefix of them to `stored.unread.entries`.
+        The caller loads some or all of them, from the first on, into the buffer `stored.unread.entries`.
         """
         unread = self.stored.unread
         if not unread or unread.entries or self.unstable.snapshot:

@@ -62,7 +62,10 @@ NO_FLOOR = LogEnd()
 
 
 class Partner(NamedTuple):
-    """The other voter in a cluster of two. It stores every entry committed after `committed`, as both had to."""
+    """The other voter in a cluster of two, where a commit needs both voters.
+
+    `committed` is an entry that was committed while these two were the only voters, so both store all later commits.
+    """
 
     member: int
     committed: LogEnd
@@ -111,7 +114,7 @@ class AppendResponse(NamedTuple):
 class Heartbeat(NamedTuple):
     """A leader's heartbeat. `commit` is capped at the receiver's match index.
 
-    `position` numbers the latest round of heartbeats that confirms the leader for linearizable reads.
+    `position` is a counter that the follower echoes, so the leader knows which linearizable reads are confirmed.
     """
 
     sender: int
@@ -122,7 +125,7 @@ class Heartbeat(NamedTuple):
 
 
 class HeartbeatResponse(NamedTuple):
-    """A follower's response to a heartbeat. It echoes `position`, so the leader knows which reads it confirms."""
+    """A follower's response to a heartbeat. It echoes the counter `position`, which tells which reads it confirms."""
 
     sender: int
     to: int

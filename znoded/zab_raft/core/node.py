@@ -92,9 +92,9 @@ class Node:
     member, that configuration is empty. `random_below(n)` returns a number in [0, n). The same calls and the same
     random numbers always produce the same Readies.
 
-    A member under repair has discarded its log, and `floor` is where that log ended. Until the new log reaches the
-    floor, the member does not campaign, and votes as if it still had the old log. The other voter of two, `partner`,
-    gets its vote even without the entries that cannot have been committed.
+    `floor` is where the log ended if the member had to discard it as damaged. Until the new log reaches the floor, the
+    member does not campaign, and votes as if it still had the old log. In a cluster of two, `partner` is the other
+    voter. It has every committed entry, so it can get the vote with a shorter log.
 
     Raises InvariantBroken if the stored state is inconsistent.
     """
@@ -189,7 +189,7 @@ class Node:
 
     @property
     def is_far_ahead_of_disk(self) -> bool:
-        """Whether the local disk lags badly: entries that wait for it use half of their byte or count limit."""
+        """Whether the local disk lags badly: unsynced entries reach half of `ahead_bytes` or `window_messages`."""
         options, ahead = self.raft.options, self._ahead
         unwritten = len(self.raft.log.unstable.entries)
         return 2 * ahead.bytes >= options.ahead_bytes or 2 * unwritten >= options.window_messages
@@ -284,7 +284,7 @@ class Node:
     def transfer_leader(self, target: int, probe: bytes = b"") -> None:
         """Start transferring leadership to `target`. Proposals are refused until the transfer ends. Raises Refused.
 
-        `probe` is a no-op command. On slow disks it is proposed to time a commit, which may extend the timeout.
+        If commits were slow recently, the no-op command `probe` measures one, so that the transfer can get more time.
         """
         self._leadership().transfer(target, probe)
 

@@ -14,8 +14,8 @@ class Options:
     - `message_bytes`: the approximate maximum size of one append.
     - `window_messages`, `window_bytes`: the limits on appends in flight to one follower.
     - `tail_bytes`: the limit on entries that are proposed but not committed.
-    - `applying_bytes`: the limit on entries that the driver has received to apply, but not applied yet.
-    - `ahead_bytes`: the limit on entries that the driver has received to apply, but that are not durable here.
+    - `applying_bytes`: the limit on committed entries that were handed to the caller and still wait to be applied.
+    - `ahead_bytes`: the limit on committed entries that are applied before they are durable on the local disk.
     - `applied_bytes`: the limit on applied entries that stay in memory.
     - `reads`: the limit on queued reads.
     """

@@ -11,10 +11,10 @@ FIRST_LATENCY_ELECTIONS = 3
 
 
 class Pace:
-    """Tracks the recent commit latency in whole ticks, which is 0 on fast disks.
+    """Estimates how many ticks a commit takes, so that Raft's timeouts can grow on slow disks. Fast disks give 0.
 
     The estimate rises at once after a slow commit, halves with each fast commit, and is reset in an idle cluster. A
-    commit needs only a quorum, so a single slow member extends no timeout.
+    commit needs only a quorum, so a single slow member does not raise it.
     """
 
     def __init__(self, election_ticks: int) -> None:
@@ -32,11 +32,11 @@ class Pace:
 
     @property
     def commit_ticks(self) -> int:
-        """The recent commit latency, or the time that the pending commit has taken so far if that is longer."""
+        """How many ticks a commit takes: the estimate, or the wait of a still uncommitted entry if that is longer."""
         return max(self._latency_ticks, self.waiting_ticks)
 
     def tick(self, committed: int, last_index: int) -> None:
-        """Update the latency by timing one entry's commit at a time. Call on each tick while a leader is known."""
+        """Measure how long entries take to commit, one at a time. Call this on each tick while a leader is known."""
         if committed > self._committed:
             self._committed = committed
             self._add(self.waiting_ticks)
@@ -49,14 +49,14 @@ class Pace:
                 self._latency_ticks = 0
 
     def interrupt(self) -> None:
-        """Abandon the current measurement when the leader is lost: an election's duration says nothing about disks."""
+        """Stop timing the pending commit when the leader is lost: an election's duration says nothing about disks."""
         self._timed_index = self.waiting_ticks = 0
 
     def vote_stored(self, ticks: int) -> int:
         """Record how long this member's vote took to store, and return the ticks by which to delay the next election.
 
-        The other voters may need as long to store theirs. One slow write may have been a brief pause, so the delay is
-        capped unless an earlier commit or vote was slow too.
+        The other voters may need as long to store theirs, so the delay is a multiple of `ticks`. One slow write may be
+        a brief pause, so at most a few election timeouts of it count, unless earlier writes were slower still.
         """
         limit_ticks = max(self._latency_ticks, self._first_ticks)
         self._add(ticks)

@@ -77,7 +77,7 @@ class Progress:
             self.idle_ticks = 0
 
     def update_health(self, last_index: int, heartbeats: int) -> None:
-        """Record whether the member missed most of the `heartbeats` sent, or stalled, in the last election timeout."""
+        """Record if the member missed most `heartbeats` in the last election timeout, or lagged without progress."""
         self.is_patchy, self._answered_heartbeats = 2 * self._answered_heartbeats < heartbeats, 0
         self.is_stalled = self._was_lagging
         self._was_lagging = self.match_index < last_index

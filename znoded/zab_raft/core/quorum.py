@@ -13,7 +13,8 @@ if TYPE_CHECKING:
 class Tally:
     """The votes received in one election or pre-vote. Only a voter's first response counts.
 
-    A pre-vote keeps the tally of the preceding, timed-out `election`, which a late vote from a slow disk can still win.
+    When an election times out, the next pre-vote holds on to that election's tally in `election`. A voter with a slow
+    disk may still respond, and the candidate can then win the election after all.
     """
 
     def __init__(self, pre_vote: bool, election: Tally | None = None) -> None:

@@ -128,7 +128,7 @@ class Raft:
 
     @property
     def is_below_floor(self) -> bool:
-        """Whether the durable log still lacks entries that this member may have acknowledged before a repair."""
+        """Whether this member discarded a damaged log, and its new durable log has not reached that one's end yet."""
         stored = self.log.stored
         return (stored.term(stored.last_index) or 0, stored.last_index) < self.floor
 
@@ -177,7 +177,7 @@ class Raft:
             self.become_follower(self.term, NOBODY)
 
     def note_commit(self, entry: LogEnd) -> None:
-        """Record an entry that a peer has committed. Candidates without it and leaders of older terms are rejected."""
+        """Record that a peer committed `entry`, to reject candidates that lack it and leaders from before its term."""
         self.known_commit = entry
         if entry.term > self.term:
             self.become_follower(entry.term, NOBODY)
@@ -197,8 +197,8 @@ class Raft:
     def stored(self, term: int, vote: int, last_index: int, last_term: int) -> None:
         """Handle a completed disk write, which stored this term and vote and the log up to this entry.
 
-        A write from an earlier term marks no entry as durable. Since that write, the entry may have been overwritten
-        and then received again with the same index and term, and those later writes may still be in flight.
+        If the term has changed since the write began, no entry is marked as durable. Even with the same index and term,
+        the entry may have been replaced and received again meanwhile, by writes that are still in flight.
         """
         was_storing, self._durable_vote = self._is_storing_vote, (term, vote)
         if term != self.term:
@@ -303,7 +303,7 @@ class Raft:
 
     @property
     def _awaits_result(self) -> bool:
-        """Whether this member has voted in an election whose votes may still be waiting for slow disks."""
+        """Whether this member has voted, and is still storing its vote or giving others time to store theirs."""
         return self.vote != NOBODY and (self._is_storing_vote or self._election_elapsed < 0)
 
     def _vote_stored(self) -> None:
@@ -356,10 +356,10 @@ class Raft:
         self._reply_to_vote(request, granted)
 
     def _floor_for(self, candidate: int) -> LogEnd:
-        """Return how far a candidate's log must reach to get the vote of this member while it is under repair.
+        """Return how far a candidate's log must reach to get this member's vote, after it discarded a damaged log.
 
-        That is normally the end of the log that the repair discarded. The bound is lower for the other voter in a
-        cluster of two: any later entry that this voter lacks cannot have been committed.
+        That is normally the end of the discarded log. In a cluster of two, every commit needed the other voter, so that
+        voter only has to reach an entry that was committed while the two were the only voters.
         """
         if self._partner and self._partner.member == candidate:
             return min(self.floor, self._partner.committed)
@@ -416,8 +416,8 @@ class Raft:
     def _learn_commit(self, index: int, term: int) -> None:
         """Advance the commit index to another member's last committed entry, if this log has that entry.
 
-        Without this, the old and the new voters of a joint configuration could each miss a commit that the others know
-        of, and elect nobody. If a configuration change becomes committed, any campaign of this member is abandoned.
+        Otherwise a joint configuration could fail to elect anyone, because its old and new voters know of different
+        commits. If a configuration change becomes committed, any campaign of this member is abandoned.
         """
         if self.leadership or index <= self.log.committed or not self.log.matches(index, term):
             return
@@ -474,7 +474,7 @@ class Raft:
     def _contradicts_commit(self, index: int, term: int, leader_commit: int) -> bool:
         """Return whether the leader's entry (`index`, `term`) is incompatible with this member's committed entries.
 
-        If the leader has committed that entry, data directories were rolled back: record the leader in `conflicts`.
+        If both entries are committed, some data directory was rolled back, and the leader is added to `conflicts`.
         """
         if index > self.log.committed:
             contradicts = term < self._committed_term
@@ -486,7 +486,7 @@ class Raft:
         return contradicts
 
     def _was_discarded(self, index: int) -> bool:
-        """Return whether a repair discarded this entry. The leader may never resend it, so a snapshot is needed."""
+        """Return whether this member discarded this entry along with a damaged log, and so needs a snapshot."""
         return self.log.last_index < index <= self.floor.index and self.is_below_floor
 
     def _reject(self, request: AppendRequest) -> None:

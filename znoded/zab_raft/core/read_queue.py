@@ -59,11 +59,11 @@ class ReadQueue:
         self._is_due |= not can_wait
 
     def end_wait(self) -> None:
-        """Allow the next round to start even if all queued reads were added with `can_wait`."""
+        """Make the queued reads due for confirmation, including those that chose to wait for the next heartbeat."""
         self._is_due = bool(self._collecting)
 
     def begin_round(self, index: int) -> bool:
-        """Start confirming the queued reads at `index`. Return False if none is due or a round is in flight."""
+        """Start a heartbeat round to confirm the queued reads at read index `index`. False if busy or none is due."""
         if self._in_flight or not self._is_due:
             return False
         self._in_flight, self._collecting, self._is_due = self._collecting, [], False
@@ -89,7 +89,7 @@ class ReadQueue:
 class ForwardedReads:
     """A follower's pending reads: one batch whose request to the leader is in flight, and one that collects new reads.
 
-    Request ids count up from `first_request`, which no earlier process of this member should have used.
+    Request ids count up from `first_request`. It must be fresh, so that no response from before a restart matches.
     """
 
     def __init__(self, first_request: int, max_waiting: int) -> None:
@@ -112,9 +112,10 @@ class ForwardedReads:
         self._is_due |= not can_wait
 
     def begin_request(self) -> bool:
-        """Batch the queued reads under a new request id. Return False if there are none, or a request is in flight.
+        """Batch the queued reads into a new read-index request, and return whether there is one to send.
 
-        A CAN_WAIT request in flight does not delay urgent reads: the new request replaces it and takes over its reads.
+        Only one request is in flight at a time. But if that one is waiting for the leader's next heartbeat (CAN_WAIT)
+        and a new read cannot wait, the new request replaces it and takes over its reads.
         """
         if not self._collecting or (self._in_flight and not (self._is_due and self.request & CAN_WAIT)):
             return False
@@ -123,14 +124,14 @@ class ForwardedReads:
         return True
 
     def answered(self, request: int) -> list[int]:
-        """Remove and return the read contexts of an answered request. A stale request id returns an empty list."""
+        """Remove and return the ids of the reads that the leader's response to `request` covers; none if stale."""
         if request != self.request:
             return []
         contexts, self._in_flight = self._in_flight, []
         return contexts
 
     def take_all(self) -> list[int]:
-        """Remove and return the contexts of all pending reads."""
+        """Remove all pending reads, and return the ids that their callers gave them."""
         contexts = self._in_flight + self._collecting
         self._in_flight, self._collecting, self._is_due = [], [], False
         return contexts

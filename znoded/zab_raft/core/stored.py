@@ -26,8 +26,8 @@ from znoded.zab_raft.core.messages import (
 class Unread:
     """The log entries in [first_index, end_index) that startup left on disk. They are unapplied, and maybe uncommitted.
 
-    `changes` are the configuration changes among them, and `entries` is the prefix that has been read back.
-    `size_bytes` may still count replaced entries until the whole range is applied.
+    `changes` are the configuration changes among them, and `entries` are the first of them, once loaded from disk.
+    `size_bytes` is their total size. It stays too high if a new leader overwrites some, until the rest are applied.
     """
 
     first_index: int = 0
@@ -40,7 +40,7 @@ class Unread:
         return self.first_index < self.end_index
 
     def applied_to(self, index: int) -> int:
-        """Drop the entries up to `index`, which were read back and applied, and return their size in bytes."""
+        """Forget the entries up to `index`, which were loaded from disk and applied. Return their size in bytes."""
         applied = slice(index + 1 - self.first_index)
         applied_bytes = size_bytes(self.entries[applied])
         del self.entries[applied]
@@ -49,7 +49,7 @@ class Unread:
         return applied_bytes
 
     def cut(self, index: int) -> None:
-        """Truncate the range before `index`, because the entries from there on are being replaced."""
+        """Forget the on-disk entries from `index` on, because a leader is overwriting them."""
         self.end_index = index
         self.changes = [change for change in self.changes if change.index < index]
         if not self:
@@ -63,9 +63,8 @@ EVICTION_ENTRIES = 4096
 class StoredLog:
     """A contiguous run of durable log entries in memory, and the metadata of the newest durable snapshot.
 
-    The index and term of the entry before the first are kept for log matching. The snapshot covers that entry, unless
-    `evict` has dropped newer entries. Evicted entries, from `oldest_index` on, are only on disk, and only their terms
-    are kept here. The same holds for the entries that are `unread` after startup.
+    Older entries may exist only on disk: those that `evict` dropped from memory, and those that startup has not loaded
+    (`unread`). Only their terms are kept here, for log matching, as is the term of the last compacted entry.
 
     Applied entries are kept as parallel lists of terms, kinds and data. Only a lagging follower needs them, and as
     hundreds of thousands of `Entry` objects they would lengthen garbage collection pauses.
@@ -89,7 +88,7 @@ class StoredLog:
     def partly_read(
         cls, snapshot: Snapshot, unread: Unread, term_runs: Sequence[tuple[int, int]], entries: Sequence[Entry]
     ) -> StoredLog:
-        """Create a log whose older entries (`unread`, with terms `term_runs`) stay on disk, followed by `entries`."""
+        """Create a log after `snapshot` whose older entries (`unread`) stay on disk, and only `entries` are loaded."""
         stored = cls(snapshot)
         stored.unread = unread
         stored._term_runs += [run for run in term_runs if run[1] > snapshot.term]
@@ -168,7 +167,7 @@ class StoredLog:
         self._unapplied, self._unapplied_bytes = [], 0
 
     def applied_to(self, index: int) -> None:
-        """Mark the entries up to `index` as applied, and move them to the compact lists. The log must have `index`."""
+        """Mark the entries up to `index` as applied, and keep them in a leaner form. The log must have `index`."""
         unread = self.unread
         if unread.first_index < unread.end_index and unread.first_index <= index:
             self.unsaved_bytes += unread.applied_to(min(index, unread.end_index - 1))
@@ -187,7 +186,7 @@ class StoredLog:
         self._unapplied_bytes -= data_bytes
 
     def evict(self, limit_bytes: int) -> None:
-        """Free memory: drop a batch of compacted entries, then the oldest applied entries beyond `limit_bytes`."""
+        """Free some entries that compaction left in memory, then the oldest until applied ones fit `limit_bytes`."""
         if (forgotten := self._term_runs[0][0] - self._base_index) > 0:
             self._drop(min(forgotten, EVICTION_ENTRIES))
         while self._applied_bytes > limit_bytes:

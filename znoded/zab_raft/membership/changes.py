@@ -1,13 +1,13 @@
-"""Computes the Raft configuration changes that lead from one membership to the next, and members' status. Pure.
+"""Turns a change of the member list (the *membership*) into Raft configuration changes, and reports status. Pure.
 
 A new voter joins as a learner, since a voter without data only weakens the cluster. The leader promotes it when it has
 caught up. The membership lists it as a voter from the start.
 
-A voter also leaves as a learner. First the leaving voters are demoted, in a joint change if there are several, while
-the membership stays unchanged. The next entry carries the client's command. A majority of the remaining voters commits
-that entry, and stores with it that the demotion is committed. So once the client has its response, or the membership
-shows the change, the remaining voters no longer need the removed ones, even after a crash. If the request is lost in
-between, the membership still lists the demoted members as voters, and they are promoted again.
+A voter leaves in two log entries. The first demotes the leaving voters to learners, in a joint change if there are
+several. The second carries the client's reconfig and changes the membership. The remaining voters commit it, and
+thereby learn durably that the demotion is committed. So once the client has its response, or the membership shows the
+change, they no longer need the removed voters, even after a crash. If the request is lost in between, the membership
+still lists the demoted members as voters, and they are promoted again.
 """
 
 from __future__ import annotations
@@ -116,8 +116,8 @@ def statuses(
 ) -> list[MemberStatus]:
     """Return the status of every member, sorted by number, with leaving members last.
 
-    `leader` is a raft id, and `progress` is empty except at the leader. `connected` is also called with this member's
-    own id. `link_fault` returns a description of the network problem with a member, if any.
+    `leader` is a raft id, and `progress` is empty except at the leader. By raft id, `connected` says if a member (even
+    this one) is reachable, `link_fault` describes any network problem, and `bindings` has data directory ids.
     """
     leaving = {raft_id: membership.former[raft_id] for raft_id in configuration.members & membership.former.keys()}
     listed = sorted(membership.members.items(), key=lambda item: item[1].number)

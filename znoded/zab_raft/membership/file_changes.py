@@ -1,9 +1,9 @@
 """Decides when edits to the members' configuration files change the membership. Pure.
 
 A file that merely differs from the membership may be stale, so only an edit counts: a line that changed between two
-starts of a member. An edit applies to the first membership version that the member saw after that start, and expires
-with the next change. Only the edited lines are applied. So restarts with unchanged files change nothing, and the
-membership cannot flap. One edited file may be a mistake, so a majority of the voters has to agree.
+starts of a member. An edit is valid only until the membership next changes, and only the edited lines are applied. So
+restarts with unchanged files change nothing, and the membership cannot flap. One edited file may be a mistake, so a
+majority of the voters has to agree.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ Members = Mapping[int, Member]
 
 
 class FileReport(NamedTuple):
-    """The members in one configuration file, and whose lines were `edited` while the membership had `version`."""
+    """What a member tells the leader about the `server.N` lines in its configuration file.
+
+    `edited` has the N of each line that the operator changed. The edits count only while the membership has `version`.
+    """
 
     members: Members
     edited: frozenset[int]
@@ -33,7 +36,7 @@ def edited_numbers(before: Members, after: Members) -> frozenset[int]:
 
 
 def describes(line: Member | None, member: Member | None) -> bool:
-    """Return whether a configured line matches a member. It may omit the client address or use a wildcard host."""
+    """Return whether a `server.N` line matches a member, apart from omitted addresses. None matches only None."""
     if line is None or member is None:
         return line is member
     return _key(_completed(line, member)) == _key(member)
@@ -47,10 +50,10 @@ def differences(file: Members, members: Members) -> list[int]:
 def decide(
     members: Members, voters: Collection[int], version: int, reports: Mapping[int, FileReport], moves_only: bool
 ) -> Members | None:
-    """Return the new membership that the edited configuration files agree on, or None for no change.
+    """Return the new membership that a majority of the voters' edited configuration files ask for, or None.
 
-    `voters` are the current voters' numbers, and `reports` is keyed by member number. With `moves_only` (reconfig is
-    enabled, so files tend to be stale), only addresses change, and only to where the members already listen.
+    `voters` and the keys of `reports` are member numbers. Only edits made at the membership's current `version` count.
+    `moves_only` (set if reconfig is on, when files tend to be stale) allows only new addresses that are already in use.
     """
     edits = {
         number: report
@@ -78,7 +81,7 @@ def decide(
 
 
 def _with_hosts(members: Members, reports: Mapping[int, FileReport]) -> Members | None:
-    """Return the membership with wildcard hosts replaced by real hosts from the reported files; None if unchanged.
+    """Replace wildcard hosts in the membership with real ones from members' configuration files. None if unchanged.
 
     A member that started alone may be recorded as 0.0.0.0, while members that join later know its host.
     """
@@ -93,7 +96,7 @@ def _with_hosts(members: Members, reports: Mapping[int, FileReport]) -> Members 
 
 
 def _apply_edits(members: Members, number: int, edits: Mapping[int, FileReport]) -> Members:
-    """Return the membership that results from applying the edits in the configuration file of member `number`."""
+    """Return `members` with the lines that were edited in member `number`'s configuration file, `edits[number]`."""
     target = dict(members)
     for edited, line in _edited_lines(members, number, edits):
         if line is None:
@@ -106,9 +109,9 @@ def _apply_edits(members: Members, number: int, edits: Mapping[int, FileReport])
 def _edited_lines(
     members: Members, number: int, edits: Mapping[int, FileReport]
 ) -> Iterator[tuple[int, Member | None]]:
-    """Yield (member number, new line or None if removed) for each edit in the file of member `number`.
+    """Yield (member number, its new address and role, or None if removed) for each edit in member `number`'s file.
 
-    If that member lists itself as 0.0.0.0, its host comes from another edited file, or else from the membership.
+    If the file gives its own host as 0.0.0.0, the real one comes from another member's edit, or else the membership.
     """
     report = edits[number]
     own = report.members.get(number)
@@ -135,7 +138,7 @@ def _have_moved(members: Members, target: Members, reports: Mapping[int, FileRep
 
 
 def _completed(line: Member, member: Member) -> Member:
-    """Return `line` with a wildcard host and a missing client address filled in from `member`."""
+    """Fill the gaps in `line` from `member`: the host if it is a wildcard, and the client address if it is missing."""
     peer = with_port(member.peer, Address.parse(line.peer).port) if is_wildcard(line.peer) else line.peer
     return replace(line, peer=peer, client=line.client or member.client)
 

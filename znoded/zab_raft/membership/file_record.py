@@ -1,6 +1,7 @@
-"""The file `DATA/configured`, which records the configured members at the last start, and which lines were edited.
+"""The file `DATA/configured`, which remembers the `server.N` lines of the configuration at the member's last start.
 
-It distinguishes an edited configuration from a stale one (see `file_changes`). The leader is sent the same text:
+The next start compares them to find which lines the operator has edited (see `file_changes`). The file lists those
+under `edited`, with the membership `version` that they apply to. The leader is sent the same text:
 
     znoded configured members
     format 1
@@ -43,9 +44,9 @@ def decode_report(text: bytes) -> FileReport:
 
 
 def next_report(last: FileReport | None, file: Members, version: int) -> FileReport:
-    """Return the report for this start, marking the lines of `file` that were edited since the `last` report.
+    """Describe the member list in this start's configuration `file` for the leader, marking the edited lines.
 
-    Earlier edits stay pending while the membership `version` is unchanged.
+    Those are the lines that differ from the `last` start, plus earlier edits if the membership still has `version`.
     """
     if last is None:
         return FileReport(file, frozenset(), version)
@@ -74,7 +75,7 @@ class FileRecord:
             raise DirectoryError(f"{self._path} is corrupt or has an unknown format") from None
 
     def write(self, report: FileReport) -> None:
-        """Store the report durably, unless it is unchanged: an ordinary start must not fsync. Raises OSError."""
+        """Durably store the configured member list, unless unchanged, to spare a start the fsync. Raises OSError."""
         with suppress(DirectoryError, OSError):
             stored = self.read()
             if stored and not stored.edited:  # the version matters only if there are edits

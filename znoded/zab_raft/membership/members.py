@@ -65,7 +65,7 @@ class Membership:
         return self.after(members.values(), highest_id, anew=gone)
 
     def raft_id(self, number: int) -> int | None:
-        """Return the raft id of member `number`, or None if there is no such member."""
+        """Return the never-reused id by which Raft knows the member `server.<number>`, or None if there is none."""
         return next((raft_id for raft_id, member in self.members.items() if member.number == number), None)
 
     @property
@@ -81,7 +81,7 @@ class Membership:
 
     @property
     def voters(self) -> frozenset[int]:
-        """The raft ids of the voters, including new voters that are still catching up as learners."""
+        """The raft ids of the members that are meant to vote, even if Raft has them catch up as learners first."""
         return frozenset(raft_id for raft_id, member in self.members.items() if member.role is Role.VOTER)
 
     @property

@@ -9,23 +9,23 @@ from znoded.zab_raft.membership.server_lines import BadServers, Member, parse_me
 
 
 def has_left(number: int, address: str, membership: Membership, initial: Membership) -> bool:
-    """Return whether `address` is an old peer address of the member, from the bootstrap or before the last change."""
+    """Return whether member `number` has moved away from `address`, which was its first or previous peer address."""
     earlier = (*initial.members.values(), *membership.former.values())
     addresses = {each.peer.lower() for each in earlier if each.number == number}
     return address.lower() in addresses - {membership.by_number[number].peer.lower()}
 
 
 def was_replaced_by(line: Member, membership: Membership) -> bool:
-    """Return whether the last membership change replaced the member with a new machine at the address in `line`."""
+    """Return whether the last membership change replaced member `line.number` with a new machine at `line.peer`."""
     present = membership.by_number[line.number].peer
     has_moved = any(each.number == line.number and each.peer != present for each in membership.former.values())
     return has_moved and line.peer.lower() == present.lower()
 
 
 def successor(members: Members, number: int, address: str, server_lines: str) -> Member:
-    """Return the new entry for member `number`, when the process at `address` replaces it. The role is unchanged.
+    """Return the address and role that member `number` gets when a new machine at `address` takes its place.
 
-    `server_lines` is that process' member list. Raises BadServers unless all its other lines match the membership.
+    `server_lines` is the new machine's member list. Raises BadServers if it disagrees about any other member.
     """
     file = {each.number: each for each in parse_members(server_lines)}
     if number not in file:
@@ -42,7 +42,7 @@ def successor(members: Members, number: int, address: str, server_lines: str) ->
 
 
 def _moved_client(old: Member, peer: str) -> str:
-    """Return the member's client address moved to its new peer host; "" if clients used a separate host."""
+    """Return a member's client address after its peer address changes to `peer`; "" if that cannot be inferred."""
     if host_of(old.client) == host_of(old.peer):
         return with_port(peer, Address.parse(old.client).port)
     return old.client if is_wildcard(old.client) else ""

@@ -1,7 +1,7 @@
-"""The file `DATA/standing`, which records the other voters for a start that cannot read the checkpoint or the log.
+"""The file `DATA/standing`, which tells a member who the other voters are if its checkpoint or log is unreadable.
 
-It is rewritten whenever an applied entry changes the record, before the member acts on that entry. Its existence also
-shows that a directory has been in a cluster, or in contact with one, even if `meta` does not.
+It is rewritten whenever an applied entry changes its contents, before the member acts on that entry. If the file
+exists, the data directory has been in a cluster or in contact with one, even if the file `meta` does not say so.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ _log = Logger()
 
 
 class Standing(NamedTuple):
-    """A record of the other voters' raft ids as of log index `at` in the cluster `cell`, for a start with damaged data.
+    """Who the other voters of cluster `cell` were at log index `at`. A member with damaged data starts from this.
 
-    With exactly two voters, both store every committed entry, so either can repair the other. `pair_term` is the last
-    term in which one of the two was seen to lead, or 0. Entries committed before they were the only voters end at or
-    before `pair_committed`. From feature level 5, `pair_term` is `ALL_TERMS` and need not be updated in each term: a
-    member at that level always corrects this record before it stores entries from a third leader.
+    The `pair_*` fields are for a cluster of exactly two voters. There every commit needs both, so either can repair the
+    other. That holds for the entries after `pair_committed`, up to the term `pair_term`: the last that one of the two
+    was seen to lead, or 0. From feature level 5, `pair_term` is `ALL_TERMS`, which saves a write per term; the member
+    resets it before it stores entries from any other leader.
     """
 
     cell: str
@@ -44,7 +44,10 @@ class Standing(NamedTuple):
     pair_committed: LogEnd = NO_FLOOR
 
     def partner(self, floor: LogEnd) -> Partner | None:
-        """Return the other voter of two if it must have every committed entry up to `floor`, the lost log's end."""
+        """In a cluster of two, return the other voter if it is certain to have all that this member's log committed.
+
+        `floor` is the last entry of that log, which was discarded as damaged. Otherwise return None.
+        """
         if not self.pair_term or floor > LogEnd(self.pair_term + 1, 0):
             return None
         return Partner(self.other_voters[0], self.pair_committed)
@@ -81,14 +84,14 @@ def write_standing(directory: DataDirectory, standing: Standing) -> None:
 
 
 class StandingRecorder:
-    """Keeps the `standing` file, which records the other voters, up to date while the member runs."""
+    """Keeps the list of the other voters in `DATA/standing` up to date, for a later start with damaged data."""
 
     def __init__(self, directory: DataDirectory) -> None:
         self._directory = directory
         self._stored = read_standing(directory.path, directory.meta.cell)
 
     def note(self, node: Node, leads: bool) -> None:
-        """Update the file if the voters or the leader changed. Raises OSError if a stale file cannot be removed."""
+        """Write the current voters to `DATA/standing` if it is outdated. Raises OSError if a stale file remains."""
         stored, configuration = self._stored, node.configuration
         meta = self._directory.meta
         if meta.standalone or not configuration.members or (stored and node.durably_applied_index < stored.at):

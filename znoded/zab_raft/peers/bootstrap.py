@@ -1,13 +1,13 @@
 """Decides whether a member without a cluster bootstraps a new one, joins an existing one or waits. Pure.
 
-Such an *unjoined* member polls all other configured members, in rounds. If any of them welcomes it, it joins that
-cluster. A denial of the same raft id overrides the welcome, because perhaps only one member knows that the id belongs
-to a lost disk. The exception is a welcome that shows the id to be bound to this member's data directory.
+Such an *unjoined* member polls all other configured members, in rounds. If one of them is in a cluster and admits it,
+it joins. But if another member refuses it the same raft id, it waits: that member may be the only one to know that the
+id belongs to a lost disk. Refusals are ignored if the cluster has recorded this data directory for the id.
 
 The lowest-numbered voter bootstraps a cluster when all voters respond, are unjoined and agree on the set of voters. A
 majority is not enough: members that lost their disks are unjoined too, and the unreachable one may be all that is left
-of a cluster. Two members agree if their member lists are equal, or if they list the same voters and reach the same data
-directories at those addresses. The rest of the membership comes from the member that bootstraps.
+of a cluster. Two members agree if their member lists are equal, or if their voters' addresses lead to the same
+machines, as identified by data directory id. The rest of the membership comes from the member that bootstraps.
 
 An unjoined member that knows of a cluster blocks a bootstrap, so wiping members one by one never starts a second one.
 
@@ -18,7 +18,7 @@ to which no client has written, is discarded in favour of any other seed or an e
 
 A member that the installer set up earlier, and that finds no data, may have lost it and so blocks a bootstrap. It stops
 blocking when another member reports a seed with data, or a voter forwards the operator's request for an empty tree. It
-does so by changing its own response, so the member that bootstraps may run any version.
+then simply answers polls like a new member, so the member that bootstraps may run any version.
 """
 
 from __future__ import annotations
@@ -43,9 +43,9 @@ NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
 
 
 class SeedMark(NamedTuple):
-    """The version of a seed (a member's initial data): its history id and last zxid.
+    """Identifies the initial data (*seed*) from which a member could start a cluster: its origin and its last zxid.
 
-    Seeds with the same `history` are states of one cluster, with no restore between them.
+    `history` is an id of the origin. Two seeds share it if they are states of one cluster with no restore in between.
     """
 
     history: bytes
@@ -57,22 +57,22 @@ class SeedMark(NamedTuple):
 
 
 class Table(NamedTuple):
-    """An unjoined member's inputs to the bootstrap decision: its configured member list and its local state.
+    """All that a member without a cluster knows when it decides whether to bootstrap one, join one or wait.
 
     - `digest`: a hash of the configured member list.
     - `voters`: the member numbers of the voters.
     - `addresses`: member number -> "host:port" for all members, including this one.
-    - `seed`: the version of this member's seed (initial data), if it has one.
+    - `seed`: the origin and last zxid of this member's seed (restored or imported initial data), if it has one.
     - `was_standalone`: the seed is a directory that a standalone server ran on.
     - `was_member`: the directory has been in a cluster, or in contact with one.
     - `migrates`: `[migrate]` is set. All must agree on it, since the first leader decides whether to follow ZooKeeper.
     - `given_up`: the id of a cluster that was replaced by a recovery, and must not be joined.
-    - `reached`: member number -> incarnation (data directory id), for this member and the last round's responders.
-    - `obstacle`: the error text if a parent or child directory has data. It blocks a bootstrap, but not a join.
+    - `reached`: member number -> data directory id, for this member and those that answered its latest poll.
+    - `obstacle`: the error text if there is data just above or below the data directory. It blocks only a bootstrap.
     - `is_seed_empty`: no client ever wrote to the seed, so discarding it to join a cluster loses nothing.
     - `has_old_files`: the member is rejoining, and still has the files of its earlier raft id.
     - `may_have_lost_data`: the installer set the member up, and this is not its first start.
-    - `sees_data`: another member reported a seed with data in the last round.
+    - `sees_data`: another member reported a seed with data in the latest poll.
     - `requests_empty`: the operator asked this member to bootstrap an empty tree.
     """
 
@@ -98,7 +98,7 @@ class Table(NamedTuple):
 
     @property
     def response(self) -> Empty | Seeded:
-        """This member's response to other members' join requests while it has no cluster."""
+        """What this member, which has no cluster yet, answers when polled: `Seeded` offers initial data."""
         if self.was_member:
             return _WAS_MEMBER
         if self.obstacle:
@@ -114,7 +114,7 @@ class Table(NamedTuple):
 
     @property
     def _voters_digest(self) -> bytes:
-        """A hash of the voters' numbers and data directory ids; empty until every voter has responded."""
+        """A hash of each voter's member number and data directory id; empty until all have answered a poll."""
         if not self.voters <= self.reached.keys():
             return b""
         voters = b"".join(_VOTER.pack(number) + self.reached[number] for number in sorted(self.voters))
@@ -131,7 +131,8 @@ class Table(NamedTuple):
     def request(self) -> bytes:
         """The payload of this member's join request.
 
-        It is the hash of the member list, optionally followed by a `SeedMark` or by a request for an empty tree.
+        It is the hash of the configured member list. If this member has restored or imported data, the origin and last
+        zxid of that data follow. Otherwise a flag may follow: the operator wants a new cluster without data.
         """
         if self.seed and self.has_data and not self.is_seed_empty:
             return self.digest + _MARK.pack(*self.seed)
@@ -140,15 +141,15 @@ class Table(NamedTuple):
         return self.digest
 
     def after_request(self, number: int, request: bytes) -> Table:
-        """Return the table updated for a join request from member `number`.
+        """Return a copy of this bootstrap state that accounts for a join request from member `number`.
 
-        If a voter requests an empty tree, this member stops blocking the bootstrap over possibly lost data.
+        A member that may have lost its data blocks a bootstrap, until a voter asks for a cluster without data.
         """
         is_request = number in self.voters and request[_DIGEST_BYTES:] == _EMPTY_REQUEST
         return self._replace(may_have_lost_data=False) if is_request else self
 
     def after_round(self, reached: Mapping[int, bytes], responses: Iterable[Response]) -> Table:
-        """Return the table updated with the results of one round of polling the other members."""
+        """Return a copy that records a poll of the other members: who answered (`reached`), and if any has data."""
         sees_data = any(isinstance(response, Seeded) and response.zxid >= 0 for response in responses)
         return self._replace(reached=reached, sees_data=sees_data)
 
@@ -165,9 +166,10 @@ class Empty(NamedTuple):
 
 
 class Seeded(NamedTuple):
-    """A join response: the responder has no cluster, but has a seed (initial data) that ends at `zxid`.
+    """A join response: the responder has no cluster, but has restored or imported data that ends at `zxid`.
 
-    Needs feature level 2; `history` and `was_standalone` (see `Table`) need level 4. `voters` is as in `Empty`.
+    `digest` and `voters` are hashes of its member list and its voters. `history` identifies the data's origin, and
+    `was_standalone` says that a standalone server left it. These two need feature level 4, the response itself level 2.
     """
 
     digest: bytes
@@ -237,10 +239,7 @@ class _Kind(IntEnum):
 
 
 def seed_in(request: bytes) -> SeedMark | None:
-    """Return the version of the requester's seed (initial data) from a join request; None if the request has none.
-
-    Older releases never send the version.
-    """
+    """Return the origin and last zxid of the initial data that a join request announces. Older releases send none."""
     mark = request[_DIGEST_BYTES:]
     return SeedMark(*_MARK.unpack(mark)) if len(mark) == _MARK.size else None
 
@@ -317,10 +316,10 @@ def _decode_welcome(reader: Reader) -> Welcome:
 
 
 class Bootstrap(NamedTuple):
-    """The decision to bootstrap a new cluster, whose raft ids are the member numbers.
+    """The decision to bootstrap a new cluster from the configured members.
 
     The caller generates the cluster id, stores it durably and calls `Peers.adopt`. `incarnations` maps member numbers
-    to data directory ids, for this member and all that responded.
+    to data directory ids, for this member and all that answered its join requests.
     """
 
     incarnations: Mapping[int, bytes] = NO_INCARNATIONS
@@ -449,8 +448,8 @@ def _why_objected(own_number: int, table: Table, objectors: Iterable[int]) -> st
 def _have_diverged(seeds: Collection[Seeded]) -> bool:
     """Return whether the members' seeds (initial data) may hold conflicting writes, making their zxids incomparable.
 
-    That is so if their history ids differ. It is also so if standalone servers left seeds with different zxids: two
-    servers that ran on copies of one directory share a history id, but not their writes.
+    That is so if they come from different clusters (`history`). It is also so if two standalone servers stopped at
+    different zxids: they may have run on copies of one directory, and accepted different writes.
     """
     histories = {seed.history for seed in seeds if seed.history}
     return len(histories) > 1 or len({seed.zxid for seed in seeds if seed.was_standalone}) > 1

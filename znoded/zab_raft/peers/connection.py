@@ -175,7 +175,7 @@ class PeerConnection(TwistedProtocol):
     # Hooks for subclasses
 
     def handshake_received(self, payload: bytes) -> None:
-        """Handle one handshake payload. Raises JuteError, Mistrusted or Refused."""
+        """Process the peer's next handshake message. Raises JuteError, Mistrusted (we reject) or Refused (it does)."""
         raise NotImplementedError
 
     def refused(self, reason: str) -> None:

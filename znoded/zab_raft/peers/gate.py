@@ -21,19 +21,19 @@ class KnownIncarnations(Protocol):
     """Records which incarnation (data directory id) owns each raft id."""
 
     def admit(self, raft_id: int, incarnation: bytes) -> bool:
-        """Return whether `incarnation` owns the raft id, durably recording it if the id is new."""
+        """Return whether the raft id belongs to the data directory `incarnation`. A new id is durably bound to it."""
 
     def has(self, raft_id: int, incarnation: bytes) -> bool:
-        """Return whether `incarnation` is the recorded owner of the raft id."""
+        """Return whether the raft id is recorded as belonging to the data directory whose id is `incarnation`."""
 
 
 class Gate:
     """Checks peers against this member's identity and the cluster's membership.
 
     `members` maps raft ids to (member number, "host:port"), and `highest_id` is the highest raft id ever assigned.
-    `callers` maps member numbers to announced addresses, for cluster members that dialled this member before it joined.
-    `on_abandoned(reason)` is called when a peer reveals that a recovery has replaced this cluster. `on_refused(cause)`
-    is called when a peer rejects this member for a cause that needs action.
+    While this member has no cluster, `callers` collects the addresses of cluster members that dial it, by number.
+    `on_abandoned(reason)` is called when a peer reveals that `znoded recover` has made a new cluster out of this one.
+    `on_refused(cause)` is called when a peer rejects this member for a known cause, such as its removal.
     """
 
     def __init__(
@@ -71,8 +71,8 @@ class Gate:
     def why_not_certificate(self, other: Identity, purpose: Purpose, transport: Any, *, incoming: bool) -> str:
         """Return why the peer's TLS certificate does not match the member that it claims to be, or "" if it does.
 
-        Call this before any check that records state. A peer that is unlisted or was removed passes this check, so that
-        a later check can give it the more useful reason: that it is not a member.
+        Call this before anything about the peer is stored. A removed or unlisted peer may pass, so that a later check
+        can reject it with a more useful reason: that it is not a member.
         """
         is_outsider = other.raft_id not in self.members and other.raft_id <= self.highest_id
         if not self.pinning.knows(other.number) and (purpose is Purpose.ENTER or is_outsider):
@@ -104,10 +104,10 @@ class Gate:
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
 
     def why_not_process(self, other: Identity, versions: Versions, address: str) -> str:
-        """Return the reason to reject a peer that may run on a copy of a live member's data directory, or "".
+        """Return a reason to reject the peer if it seems to run on a copy of a live member's data directory, or "".
 
-        Call this before acting on the peer's identity. A copy on which `znoded recover` was run keeps its directory id
-        and claims to have replaced the cluster. Without this check, it would make the original members shut down.
+        Call this before acting on the peer's identity. After `znoded recover` on such a copy, the peer looks like a
+        member that has moved on to a new cluster, which would make the original members shut down.
         """
         own = self.identity
         if not own.unjoined and other.incarnation == own.incarnation:
@@ -122,8 +122,8 @@ class Gate:
     def supersedes(self, other: Identity) -> bool:
         """Return whether this cluster was created by a quorum-loss recovery to replace the peer's cluster.
 
-        Return False if this cluster knows the peer's raft id and data directory id. The recovery then ran on a copy of
-        the peer's directory, and the peer's cluster is meant to keep running.
+        Return False if the peer has a raft id and data directory that this cluster knows as its own. In that case only
+        a copy of the peer was recovered, and the original cluster is meant to keep running.
         """
         is_original = self._incarnations.has(other.raft_id, other.incarnation)
         return is_successor(self.identity.cell, of=other.cell) and not is_original
@@ -131,7 +131,7 @@ class Gate:
     def _was_added_again(self, hello: Hello) -> bool:
         """Return whether the dialler was removed, and then added again under a higher raft id.
 
-        The address must match too, so that a replaced machine that comes back cannot take its successor's place.
+        The dialler must listen at the new id's address. Otherwise a replaced machine could displace its replacement.
         """
         other = hello.identity
         if other.unjoined or other.cell != self.identity.cell or other.raft_id in self.members:
@@ -142,15 +142,15 @@ class Gate:
         )
 
     def why_not_versions(self, number: int, other: Versions) -> str:
-        """Return why a member's feature levels are incompatible; else adopt its required level and return ""."""
+        """Return why a peer's znoded is too old or new, or "". If it requires newer features, require them here too."""
         return self.levels.why_too_old(number, other) or self.levels.adopt(number, other)
 
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
         """Return the reason to reject a dialled member before authenticating to it, or "" to continue.
 
-        `raft_id` and `number` are the expected ids. A peer with another raft id passes in two cases. If its id is
-        higher than any known here, this member is out of date, and may learn from the peer that it was replaced too. If
-        the peer is an old member that `raft_id` has replaced, this connection may be its only way to learn that.
+        The peer must be member `number`, and normally have `raft_id`. A raft id above all known ones passes too: this
+        member is then out of date, and may need to hear that it was itself replaced. So does the id of the removed
+        member whose place `raft_id` took, which may have no other way to hear of its removal.
         """
         if why := self.why_not_number(other, number):
             return why
@@ -204,11 +204,11 @@ class Gate:
         return f"{_name(other)} {Cause.REMOVED} with reconfig, `znoded members add` or the configuration files"
 
     def _why_not_of_another_cluster(self, other: Identity) -> str:
-        """Return the reason to reject a peer of another cluster. Call `on_abandoned` if that cluster replaced this one.
+        """Return the reason to reject a peer of another cluster, and detect whether this cluster was given up.
 
-        A quorum-loss recovery derives the new cluster id from the old one, so the peer's id normally shows the
-        replacement. It does not after a recovery by an older version, or two in a row; the peer is then recognized by
-        its data directory id. `on_abandoned` is never called for a peer that was removed from this cluster.
+        If `znoded recover` made the peer's cluster out of this one, call `on_abandoned`, unless the peer had been
+        removed. The peer's cluster id normally shows that. After an older version's recovery, or two recoveries in a
+        row, the only sign is that this cluster knows the peer's data directory id.
         """
         clusters = (
             f"member {other.number} belongs to cluster {other.cell.hex()}, member {self.identity.number} to cluster "

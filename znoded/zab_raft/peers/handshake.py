@@ -80,7 +80,7 @@ class Hello(NamedTuple):
 
     @property
     def versions(self) -> Versions:
-        """The dialler's feature levels."""
+        """The connecting peer's release, and the protocol feature levels that it supports and requires."""
         return Versions.of_nonce(self.nonce)
 
     def encode(self) -> bytes:
@@ -133,7 +133,7 @@ class Dialling:
 
 
 class Accepting:
-    """The acceptor's side of one handshake. The caller sends `reply` after the hello, and a verdict after the proof."""
+    """Authenticates the peer of an incoming connection. Its owner sends `reply` to the hello, and then the verdict."""
 
     def __init__(self, identity: Identity, secret: bytes, nonce: bytes, proxy_secret: bytes | None = None) -> None:
         """Prepare the handshake. If `proxy_secret` is given, proxies authenticate with it instead of `secret`."""
@@ -143,7 +143,7 @@ class Accepting:
         self._own_versions = Versions.of_nonce(nonce)
 
     def receive_hello(self, payload: bytes) -> Hello:
-        """Return the decoded, still unverified hello, and set `reply`. Raises JuteError, Mistrusted or Refused."""
+        """Decode the unverified hello, and put our answer in `reply`. Raises JuteError, Mistrusted or Refused."""
         _raise_refusal(payload)
         hello = Hello.decode(payload)
         if hello.purpose is Purpose.PROXY and self._proxy_secret is not None:

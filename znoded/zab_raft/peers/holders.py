@@ -22,14 +22,14 @@ class Connection(Protocol):
 
 
 class Holders:
-    """Maps peer connections to the raft id and random process id in their handshake (empty below feature level 6)."""
+    """Tracks which remote process is connected under each raft id. Old versions send an empty process id."""
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self._seconds = seconds
         self._connections: dict[Connection, tuple[int, bytes]] = {}
 
     def is_rival(self, raft_id: int, process: bytes) -> bool:
-        """Return whether a different process holds this raft id and has sent data recently."""
+        """Return whether a process other than `process` is connected under this raft id and has sent data recently."""
         return any(
             self._seconds() - each.last_received_s < SILENT_S for each in self._rival_connections(raft_id, process)
         )
@@ -43,7 +43,7 @@ class Holders:
         )
 
     def add(self, raft_id: int, process: bytes, connection: Connection) -> None:
-        """Register a connection to or from a member, and close the connections of other processes with its raft id."""
+        """Register a connection with a member's `process`, and disconnect any earlier process with that raft id."""
         for each in self._rival_connections(raft_id, process):
             each.close()
         self._connections = {each: holder for each, holder in self._connections.items() if not each.closing}

@@ -18,18 +18,18 @@ _PREDECESSOR_BYTES = 5
 
 
 def new_cluster_id(*, pinned: bool = True) -> bytes:
-    """Return a random cluster id. `pinned` marks it so that members check certificate host names by default."""
+    """Return a random cluster id. With `pinned`, it ends in a flag that turns on host name checks for peer TLS."""
     mark = PINNED_MARK if pinned else b""
     return os.urandom(CLUSTER_ID_BYTES - len(mark)) + mark
 
 
 def successor_id(cell: bytes) -> bytes:
-    """Return an id for a cluster that replaces cluster `cell`. It starts with a hash of `cell`, so peers can tell."""
+    """Return a new id for a cluster recovered from the one with id `cell`. Its prefix tells peers of that origin."""
     return _predecessor_mark(cell) + new_cluster_id(pinned=is_pinned(cell))[_PREDECESSOR_BYTES:]
 
 
 def is_successor(cell: bytes, of: bytes) -> bool:
-    """Return whether the cluster id `cell` was generated to replace the cluster `of`."""
+    """Return whether the cluster with id `cell` was made from the cluster with id `of` by `znoded recover`."""
     return cell.startswith(_predecessor_mark(of))
 
 
@@ -38,7 +38,7 @@ def _predecessor_mark(cell: bytes) -> bytes:
 
 
 def is_pinned(cell: bytes) -> bool:
-    """Return whether the members of this cluster check the host names in each other's certificates by default."""
+    """Return whether the cluster id `cell` has the flag that turns on host name checks for peer TLS by default."""
     return cell.endswith(PINNED_MARK)
 
 

@@ -21,7 +21,7 @@ class Incarnations:
     """A durable map of raft id -> incarnation (data directory id). An entry stays until its id leaves the cluster."""
 
     def __init__(self, directory: str, files: Files | None = None, *, unjoined: bool = False) -> None:
-        """Load the map from `directory`, or start empty if not in a cluster. Raises DirectoryError if it is corrupt."""
+        """Load the peers' data directory ids from disk, unless `unjoined` (in no cluster). Raises DirectoryError."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._known: dict[int, bytes] = {}
@@ -34,10 +34,9 @@ class Incarnations:
         return self._known
 
     def bind(self, bindings: Mapping[int, bytes], has_left: Callable[[int], bool] = lambda raft_id: False) -> None:
-        """Store the cluster's replicated map of raft id -> data directory id, and drop the ids that have left.
+        """Save the cluster's map of raft id -> data directory id to the file `peers`, dropping ids that have left.
 
-        A failed write is ignored, because the Raft log holds `bindings` too. The file's copy is needed only when a
-        repair discards the log.
+        A write error is ignored: the Raft log holds `bindings` too, so the file matters only if the log is discarded.
         """
         if not bindings.items() <= self._known.items():
             kept = {raft_id: each for raft_id, each in self._known.items() if not has_left(raft_id)}
@@ -56,7 +55,7 @@ class Incarnations:
         return known == incarnation
 
     def has(self, raft_id: int, incarnation: bytes) -> bool:
-        """Return whether `incarnation` is the recorded owner of the raft id."""
+        """Return whether the raft id is recorded as belonging to the data directory whose id is `incarnation`."""
         return self._known.get(raft_id) == incarnation
 
 

@@ -30,7 +30,7 @@ _STAMP_KEY, _TABLE_KEY, _KEY_KEY = b"stamp", b"table", b"key"
 class IncomingState:
     """A partly received snapshot on disk, identified by `index`, `term` and the sender's data directory id.
 
-    The transfer resumes after `key` in `table`, the last item on disk when this object was created; both are empty for
+    `table` and `key` name the last item that an earlier attempt stored, so the transfer can resume; both are empty for
     a new transfer. Data of any other snapshot is discarded. A disk failure raises lmdb.Error or OSError.
 
     `on_step()` is called whenever `write` or `finish` makes progress. If it raises, the call aborts and can be retried.

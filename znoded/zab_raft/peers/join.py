@@ -46,9 +46,9 @@ log = Logger()
 class Joiner:
     """Polls the other members until this member can bootstrap or join, and fires `decided` with that decision.
 
-    `on_met()` is called once if this member has no data and finds a running cluster that does not admit it yet. A
-    one-member cluster that no client has written to is ignored, because that member will take part in the new bootstrap
-    once its configuration lists the others.
+    The callback `on_met` runs once if this member has no data and finds a running cluster that does not admit it yet. A
+    lone member that no client has written to does not count as such a cluster: it will join the new one once its
+    configuration lists the others.
     """
 
     def __init__(self, dialler: Dialler, table: Table, random: Callable[[], float], on_met: Callable[[], None]) -> None:
@@ -75,7 +75,7 @@ class Joiner:
         self._logged: set[tuple[int, str]] = set()
 
     def start(self) -> None:
-        """Start polling the other members. A sole voter first waits for `LISTEN_S`."""
+        """Start asking the other members for a cluster to join. A sole voter first waits in case one dials it."""
         if self.table.voters == {self._number}:
             self._call = self._dialler.reactor.callLater(LISTEN_S, self._begin_round)
         else:

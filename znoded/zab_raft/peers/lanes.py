@@ -1,12 +1,12 @@
 """Two connections (*lanes*) from one member to another, so that control frames do not queue behind log entries.
 
-Heartbeats, votes, acknowledgements, read confirmations and periodic reports use the control connection. Everything else
-uses the entries connection. Each keeps its frames in order, and both are opened and closed together. Sessions rely on
-that order: a read request never overtakes a report, and no report is lost without a reconnect.
+Heartbeats, votes, acknowledgements, read confirmations and status reports use the control connection. Everything else
+uses the entries connection. Each keeps its frames in order, and both are opened and closed together. Session tracking
+needs that: a read request never overtakes a report on sessions, and no report is lost without a reconnect.
 
 A member whose log entries do not get through must not stay leader, or keep its clients, on heartbeats alone. So the
-receiver sends *receipts*, which count the bytes received on the entries connection. While that count stalls, a control
-frame waits for the entries sent before it. Members below `Level.SAFETY` use a single connection.
+receiver sends *receipts*, which count the bytes received on the entries connection. While that count stalls, the sender
+holds control frames back until earlier entries arrive. Members below `Level.SAFETY` use a single connection.
 
 Connections that deliver no data are closed and redialled: see `liveness`.
 """
@@ -64,7 +64,7 @@ _REQUEST_CODES = (3, 5, 9)
 
 
 def is_control(encoded: bytes) -> bool:
-    """Return whether an encoded frame belongs on the control connection."""
+    """Return whether a frame is a heartbeat, vote or similar small message, sent apart from the log entries."""
     kind = encoded[_KIND_AT]
     return encoded[_CODE_AT] != _APPEND_CODE if kind == _RAFT else kind in CONTROL_KINDS
 
@@ -75,7 +75,7 @@ def has_two_lanes(own_level: int, other: Versions) -> bool:
 
 
 class Receipts:
-    """Periodically acknowledges to the sender how many bytes have arrived on an incoming entries connection."""
+    """Periodically tells a peer how many bytes have arrived on the connection that carries its log entries."""
 
     def __init__(self, reactor: Reactor, connection: PeerConnection, election_s: float) -> None:
         self._connection = connection
@@ -146,7 +146,11 @@ class Lanes:
         requests: RequestTimeout,
         on_loss: Callable[[int], None],
     ) -> None:
-        """Take over the entries connection. `on_loss(percent)` is called at every check that finds packet loss."""
+        """Start with `entries`, the open connection for log entries. `start` adds the one for heartbeats and votes.
+
+        `overtaking` decides if heartbeats may pass undelivered entries, and `requests` detects a member that stopped
+        responding. `on_loss(percent)` is called periodically while packets are being lost.
+        """
         self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
         self._call_soon = call_soon_of(reactor)
         self._entries = entries
@@ -189,7 +193,7 @@ class Lanes:
         return ""
 
     def start(self, control: Dialled | None) -> Lanes:
-        """Add the connection for heartbeats and votes, if there is one. Start the health checks and return self."""
+        """Begin to monitor the link, and return self. `control` carries heartbeats and votes; None for old peers."""
         self._timer.start(CHECK_S, now=False)
         self._requests.clear()
         if control:
@@ -199,9 +203,9 @@ class Lanes:
         return self
 
     def send(self, encoded: bytes) -> bool:
-        """Send a frame on the connection for its kind. Return False if the queue is full or the connection closed.
+        """Send a frame to the member. Return False if the queue is full or the connection is closed.
 
-        Dropping a control frame closes both connections, so that no later frame overtakes it.
+        Heartbeats and votes have their own connection. If one is dropped, the link closes, so no later frame passes it.
         """
         if self._counts_requests and encoded[_KIND_AT] == _RAFT and encoded[_CODE_AT] in _REQUEST_CODES:
             self._is_unanswered = self._is_unanswered or self._requests.sent(self._checks * CHECK_S)
@@ -221,7 +225,7 @@ class Lanes:
         return not self.closing
 
     def response_received(self) -> None:
-        """Reset the request timeout, because the member responded to a heartbeat, read or vote request."""
+        """Record that the member answered a heartbeat, read or vote request, so that it does not count as silent."""
         self._requests.clear()
 
     def push(self) -> None:
@@ -249,10 +253,10 @@ class Lanes:
         return is_sent
 
     def _send_control(self, control: Dialled, encoded: bytes) -> bool:
-        """Send a control frame, such as a heartbeat or vote. Close both connections if sending fails.
+        """Send a heartbeat, vote or status report. If that fails, close both connections and return False.
 
-        A small periodic report is buffered instead, to share a packet with the next frame. That is not done during
-        packet loss, because measuring the loss takes many packets.
+        A small status report is buffered instead, to share a packet with the next frame. During packet loss it is sent
+        at once, because more packets give a better estimate of the loss rate.
         """
         is_report = encoded and encoded[_KIND_AT] in REPORT_KINDS
         if is_report and not self.loss.packets and len(self._reports) + len(encoded) <= REPORTS_BYTES:
@@ -271,7 +275,7 @@ class Lanes:
             self._send_control(self._control, b"")
 
     def _release(self) -> None:
-        """Send the held-back control frames that no longer have to wait for entries."""
+        """Send the heartbeats and votes that were held back behind stuck log entries, as far as they may go now."""
         held, overtaking = self._held, self._overtaking
         while self._control and held and (overtaking.is_allowed or held[0][0] <= overtaking.arrived_bytes):
             _, encoded = held.popleft()
@@ -314,7 +318,8 @@ class Lanes:
 class LaneDialler:
     """Opens both connections to one member on each reconnect: one for log entries, one for heartbeats and votes.
 
-    If entries go unacknowledged for `timeout_s`, heartbeats and votes wait behind them (see `Overtaking`).
+    If entries go unacknowledged for `timeout_s`, heartbeats and votes are deliberately held back too. A member whose
+    entries do not get through must not stay leader on heartbeats alone.
     """
 
     def __init__(self, dialler: Dialler, raft_id: int, number: int, timeout_s: float, log: RateLimitedLog) -> None:
@@ -328,7 +333,7 @@ class LaneDialler:
         self._quiet_until_s = 0.0
 
     def dial(self, address: str) -> Deferred[Lanes]:
-        """Connect to `address`, and fire with the `Lanes` once all their connections are open. Can be cancelled."""
+        """Open the connections for log entries and for heartbeats, and fire with the pair. Can be cancelled."""
         return self._dial(Purpose.FRAMES, address).addCallback(self._dial_control, address)
 
     def _dial(self, purpose: Purpose, address: str) -> Deferred[Dialled]:

@@ -1,8 +1,8 @@
-"""Negotiates feature levels: the level that each member supports and allows, and the level that the cluster requires.
+"""Negotiates *feature levels*, which number the versions of the log and peer formats, for rolling upgrades.
 
-A member stores a required level in its data directory before it can receive anything of that level, so an older version
-never opens a log that it would misread. The required level is sent ahead of such data: in the handshake, or in a LEVEL
-frame on an open connection. It never decreases.
+Each member supports levels up to some maximum, and the cluster requires one level of all members, which never drops. A
+member stores the required level on disk before it receives data in that format, so an older version never opens a log
+that it would misread. The level is therefore sent first: in the handshake, or in a LEVEL frame.
 
 An operator can cap the level that a member allows (a *hold*), which keeps the cluster from raising its required level.
 The cap does not disable newer kinds of frame that write nothing to disk.
@@ -44,7 +44,7 @@ class Versions(NamedTuple):
 
     @classmethod
     def of_nonce(cls, nonce: bytes) -> Versions:
-        """Decode the versions embedded in a handshake nonce. A nonce without the marker comes from znoded 0.1."""
+        """Decode a peer's release and feature levels from its handshake nonce. Without them, it runs znoded 0.1."""
         marker, supported, required, *release, allowed, process = _IN_NONCE.unpack_from(nonce)
         if marker != _MARKER:
             return cls(Level.BASE, Level.BASE, Level.BASE, "0.1.0")
@@ -54,10 +54,10 @@ class Versions(NamedTuple):
 
 
 class Levels:
-    """This member's feature levels: the highest that it supports, and the one that its cluster requires of all members.
+    """Tracks the newest data format (feature level) that this member supports, and the one that its cluster requires.
 
-    `allowed` is the supported level, capped by the operator. `reported` maps member numbers to the level that each
-    allowed when last dialled. `on_raised()` is called when the required level rises.
+    `allowed` is the supported level, capped by the operator. `reported` has each other member's `allowed`, by member
+    number, from its last handshake. `on_raised()` is called when the required level rises.
     """
 
     def __init__(self) -> None:
@@ -87,14 +87,14 @@ class Levels:
     def use_storage(
         self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]
     ) -> None:
-        """Initialize the required level from `stored`, and persist later increases through `store(level)`.
+        """Set the feature level that the cluster requires to `stored`, as read from disk. `store` saves any increase.
 
         `store` may raise OSError. `on_outdated(error)` is called if the cluster requires an unsupported level.
         """
         self.required, self.store, self.on_outdated = stored, store, on_outdated
 
     def in_nonce(self, random: bytes) -> bytes:
-        """Return a handshake nonce: `random`, with its first bytes replaced by this member's levels and version."""
+        """Return a handshake nonce: `random`, but starting with this member's release and supported features."""
         levels = _IN_NONCE.pack(_MARKER, self.supported, self.required, *_RELEASE, self.allowed, self._process)
         return levels + random[len(levels) :]
 
@@ -116,7 +116,7 @@ class Levels:
         )
 
     def adopt(self, number: int, other: Versions) -> str:
-        """Raise the required feature level to that of member `number`. Return an error text, or "" on success."""
+        """Require the feature level that a peer requires, if higher. Return why it cannot be used or stored, or ""."""
         if other.required > self.supported:
             error = UpgradeNeeded.for_level("the cluster", other.required, other.release)
             self.on_outdated(error)

@@ -27,14 +27,14 @@ class LinkEvents(Protocol):
         """Called when the link to a member has connected, so that frames can be sent."""
 
     def link_lost(self, raft_id: int, by_other: bool) -> None:
-        """Called when the link has disconnected and begins to reconnect. Recently sent frames may be lost."""
+        """Called when the link drops (`by_other`: not closed by us) and starts to redial. Sent frames may be lost."""
 
 
 class Link:
-    """A reconnecting channel for frames to one member. Frames stay in order within each connection of its `Lanes`.
+    """A reconnecting channel to one member. Log entries stay in order, and so do heartbeats and votes, separately.
 
-    `address` is the "host:port" in the membership, and `dialled` the address tried last. A member may move before the
-    membership is updated, so the link tries every address that `Placement` allows. The handshake verifies the peer.
+    `address` is the "host:port" in the membership, and `dialled` the address tried last. The member may have moved, so
+    the link also tries its configured address and the one that it announced. The handshake verifies the peer.
     """
 
     def __init__(
@@ -122,7 +122,7 @@ class Link:
         return self._connection is not None and self._connection.send(frame)
 
     def response_received(self) -> None:
-        """Reset the request timeout, because the member responded to a heartbeat, read or vote request."""
+        """Record that the member answered a heartbeat, read or vote request, so the link is not closed as dead."""
         if self._connection is not None:
             self._connection.response_received()
 

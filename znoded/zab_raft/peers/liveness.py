@@ -61,8 +61,8 @@ class SilenceWatch:
 class RequestTimeout:
     """Detects that a member has stopped responding to heartbeats, votes and reads. Its state survives reconnects.
 
-    With members below feature level `HEALING`, only a response proves that such requests arrive. A response may just be
-    queued behind a large frame on a slow link, so the timeout doubles each time that it expires.
+    It is used only for older peers (below feature level 5), where responses are the only sign that requests arrive. On
+    a slow link, a response may just be queued behind a large frame, so the timeout doubles each time it expires.
     """
 
     def __init__(self, election_s: float) -> None:
@@ -71,9 +71,9 @@ class RequestTimeout:
         self._last_s = 0.0
 
     def sent(self, age_s: float) -> bool:
-        """Record a request sent `age_s` after connecting. Return True if the connection has timed out and must close.
+        """Record a request, and return True if requests have gone unanswered for so long that the link must close.
 
-        A peer may legitimately ignore a single request, so only repeated unanswered requests count.
+        `age_s` is the connection's age. A peer may ignore a single request, so that alone never causes a timeout.
         """
         if self._first_s is None or age_s - self._last_s > self._timeout.delay:
             self._first_s = age_s
