@@ -28,7 +28,7 @@ class Call(Protocol):
         """End the call, and cancel the request at the member if the response is incomplete. Call it exactly once."""
 
     async def is_withdrawn(self) -> bool:
-        """After `close`, return whether the member confirms that this lock request left no entry in the lock's queue.
+        """For a closed `lock/acquire` call, return whether the member confirms that it left nothing in the queue.
 
-        If possible, this waits until the member has finished with the request.
+        If the connection can tell, this waits until the member has finished with the request.
         """

@@ -15,9 +15,9 @@ FIRST_PAUSE_S, MAX_PAUSE_S = 0.05, 1.0
 
 
 class Cleanup:
-    """Retries `request` in a background task, which continues even if the caller gives up or is cancelled.
+    """Retries `request`, such as a lock release, in the background until it succeeds or fails for good.
 
-    `origin` is the process that owns the session: a forked child sends nothing.
+    It continues even if the caller is cancelled. Only the process `origin` sends it, never a forked child.
     """
 
     def __init__(
@@ -34,7 +34,7 @@ class Cleanup:
         io.spawn(self._run(request, is_needed))
 
     async def result(self) -> Fields:
-        """Wait for the end of the current attempt, and return its response. Raises ApiError, Unavailable."""
+        """Wait for the next response to the request being retried, and return it. Raises ApiError, Unavailable."""
         await self._attempted.wait()
         if isinstance(self._outcome, Exception):
             raise self._outcome

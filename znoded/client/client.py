@@ -256,9 +256,9 @@ class Client:
     ) -> Held:
         """Acquire a lock, waiting up to `timeout_s` (at most 600). If cancelled, stop queueing for the lock.
 
-        `shared` takes a read lock. `on_standing(held, standing)` is called on each change to JEOPARDY, SAFE or LOST.
-        Raises ApiError with lock_timeout if the lock was not free in time, or with session_expired if the session may
-        have expired. Also raises ValueError and ForkError.
+        `shared` takes a read lock. `on_standing(held, standing)` is called when the lock becomes JEOPARDY (contact with
+        the cluster is lost), SAFE again, or LOST. Raises ApiError with lock_timeout if the lock was not free in time,
+        or with session_expired if the session may have expired. Also raises ValueError and ForkError.
         """
         if not 0 <= timeout_s <= MAX_WAIT_S:
             raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {MAX_WAIT_S:g}")
@@ -293,8 +293,8 @@ class Client:
     ) -> AsyncGenerator[Events | Progress, None]:
         """Yield the changes to `key`, or to the subtree at `prefix`, after the revision `after` (None: from now on).
 
-        The watch resumes after a failover, and yields each change once, in order. Raises Unavailable; ApiError with
-        compacted if missed changes are no longer stored; ValueError unless exactly one of `key` and `prefix` is given.
+        The watch resumes after a failover, and yields each change once, in order. Raises Unavailable, or the ApiError
+        `compacted` if missed changes are no longer stored. Give exactly one of `key` and `prefix`, or get ValueError.
         """
         if (key is None) == (prefix is None):
             raise ValueError("give either key or prefix")
@@ -372,9 +372,9 @@ class Client:
     ) -> Fields:
         """POST `fields` to `/v1/{path}` and return the response, retrying on other members after a failure.
 
-        Unless `is_repeatable`, a request that may have taken effect is not resent. `wait_until_s` is the deadline of a
-        request that blocks at the member: each attempt sends the remaining time as its timeout. `within_s` is a time
-        budget, split evenly among the members. Each attempt is appended to `sent`. Raises ApiError, Unavailable.
+        Unless `is_repeatable`, a request that may have taken effect is not resent. `wait_until_s` is for a request that
+        waits, as for a lock: the member is told to wait until then. `within_s` limits the time for all attempts, and is
+        split evenly among the members. Each attempt is appended to `sent`. Raises ApiError, Unavailable.
         """
         timeout_s, retries = RESPONSE_TIMEOUT_S, self._new_retries()
         if within_s is not None:

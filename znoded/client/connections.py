@@ -28,8 +28,8 @@ RESERVED_LOCK_SLOTS = 32
 class Lane(NamedTuple):
     """A category of calls, such as keep-alives, with its own concurrency limit so that other calls cannot delay it.
 
-    Only categories with the same `channel` share a connection. `multiplexed` limits the calls in flight if the member
-    multiplexes, and `plain` if each call needs a connection.
+    Only categories with the same `channel` name share a connection. The maximum number of calls in flight is
+    `multiplexed` if calls can share a connection to the member, and `plain` if each call needs its own.
     """
 
     name: str
@@ -67,13 +67,13 @@ class Connections:
 
     @property
     def is_saturated(self) -> bool:
-        """Whether a new lock wait would have to queue for a connection."""
+        """Whether all connections allowed for waiting lock requests are in use, so that another would have to queue."""
         return self._current() in self._pools and self._plain_gates[WAIT].is_full
 
     async def open(
         self, member: Member, lane: Lane, timeout_s: float, queue_s: float | None = None
     ) -> tuple[Call, float] | None:
-        """Open a call once the concurrency limit of its category, `lane`, allows it. Return (call, seconds queued).
+        """Get a connection for one request once the limit of its category `lane` allows. Return (call, seconds queued).
 
         Returns None if `queue_s` runs out, or if the client switched members meanwhile. Raises OSError, ProtocolError
         or TimeoutError if it cannot connect within `timeout_s`.
@@ -102,10 +102,10 @@ class Connections:
                 gate.leave()
 
     async def open_stream(self, timeout_s: float) -> Call:
-        """Open a call for a streaming request. Raises the same errors as `open`.
+        """Get a connection for a streaming request, such as a watch. Raises the same errors as `open`.
 
-        A stream counts against the limit on waiting lock requests if that limit has room to spare. Otherwise it opens
-        uncounted instead of queueing, since there might never be room.
+        Streams share a concurrency limit with waiting lock requests. If that limit has no room to spare, the stream
+        opens anyway and is not counted, since there might never be room.
         """
         route = await self._route(self._current(), WAIT, timeout_s)
         leave = self._gate(route, WAIT).take_spare(RESERVED_LOCK_SLOTS)
@@ -126,7 +126,7 @@ class Connections:
         return (self._gates if isinstance(route, Link) else self._plain_gates)[lane]
 
     async def _route(self, member: Member, lane: Lane, timeout_s: float) -> Link | Pool:
-        """Return a multiplexed connection to `member`, or its pool of plain connections if that is unsupported."""
+        """Return a multiplexed connection to `member`, or a pool of plain ones if multiplexing is unsupported."""
         if member not in self._pools and has_signals(self._io):
             link = self._link(member, lane.channel)
             if await link.connected(timeout_s):
@@ -134,7 +134,7 @@ class Connections:
         return self._pool(member)
 
     def _link(self, member: Member, channel: str) -> Link:
-        """Choose a multiplexed connection to `member`: the one in use for `channel`, else an idle or a new one.
+        """Choose a multiplexed connection to `member`: the one busy with this kind of calls, else an idle or new one.
 
         A client that makes one call at a time therefore has only one connection.
         """

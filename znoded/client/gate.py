@@ -39,7 +39,7 @@ class Gate:
             raise
 
     def take_spare(self, reserved: int) -> Callable[[], None]:
-        """Take a slot only if more than `reserved` are free, without waiting. Return a function that undoes this."""
+        """Acquire the semaphore if more than `reserved` slots are free. Return a function to release it, or a no-op."""
         if self._free <= reserved:
             return lambda: None
         self._free -= 1

@@ -1,4 +1,4 @@
-"""Tracks the keys of a session's held locks. Each keep-alive asks whether some of these keys still exist."""
+"""Tracks the znodes (keys) by which a session holds locks. Keep-alives check them in turn, to detect a deleted one."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ KEYS_PER_KEEP_ALIVE = 250
 
 
 class HeldKeys:
-    """The keys of a session's held locks, each with a callback for when the lock's state may have changed."""
+    """The paths of the znodes by which a session holds locks, each with a callback for changes of the lock's state."""
 
     def __init__(self) -> None:
         self._reports: OrderedDict[str, Callable[[], None]] = OrderedDict()
@@ -27,17 +27,17 @@ class HeldKeys:
         self._reports[key] = report
 
     def remove(self, key: str) -> None:
-        """Forget the key of a lock that is released or lost."""
+        """Forget the znode path of a lock that is released or lost, and run its callback."""
         self.unconfirmed.discard(key)
         if report := self._reports.pop(key, None):
             report()
 
     def due(self) -> list[str]:
-        """Return the keys for the next keep-alive to check: the least recently confirmed ones."""
+        """Return the lock znodes whose existence the next keep-alive should check: the least recently checked ones."""
         return list(islice(self._reports, KEYS_PER_KEEP_ALIVE))
 
     def mark_unconfirmed(self) -> None:
-        """Mark every key as not known to exist until a keep-alive confirms it, and run each key's callback."""
+        """Mark every held lock as in doubt until a keep-alive finds its znode, and run each lock's callback."""
         self.unconfirmed = set(self._reports)
         for report in list(self._reports.values()):
             report()

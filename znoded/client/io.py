@@ -42,7 +42,7 @@ class Stream(Protocol):
 class Io(Protocol):
     """The operations that the client needs from an event loop. The awaitables are native to that loop.
 
-    It may also have a method `signal()` that creates a `Signal`. Without one, the client does not multiplex.
+    An optional method `signal()` creates an event that tasks can wait for. Without it, calls cannot share a connection.
     """
 
     async def connect(self, host: str, port: int, tls: Any) -> Stream:
@@ -78,7 +78,7 @@ class PolledSignal:
 
 
 def has_signals(io: Io) -> bool:
-    """Return whether `io` has native events, and so can wake a task without polling."""
+    """Return whether the event loop adapter `io` has the optional `signal()`, which wakes a task without polling."""
     return hasattr(io, "signal")
 
 

@@ -23,7 +23,7 @@ BATCH_KEYS = 1000
 
 
 class Batch:
-    """Keep-alives sent as one request. The response fills `alive` (session secrets) and `missing` (deleted keys)."""
+    """Keep-alives sent as one request. The response says which sessions are `alive` and which lock znodes `missing`."""
 
     def __init__(self, done: Signal, until_s: float) -> None:
         self.done = done
@@ -51,10 +51,10 @@ class KeepAlives:
     async def send(
         self, secret: str, timeout_ms: int, tenant: str | None, keys: list[str], within_s: float
     ) -> set[str]:
-        """Keep a session alive, and return the lock keys that no longer exist. Raises ApiError, Unavailable.
+        """Keep the session `secret` alive. Return the lock znodes that were deleted, having asked about `keys`.
 
-        With many sessions, keep-alives are sent in batches. If the batch does not confirm this session, its keep-alive
-        is resent alone. A 0.4 server needs that, as does a session that a proxy routes to another cluster.
+        Many sessions' keep-alives are batched. One that its batch does not confirm is resent alone, for a 0.4 server or
+        a session that a proxy routes to another cluster. Raises ApiError, or Unavailable after `within_s`.
         """
         io = self._client.io
         until_s = io.now_s() + within_s
@@ -80,7 +80,7 @@ class KeepAlives:
         return set(response.get("missing", ()))
 
     async def _call(self, path: str, fields: Fields, keys: list[str], within_s: float) -> Fields:
-        """Send a keep-alive with the lock `keys` to check. If rejected, as before 0.6, resend it without them."""
+        """Send a keep-alive that asks if the lock znodes `keys` exist. If a pre-0.6 server refuses, omit them."""
         self._origin.check("this keep-alive")
         if keys:
             try:

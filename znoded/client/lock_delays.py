@@ -1,7 +1,7 @@
-"""Preserves lock-delays when the client gives up a session that the cluster may have kept through an outage.
+"""Keeps lock-delays in effect when the client gives up on a session during an outage.
 
-A lock-delay blocks a lock for a time after its holder's session expires. Closing the session would free its locks at
-once, while the application may still be working. So the session is left to expire, which starts the delays.
+A lock-delay blocks a lock for a time after its holder's session expires. The cluster may still have the session, and
+closing it would free its locks while the application may be working. So it is left to expire, which starts the delays.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 
 class LockDelays:
-    """Manages a lost session's lock-delays, the times for which its locks stay blocked after it expires.
+    """Looks up lock-delays, the times for which locks stay blocked after their session expires, and ends them early.
 
-    A delay is ended early when the application releases that lock.
+    It is for a session that the client gave up on. A delay is ended when the application releases that lock.
     """
 
     def __init__(self, client: Client) -> None:
@@ -33,10 +33,10 @@ class LockDelays:
         self.keys: set[str] = set()
 
     async def find_ms(self, key: str) -> int:
-        """Return the lock-delay of the lock whose holder is `key`. If there is a delay, add `key` to `self.keys`.
+        """Return how long the lock held by the znode `key` stays blocked after its session expires (its lock-delay).
 
-        It retries until the cluster responds. Returns the maximum delay if the lock's delay setting cannot be read, and
-        0 if `key` has been deleted.
+        If there is a delay, `key` is remembered so that it can be ended early. Returns the maximum delay if the setting
+        cannot be read, and 0 if `key` has been deleted. It retries until the cluster responds.
         """
         delay_ms = MAX_DELAY_MS
         with suppress(ApiError):
@@ -56,7 +56,11 @@ class LockDelays:
             await self._client.io.sleep(MAX_PAUSE_S)
 
     async def free(self, path: str, fields: Fields, keys: list[str]) -> Fields:
-        """Send a lock release or a session close. If the session was left to expire, end the lock-delays of `keys`."""
+        """Send a lock release or a session close to the API route `path`, and return the response.
+
+        A lock may stay blocked for a time after its session expires. If the call fails because this client let the
+        session expire, unblock the locks held by the znodes `keys` before raising the error.
+        """
         try:
             return await self._client.call(path, fields)
         except ApiError as error:
@@ -66,7 +70,7 @@ class LockDelays:
             raise
 
     async def _delete_kept(self, key: str) -> None:
-        """End a lock-delay early, by deleting the placeholder that the server keeps for `key`."""
+        """Unblock a lock early, by deleting the znode that the server put in place of `key` at the session's expiry."""
         lock, _, name = key.rpartition("/")
         with suppress(ApiError):  # the placeholder is already gone, or is deleted when the delay ends
             await self._client.delete(f"{lock}/{KEPT.decode()}{name}")

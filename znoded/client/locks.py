@@ -50,21 +50,21 @@ class Held:
 
     @property
     def standing(self) -> Standing:
-        """The lock's state as far as the client knows: SAFE, JEOPARDY or LOST. A released lock is LOST."""
+        """The lock's state as far as the client knows: SAFE, JEOPARDY (in doubt; pause work), or LOST or released."""
         keys, standing = self.session.held_keys, self.session.standing
         if standing is Standing.LOST or self.key not in keys:
             return Standing.LOST
         return Standing.JEOPARDY if self.key in keys.unconfirmed else standing
 
     async def wait_until_safe(self) -> bool:
-        """Wait while the lock is in jeopardy. Return True if it is then safe, and False if it is lost."""
+        """Wait while lost contact leaves the lock in doubt. Return True if it is still held, False if it is lost."""
         while (standing := self.standing) is Standing.JEOPARDY:
             self._changed = self._changed or new_signal(self._client.io)
             await self._changed.wait()
         return standing is Standing.SAFE
 
     def check(self) -> None:
-        """Raise LockLost if another client may hold the lock. It can be lost right after, so writes need the token."""
+        """Raise LockLost if another client may hold the lock. Writes still need the fencing token, as this can race."""
         if self.session.origin.is_inherited:
             raise LockLost(f"{self.lock} belongs to the process from which this one was forked")
         if self.session.is_lost or self._client.io.now_s() >= self.session.lost_at_s:
@@ -87,8 +87,8 @@ class Held:
     def guard(self, txn: Txn) -> Txn:
         """Make `txn` conditional on this lock still being held when the server applies it.
 
-        If the lock was released, the transaction's condition is false. If the session has ended, the commit raises
-        ApiError with session_expired, even during a lock-delay. Raises ValueError if `txn` belongs to another session.
+        After a release, the transaction's condition is false. After the session's end, the commit raises ApiError with
+        session_expired, even if nobody else can take the lock yet. Raises ValueError if `txn` has another session.
         """
         return txn.in_session(self.session).when_create_revision(self.key, "=", self.token)
 
@@ -134,7 +134,7 @@ async def acquire(
     tries_first: bool,
     on_standing: OnStanding | None,
 ) -> Held:
-    """Queue for a lock, and return it once it is held and its session is not in jeopardy (out of contact).
+    """Send the lock request `fields`, and return the lock once it is held and the cluster is in contact.
 
     Retries reuse one contender id, and so keep their queue position. With `tries_first`, begin with a non-blocking
     attempt. On failure, leave the queue in the background.
@@ -181,10 +181,10 @@ def _clean_up(client: Client, session: Session, request: Callable[[], Awaitable[
 async def _request_lock(
     client: Client, session: Session, fields: Fields, deadline_s: float, sent: list[Call]
 ) -> Fields:
-    """Send `lock/acquire`, and return the response.
+    """Send `lock/acquire`, and return the response. Each attempt is appended to `sent`.
 
-    The server answers `superseded` if an earlier, interrupted copy of this request arrives late and takes its place.
-    The request is then resent. That cannot repeat forever, since the interrupted copy is never resent.
+    If an earlier, interrupted attempt reaches the server late, it displaces this one, which fails with `superseded` and
+    is resent. That cannot repeat forever, since the interrupted attempt is never resent.
     """
     while True:
         try:
@@ -199,10 +199,10 @@ async def _request_lock(
 
 
 async def _withdraw(client: Client, session: Session, fields: Fields, sent: list[Call]) -> Fields:
-    """Remove an abandoned contender from the lock's queue, unless the members confirm that it is already gone.
+    """Take the abandoned lock request `fields` out of the lock's queue, if it may still be there.
 
-    First wait for the acquire requests in `sent` to end. If one of them ran after the removal, it would take the lock
-    with no caller left to release it.
+    First wait for its attempts in `sent` to end. If one of them ran after the removal, it would take the lock with no
+    caller left to release it.
     """
     if all([await call.is_withdrawn() for call in sent]) or session.origin.is_inherited:
         return {}

@@ -20,7 +20,7 @@ class Link:
     """A multiplexed connection to a member. It runs background tasks only while it connects or has open calls."""
 
     def __init__(self, io: Io, upgrade: Callable[[], Awaitable[Stream | None]]) -> None:
-        """Start connecting by calling `upgrade`, which returns None if the member does not multiplex."""
+        """Start connecting. `upgrade` opens a connection that calls can share, or returns None if it is refused."""
         self.io = io
         #: The kind of calls that it carries while it is not idle.
         self.channel = ""
@@ -56,7 +56,7 @@ class Link:
         return self._failure is None
 
     async def connected(self, timeout_s: float) -> bool:
-        """Wait until connected; return whether the member multiplexes. Raises OSError, ProtocolError, TimeoutError."""
+        """Wait until connected; return whether calls can share it. Raises OSError, ProtocolError, TimeoutError."""
         if self._is_connecting:
             self._users += 1
             try:
@@ -79,13 +79,13 @@ class Link:
             self._fail(ConnectionError("the connection is closed"))
 
     def keep(self) -> None:
-        """Keep the connection open, cancelling an earlier `retire`."""
+        """Keep the connection open, even if it was marked to be closed once it is idle."""
         self._is_retired = False
 
     # ---- used by SharedCall
 
     def start(self, call: SharedCall, request: bytes) -> None:
-        """Send a call's request, and start the reader task unless it is running."""
+        """Send a request on this shared connection, and make sure that a task is reading the responses."""
         self._calls[call.number] = call
         self.write(call.number, multiplex.REQUEST, request)
         if not self._is_reading:
@@ -93,7 +93,7 @@ class Link:
             self.io.spawn(self._read())
 
     def write(self, number: int, kind: int, payload: bytes = b"") -> None:
-        """Send a frame."""
+        """Send a frame of the type `kind` for the call with this `number`."""
         if self._stream is not None:
             self._unsent.append(multiplex.encode(number, kind, payload))
             if not self._is_writing:
@@ -101,7 +101,7 @@ class Link:
                 self.io.spawn(self._write())
 
     def call_closed(self) -> None:
-        """Record that a call was closed. A retired connection closes with its last call."""
+        """Record that a request is finished. If it was the last, close a connection that is marked for closing."""
         self._users -= 1
         if self._is_retired:
             self.retire()
@@ -170,7 +170,7 @@ class Link:
 
 
 class _NoUpgrade(ProtocolError):
-    """The member does not multiplex."""
+    """The member refused to upgrade the connection to the protocol that carries many requests at once."""
 
 
 def _copy(failure: Exception) -> Exception:

@@ -1,4 +1,4 @@
-"""A pool of plain HTTP connections, one per call: for 0.4 servers, and HTTP proxies that do not forward upgrades."""
+"""A pool of HTTP connections that carry one request at a time, for when a server or HTTP proxy cannot multiplex."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Pool:
         self._is_retired = False
 
     async def open(self, timeout_s: float, on_close: Callable[[], None]) -> PlainCall:
-        """Open a call on an idle connection that is still usable, or on a new one. Raises OSError, TimeoutError."""
+        """Get an idle or new connection for one request; `on_close` runs at its end. Raises OSError, TimeoutError."""
         while self._idle:
             stream, exchange, since_s = self._idle.pop()
             if self._io.now_s() - since_s < MAX_IDLE_S and not stream.is_closed():

@@ -1,4 +1,4 @@
-"""Client sessions: sends keep-alives in the background, and detects jeopardy and loss."""
+"""Client sessions: sends keep-alives in the background, and detects when a session is in doubt (jeopardy) or lost."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Session:
 
     @property
     def standing(self) -> Standing:
-        """The session's state: SAFE if recently confirmed, else JEOPARDY or LOST. LOST after `close` or in a fork."""
+        """SAFE while the cluster answers, JEOPARDY while it does not, and LOST once given up, closed or in a fork."""
         return Standing.LOST if self.origin.is_inherited else self._tenure.standing(self._client.io.now_s())
 
     @property
@@ -87,7 +87,7 @@ class Session:
         return self._closing is not None
 
     def leave(self, key: str) -> None:
-        """Forget the key of a released lock. If the session is lost and this was its last lock, close the session."""
+        """Forget a released lock's znode. Close the session if it was given up and only its locks delayed the close."""
         self.held_keys.remove(key)
         if self._stop_delaying and not any(self.held_keys):
             self._close()
@@ -124,7 +124,7 @@ class Session:
         self.held_keys.mark_unconfirmed()
 
     def _close(self) -> Cleanup:
-        """Start asking the cluster to close the session. Even a lost session may still exist there after an outage."""
+        """Start closing the session in the background. The cluster may have it even if the client counts it as lost."""
         stop_delaying, self._stop_delaying = self._stop_delaying, None
         if stop_delaying:
             stop_delaying()
@@ -135,9 +135,10 @@ class Session:
         return await self.lock_delays.free("session/close", {"session": self.secret}, list(self.lock_delays.keys))
 
     async def _close_after_delays(self) -> None:
-        """Close a lost session. If its locks have lock-delays, first wait for the session timeout and those delays.
+        """Close a session that the client gave up on, but not before its locks would be free after an expiry.
 
-        The session has usually expired by then. It is closed anyway, since another request may have kept it alive.
+        If a lock stays blocked after expiry (a lock-delay), wait for the session timeout plus that delay. The session
+        has usually expired by then. It is closed anyway, since another request may have kept it alive.
         """
         with suppress(ForkError):
             delays_ms = [await self.lock_delays.find_ms(key) for key in list(self.held_keys)]

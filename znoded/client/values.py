@@ -22,7 +22,7 @@ def decoded(value: str | None) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A key with its value and metadata. `session` is the public id of an ephemeral key's owner."""
+    """A znode (key) with its value and metadata. `session` is the id, not the secret, of an ephemeral's session."""
 
     key: str
     value: bytes
@@ -35,7 +35,6 @@ class Item:
 
     @classmethod
     def of(cls, fields: Fields) -> Item:
-        """Create an Item from its JSON object."""
         return cls(**{**fields, "value": decoded(fields["value"])})
 
 
@@ -59,14 +58,13 @@ class Child:
 
     @classmethod
     def of(cls, fields: Fields) -> Child:
-        """Create a Child from its JSON object."""
         item = fields["item"]
         return cls(fields["name"], fields["key"], fields["child_count"], None if item is None else Item.of(item))
 
 
 @dataclass(frozen=True, slots=True)
 class Children:
-    """A page of the children of a key at a revision. `child_count` counts those on all pages."""
+    """One page of a listing of a znode's children at `revision`. `child_count` counts the children on all pages."""
 
     children: tuple[Child, ...]
     child_count: int
@@ -87,7 +85,6 @@ class Event:
 
     @classmethod
     def of(cls, fields: Fields) -> Event:
-        """Create an Event from its JSON object."""
         value = fields["value"]
         return cls(**{**fields, "value": None if value is None else decoded(value)})
 
@@ -109,7 +106,7 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Leader:
-    """The leader of an election at `revision`. `epoch` is None if there is no leader."""
+    """The leader of an election at `revision`. `epoch` is the leader's fencing token, or None if there is no leader."""
 
     revision: int
     epoch: int | None

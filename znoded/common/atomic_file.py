@@ -55,7 +55,7 @@ def atomic_file(path: str | os.PathLike[str], mode: int = 0o600, *, temporary: s
 
 
 class _PortableFiles(NamedTuple):
-    """FileOperations for any directory that a user names, on any system."""
+    """The file operations of an atomic write, made to work on Windows and where a directory cannot be fsynced."""
 
     mode: int
 

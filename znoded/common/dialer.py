@@ -29,7 +29,7 @@ class Dialer:
         self.timeouts: Counter[tuple[str, int]] = Counter()
 
     def dial(self, address: tuple[str, int], limit_s: float, connect: Callable[[float], Stream]) -> Stream:
-        """Call `connect` with the timeout of this address, or with `limit_s` if that is shorter."""
+        """Return `connect(timeout)`. The timeout doubles whenever `address` times out, but never exceeds `limit_s`."""
         timeout_s = max(self.first_timeout_s, doubled(self.first_timeout_s, self.timeouts[address], self.max_timeout_s))
         try:
             return connect(min(timeout_s, limit_s))

@@ -50,7 +50,7 @@ class FairQueue(Generic[Item]):
         return key in self._flows
 
     def add(self, key: bytes, item: Item, assumed_cost: int) -> None:
-        """Append an item to the flow `key`. It is scheduled by `assumed_cost` until `cost_of` is called."""
+        """Append an item to the group `key`. `assumed_cost` stands in for its cost until it is about to be dequeued."""
         if key not in self._flows:
             self._flows[key] = deque()
             self._add_head(key, self._clock, assumed_cost)
@@ -58,7 +58,7 @@ class FairQueue(Generic[Item]):
         self._count += 1
 
     def next_cost(self) -> int:
-        """Return the cost of the item that `pop` would return next."""
+        """Return the cost that the `cost_of` callback gives to the item that `pop` would return next."""
         while (head := self._heads[0]).cost is None:
             cost = self._cost_of(self._flows[head.key][0][1])
             heapreplace(self._heads, _Head(head.start + min(cost, MAX_TURN_COST), head.key, head.start, cost))

@@ -1,4 +1,4 @@
-"""Fork safety for the client libraries. Threads, sockets, sessions and locks belong to the parent process."""
+"""Helps the client libraries to detect a fork, and keeps the child from using its parent's sockets and sessions."""
 
 from __future__ import annotations
 

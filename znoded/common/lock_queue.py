@@ -47,7 +47,7 @@ _RECIPES = tuple(
 
 
 def parse_delay_ms(text: bytes) -> int:
-    """Parse a lock-delay from a znode's data; 0 if not a number. All versions must agree, or replicas diverge."""
+    """Parse how long a lock stays blocked after expiry; 0 if no number. Changing this would make replicas diverge."""
     if not text.isdigit():
         return 0
     digits = text.lstrip(b"0")  # `int` rejects thousands of digits
@@ -66,7 +66,7 @@ def distance(sequence: int, origin: int) -> int:
 
 
 def is_shared(path: bytes) -> bool:
-    """Return whether `path` names a read lock of Kazoo, znoded or Curator. All replicas must decide this alike."""
+    """Return whether `path` names a read lock of Kazoo, znoded or Curator. A change here makes replicas diverge."""
     name = path.rpartition(b"/")[2]
     return b"__rlock__" in name or b"__READ__" in name
 
@@ -145,7 +145,7 @@ class LockQueue:
         return self.around(self._all[0].position if self._all else 0)
 
     def around(self, origin: int, only_writers: bool = False) -> Iterator[Contender]:
-        """Iterate over the contenders in queue order. Sequence numbers wrap, so each is compared with `origin`."""
+        """Iterate over the contenders in queue order. Sequence numbers wrap, so `origin` is taken as their midpoint."""
         contenders = self._writers if only_writers else self._all
         start = bisect_left(contenders, ((origin + _SEQUENCES // 2) % _SEQUENCES,))
         return map(contenders.__getitem__, range(start - len(contenders), start))
@@ -164,7 +164,7 @@ class LockQueue:
         return filter(attrgetter("can_hold"), takewhile(attrgetter("is_shared"), self) if first.is_shared else [first])
 
     def states(self) -> Iterator[tuple[Contender, str]]:
-        """Yield each contender with HOLDS, WAITS or DELAYED, in order. A contender with several znodes appears once."""
+        """Yield each contender once, in order, with HOLDS, WAITS or DELAYED (it is gone, but still blocks the lock)."""
         previous = b""
         for each in self:
             if each.can_hold:

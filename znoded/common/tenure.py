@@ -1,9 +1,9 @@
-"""Decides on the client whether a lock is safe, in jeopardy or lost. No I/O: the time is passed in.
+"""Decides on the client whether a lock is safe, in doubt (jeopardy) or lost. No I/O: the time is passed in.
 
 The server expires a session after one session timeout without contact, and another client may then take its lock. The
 holder knows only which requests were answered, so it counts from the send time of the last answered request. Until that
-time plus the timeout, nobody else can have the lock. Later somebody may, but a cluster expires no session while it is
-down. So a holder that pauses its work in jeopardy can wait the whole grace period for a response.
+time plus the timeout, nobody else can have the lock. After that the lock may still be held, since a cluster expires no
+session while it is down. So a holder that pauses its work can keep waiting for a response, for up to a grace period.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ class Standing(Enum):
 
 
 class Tenure:
-    """Tracks whether one lease is safe, in jeopardy or lost. All times are in seconds, on the same clock.
+    """Tracks whether a client's hold on a lock (its lease) is safe, in doubt or lost. Times are seconds on one clock.
 
-    The lease is lost when the grace period ends or, without `survive_outage`, as soon as its session may have expired.
+    It is lost after `grace_s` in doubt or, without `survive_outage`, as soon as its session may have expired.
     """
 
     def __init__(
@@ -51,12 +51,12 @@ class Tenure:
 
     @property
     def grace_s(self) -> float:
-        """The grace period: how long the lease may stay in jeopardy before it is lost."""
+        """The grace period: how long the client waits for an unresponsive cluster before it counts the lock as lost."""
         return self._grace_s
 
     @property
     def certain_until_s(self) -> float:
-        """The time until which the lock is surely held: the end of the session timeout or, if sooner, of `grace_s`."""
+        """The time until which the lock is surely held: until the session could expire, or the client stops waiting."""
         return min(self._confirmed_s + self._session_timeout_s, self._grace_ends_s)
 
     @property
@@ -73,17 +73,17 @@ class Tenure:
         return Standing.JEOPARDY if self._contact_lost_s is not None or is_silent else Standing.SAFE
 
     def changes_in_s(self, now_s: float) -> float:
-        """Return the seconds until the lease's next deadline: the start of jeopardy, or its loss."""
+        """Return the seconds until the lock will count as in doubt or as lost, if the server stays silent."""
         next_s = self.ends_s if now_s >= self._silent_s else min(self._silent_s, self.ends_s)
         return max(0.0, next_s - now_s)
 
     def contact_lost(self, now_s: float) -> None:
-        """Record that the connection broke, which puts the lease in jeopardy."""
+        """Record that the connection broke, so that the lock is in doubt until the server confirms it."""
         if self._contact_lost_s is None:
             self._contact_lost_s = now_s
 
     def confirm(self, sent_s: float, now_s: float) -> None:
-        """Record that a request sent at `sent_s` confirmed the lock. Ignored if the lease is already lost."""
+        """Record that the reply to a request sent at `sent_s` showed the lock as held. Ignored once it is lost."""
         if self.standing(now_s) is Standing.LOST:
             return
         self._confirmed_s = max(self._confirmed_s, sent_s)
@@ -94,7 +94,7 @@ class Tenure:
     def confirm_session(self, sent_s: float, now_s: float) -> None:
         """Record that a request sent at `sent_s` proved the session alive, but not that the lock's znodes still exist.
 
-        A lease in jeopardy stays in jeopardy, but its grace period restarts.
+        A lock that is in doubt stays in doubt, but the wait after which it counts as lost starts again.
         """
         if self.standing(now_s) is Standing.JEOPARDY:
             self._contact_lost_s = self._jeopardy_s
@@ -102,11 +102,11 @@ class Tenure:
             self._session_timeout_s = self._granted_s
 
     def set_timeout(self, session_timeout_s: float) -> None:
-        """Record a renegotiated session timeout. It takes effect with the next confirmation."""
+        """Record a renegotiated session timeout. It takes effect when the server next confirms the lock."""
         self._granted_s = session_timeout_s
 
     def end(self) -> None:
-        """Mark the lease as lost, because the lock was released or is known to be gone."""
+        """Mark the lock as lost for good, because it was released or is known to be gone."""
         self._has_ended = True
 
     @property

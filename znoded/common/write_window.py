@@ -1,8 +1,8 @@
 """Limits the writes in flight to as many as the cluster can apply in a short, fixed time.
 
-Reads, reports of live sessions and reconnecting clients all wait behind the writes that are already in the log. A fixed
-limit high enough for a fast cluster would make that wait longer than any lease on a cluster that is short of CPU. So
-the limit follows the measured throughput.
+Reads, session keep-alives and reconnecting clients all wait behind the writes that are already in the log. With a fixed
+limit high enough for a fast cluster, that wait would outlast session timeouts on a cluster that is short of CPU. So the
+limit follows the measured throughput.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ class WriteWindow:
         self._recently_applied = 0.0
 
     def update(self, total_applied: int) -> int:
-        """Update the window from the running total of applied writes, and return its new size.
+        """Return how many writes may be in flight, given the running total of applied writes.
 
-        The size follows a count of recent writes that decays over time. Newly applied writes are counted as if they
-        were applied right after the previous call, so they have already decayed by the time since then.
+        The limit grows with the number of recently applied writes, a count that halves every HALF_LIFE_S. Writes since
+        the previous call are treated as being as old as that call.
         """
         now_s = self._clock_s()
         self._recently_applied += total_applied - self._total_applied

@@ -55,7 +55,7 @@ class FollowedCell:
 
 @dataclass(frozen=True, slots=True)
 class RouteConfig:
-    """A routing rule: a connection that meets all its conditions goes to `cell`, or to the cell that has `tenant`."""
+    """A proxy's rule that sends matching connections to the cluster named `cell`, or to the cluster with `tenant`."""
 
     port: int | None = key(values.integer(1, MAX_PORT, ""), None)
     server_name: str | None = key(_server_name, None)
@@ -71,7 +71,7 @@ class RouteConfig:
 
 
 def read_cells(value: object, key: str, problems: list[Problem]) -> dict[str, FollowedCell]:
-    """Parse the `[proxy.cells.NAME]` tables, appending any errors to `problems`."""
+    """Parse the `[proxy.cells.NAME]` tables, one for each cluster behind a proxy. Append any errors to `problems`."""
     cells = values.table_of(section_reader(FollowedCell), f"tables [{key}.NAME]")(value, key, problems) or {}
     expected = "a name of up to 63 letters, digits, hyphens and underscores"
     problems.extend(wrong(f"{key}.{name}", shown(name), expected) for name in cells if not _CELL_NAME.fullmatch(name))

@@ -53,12 +53,12 @@ class DynamicFile:
         return text
 
     def write(self, lines: str, version: int, drop_client_port: bool) -> None:
-        """Save new server lines. Raises OSError or ValueError if the file at `self.path` could not be updated.
+        """Save the server lines of membership `version`. Raises OSError or ValueError if `self.path` was not updated.
 
-        `drop_client_port` removes `clientPort` from zoo.cfg, so that the member's own server line sets the port. The
-        lines normally go to a new versioned file. If zoo.cfg is read-only, they overwrite the current dynamic file. If
-        the configured `dynamicConfigFile` has no version suffix, it is overwritten too, because container start scripts
-        regenerate zoo.cfg with that name.
+        The lines go to a new zoo.cfg.dynamic.VERSION, or into the current dynamic file if zoo.cfg is read-only. A
+        configured `dynamicConfigFile` without a version suffix gets them too, because container start scripts
+        regenerate zoo.cfg with that name. `drop_client_port` removes `clientPort` from zoo.cfg, so that the member's
+        own server line sets the port.
         """
         lines = self._with_tls_ports(lines)
         if self._zoo_cfg is not None:

@@ -15,7 +15,7 @@ Section = TypeVar("Section")
 
 
 class OnProxy(Enum):
-    """Where a proxy gets the value of a key."""
+    """Whether a proxy uses its own value of a configuration key, takes that of the server it follows, or ignores it."""
 
     OWN = auto()
     #: From its upstream unless the proxy sets the key itself, so that the same rules apply to all clients.
@@ -32,9 +32,9 @@ def key(read: Reader, default: Any = dataclasses.MISSING, *, proxy: OnProxy = On
 
 
 def section(kind: type[Any], *, optional: bool = False, name: str = "", proxy: OnProxy = OnProxy.OWN) -> Any:
-    """Declare a configuration table as a dataclass field. An absent `optional` table is None.
+    """Declare a configuration table, parsed into the dataclass `kind`, as a field. An absent `optional` one is None.
 
-    `name` is the table's name in configuration files, if it differs from the field's name.
+    `name` is its name in files, if that differs from the field's. `proxy` says whether a proxy inherits the table.
     """
     metadata = {"read": section_reader(kind), "proxy": proxy, "kind": kind, "name": name}
     if optional:
@@ -48,9 +48,9 @@ def name_in_files(declared: dataclasses.Field[Any]) -> str:
 
 
 def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[tuple[str, str]]:
-    """Yield (dotted key, attribute path) for the keys and tables declared with a `proxy=` value in `traits`.
+    """Yield the configuration keys and tables that a proxy treats in one of the given ways, such as INHERITED.
 
-    `kind` is a configuration dataclass, and its nested tables are searched too.
+    Each is (dotted key, attribute path). The configuration dataclass `kind` is searched with its nested tables.
     """
     for declared in dataclasses.fields(kind):
         name = name_in_files(declared)

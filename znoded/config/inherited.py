@@ -47,7 +47,7 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
 
 
 def _with_value(table: Any, names: list[str], key: str, value: object, problems: list[Problem]) -> Any:
-    """Validate `value`, and return a copy of `table` with that value at the attribute path `names`."""
+    """Return a copy of `table` with `value` at the attribute path `names`. Report a bad value under the name `key`."""
     name, *inner = names
     if inner:
         value = _with_value(getattr(table, name), inner, key, value, problems)

@@ -28,10 +28,10 @@ class Reach(IntEnum):
 
 
 def exposure_of(config: Config) -> dict[str, int]:
-    """For each security feature that this server uses, return how exposed its listeners without that feature are.
+    """For each protection that this server uses, return who can still reach it through a listener that lacks it.
 
-    The features are TLS, client certificates and the admin login. The values are those of `Reach`: exposed to nobody,
-    to this machine only, or to the network.
+    The protections are TLS, client certificates and the admin login. The values are those of `Reach`: nobody, this
+    machine only, or the network.
     """
     tables = [table for table in (config.client.tls, config.api.tls) if table]
     has = {
@@ -45,7 +45,7 @@ def exposure_of(config: Config) -> dict[str, int]:
 def laxer_than(config: Config, settings: Mapping[str, Any]) -> list[str]:
     """Return the names of the settings in which a proxy's `config` is less strict than its upstream's `settings`.
 
-    `config` must already include the inherited values.
+    `config` must already include the values that the proxy inherits from that upstream server.
     """
     offered = settings.get(EXPOSURE)
     exposure = offered if isinstance(offered, dict) else {}
@@ -73,10 +73,7 @@ def _compare_keys(config: Config, settings: Mapping[str, Any]) -> Iterator[tuple
 
 
 def _reach_without(config: Config) -> dict[str, Reach]:
-    """For TLS, client certificates and the admin login, return how exposed the listeners without that feature are.
-
-    The most exposed listener counts: there is none, it accepts only local clients, or it is open to the network.
-    """
+    """Map TLS, client certificates and the admin login to who can reach a listener that lacks that protection."""
     client, api = config.client, config.api
     ports: list[tuple[str, TlsTable | None]] = [(endpoint, None) for endpoint in client.listen]
     ports += [(endpoint, client.tls) for endpoint in client.tls_listen]

@@ -36,7 +36,7 @@ def process_bytes(config: Config) -> int:
 
 
 def client_bytes(config: Config) -> int:
-    """Return the memory that each process reserves for its clients."""
+    """Return the memory that a server or worker process sets aside for clients' watches, logins or API requests."""
     return process_bytes(config) // 8
 
 

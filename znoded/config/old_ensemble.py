@@ -26,7 +26,7 @@ _STORE_KEYS = ("location", "password", "passwordPath")
 
 @dataclass(frozen=True, slots=True)
 class OldServer:
-    """A ZooKeeper server, with HOST:PORT addresses. Clients that are sent back to it get the first of `clients`."""
+    """A ZooKeeper server. `clients` are its client HOST:PORTs; the first is given to clients that return to it."""
 
     number: int
     peer: str
@@ -43,7 +43,7 @@ class OldServer:
 
 @dataclass(frozen=True, slots=True)
 class SharedPort:
-    """The `clientPort` or `secureClientPort` in one server's zoo.cfg, assumed to be the same on all of `hosts`."""
+    """A `clientPort` or `secureClientPort` from one zoo.cfg, assumed to apply on all ZooKeeper servers in `hosts`."""
 
     port: int
     hosts: tuple[str, ...]
@@ -71,7 +71,7 @@ class QuorumTls:
 class OldEnsemble:
     """The ZooKeeper ensemble to migrate from, as its zoo.cfg describes it.
 
-    `service` has the settings that ZooKeeper uses, translated to znoded's keys, without directories and membership.
+    `service` is that zoo.cfg translated to znoded's configuration keys, leaving out the directories and the servers.
     """
 
     servers: tuple[OldServer, ...]
@@ -163,7 +163,7 @@ def _positive(file: Translation, key: str, default: int) -> int:
 def _servers(file: Translation) -> tuple[tuple[OldServer, ...], tuple[SharedPort, ...]]:
     """Return the ensemble's servers, and the `clientPort` and `secureClientPort` that they are assumed to share.
 
-    The zoo.cfg is that of one server. Any server whose `server.N` line has no client port is assumed to use the same.
+    Only one server's zoo.cfg is known, so its ports are assumed for every server whose `server.N` line has none.
     """
     lines = dict(_lines(file))
     more: dict[int, list[str]] = {number: [] for number in lines}

@@ -370,7 +370,7 @@ class Config:
 
     @property
     def all_tls_tables(self) -> list[ServerTlsConfig | CellTlsConfig]:
-        """The TLS tables of all listeners, and of all cells that a proxy connects to."""
+        """The TLS sections of the configuration: those of all listeners, and of each cluster behind a proxy."""
         return [*self.tls_tables.values(), *(cell.tls for cell in self.proxy.cells.values() if cell.tls)]
 
     @property
@@ -380,7 +380,7 @@ class Config:
 
     @property
     def peer_listen(self) -> str:
-        """The endpoint of this member's peer listener. By default it binds the `peer` host if that is an IP address."""
+        """The peer listener's endpoint. By default it binds the `peer` host if that is an IP address, else all."""
         if self.cell.listen:
             return self.cell.listen
         host, port = Address.parse(self.cell.members[self.member].peer)

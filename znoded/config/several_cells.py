@@ -1,4 +1,4 @@
-"""Validates the configuration of a proxy in front of several clusters (cells), and derives one for each cell."""
+"""Validates the configuration of a proxy in front of several clusters (cells), and splits it into one per cluster."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from znoded.config.values import Problem, bind_address, shown, wrong
 
 
 def default_cell(config: Config) -> str:
-    """Return the name of the cell that gets the connections that match no route."""
+    """Return the name of the cluster to which a proxy sends the connections that match none of its routing rules."""
     return config.proxy.default_cell or next(iter(config.proxy.cells))
 
 
 def cell_config(config: Config, name: str) -> Config:
-    """Return a copy of `config` for a proxy that follows only the cell `name`."""
+    """Turn the `config` of a proxy for several clusters into that of a proxy for only the cluster `name`."""
     own = config.proxy.cells[name]
     proxy = replace(
         config.proxy,
@@ -31,7 +31,7 @@ def cell_config(config: Config, name: str) -> Config:
 
 
 def cell_problems(config: Config) -> Iterator[Problem]:
-    """Yield the conflicts among a proxy's cells, routes and listeners."""
+    """Yield the conflicts among the clusters (cells) behind a proxy, its routing rules and its listeners."""
     proxy = config.proxy
     if not proxy.cells:
         for key in ("default_cell", "routes"):

@@ -186,7 +186,7 @@ def list_of(read_item: Reader, example: str) -> Reader:
 
 
 def table_of(read_item: Reader, expected: str) -> Reader:
-    """Return a reader for a table with arbitrary keys, which reports each invalid value separately."""
+    """Return a parser for a table with arbitrary keys, whose values `read_item` parses. `expected` is for the error."""
 
     def read(value: object, key: str, problems: list[Problem]) -> Any:
         if isinstance(value, dict):
@@ -198,7 +198,7 @@ def table_of(read_item: Reader, expected: str) -> Reader:
 
 
 def one_of(texts: tuple[str, ...], expected: str) -> Reader:
-    """Return a reader that accepts one of `texts`. Its error says `expected`, for choices too many to list."""
+    """Return a parser that accepts one of `texts`. Its error says `expected` instead of listing all the choices."""
     return _reader(_matching("|".join(map(re.escape, texts))), expected)
 
 

@@ -37,7 +37,7 @@ def find_zookeeper_data(data_dir: str, log_dir: str | None = None) -> ZooKeeperD
 def why_fenced(*directories: str | None) -> str:
     """Return an error message if `znoded migrate run` has disabled the ZooKeeper in these directories, else "".
 
-    The signs are `FENCE`, an invalid snapshot that blocks its start, or a renamed `myid`, the only sign in znoded 0.4.
+    It leaves an invalid snapshot (`FENCE`) so that ZooKeeper cannot start, and renames `myid`; 0.4 did only the latter.
     """
     paths = (
         os.path.join(each, name) for each in directories if each for name in (f"version-2/{FENCE}", f"myid{ASIDE}")

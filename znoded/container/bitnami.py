@@ -25,7 +25,7 @@ _PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
 
 
 def lines(environment: Environment, has_zookeeper_data: bool) -> Iterator[Line]:
-    """Yield zoo.cfg lines for Bitnami's variables, except servers, id and plain port. Raises ContainerError."""
+    """Yield zoo.cfg lines for Bitnami's variables, but not for servers, myid or clientPort. Raises ContainerError."""
     yield from (environment.line(name, key) for name, key in _KEYS.items())
     for name, key in _SWITCHES.items():
         yield Line(name, key, environment.get(name) and str(environment.is_on(name)).lower())

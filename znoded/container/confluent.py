@@ -34,7 +34,7 @@ _KEYS = {
 
 
 def lines(environment: Environment) -> Iterator[Line]:
-    """Yield the zoo.cfg lines for Confluent's variables, except the servers, the server id and the plain port."""
+    """Yield zoo.cfg lines for the `ZOOKEEPER_*` variables of Confluent's image, except servers, myid and clientPort."""
     for name in environment.names("ZOOKEEPER_"):
         normalized = _normalize(name.removeprefix("ZOOKEEPER_"))
         if key := _KEYS.get(normalized):

@@ -49,7 +49,7 @@ class Environment:
         self._accessed: set[str] = set()
 
     def secret(self, name: str) -> str:
-        """Return a variable's value joined into one line, keeping quotes and inner spaces. Raises ContainerError."""
+        """Return a variable, or the file that NAME_FILE names, verbatim but on one line. Raises ContainerError."""
         self._accessed |= {name, f"{name}_FILE"}
         if path := self._values.pop(f"{name}_FILE", ""):
             try:
@@ -78,7 +78,7 @@ class Environment:
         return (name for name in (*self.names("ZOO_"), *self.names("ZOOKEEPER_")) if name not in self._accessed)
 
     def protects(self, name: str) -> bool:
-        """Return whether a variable's name looks like a security setting, and its value does not turn it off."""
+        """Return whether the variable `name` is about security, judging by its name, and is set and not turned off."""
         return bool(_PROTECTION.search(name)) and self.get(name).lower() not in ("", "false", "no", "off", "0")
 
     def server_lines(self, name: str) -> list[str]:

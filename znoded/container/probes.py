@@ -21,7 +21,7 @@ _RECORD = "listeners.json"
 
 
 class Listeners(NamedTuple):
-    """The server's addresses, for health checks. Port 0 means no listener. The defaults apply if none were saved."""
+    """The server's addresses, which the container saves at startup for its health checks. Port 0 means no listener."""
 
     client_host: str = "localhost"
     client_port: int = 2181
@@ -33,7 +33,7 @@ class Listeners(NamedTuple):
 
 
 def _scratch_directories() -> list[str]:
-    """Return the candidate paths for the scratch directory. /dev/shm is the fallback for a read-only root."""
+    """Return the candidate directories for files made at startup. /dev/shm is the fallback for a read-only root."""
     name = f"znoded-{zlib.crc32(os.fsencode(os.environ.get('ZOO_DATA_DIR', ''))):08x}"
     return [os.path.join(parent, name) for parent in (os.environ.get("TMPDIR") or "/tmp", "/dev/shm")]
 

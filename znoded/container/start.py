@@ -51,7 +51,7 @@ def prepare_server(options: list[str]) -> list[str]:
 def prepare_program(name: str, arguments: list[str]) -> None:
     """Set up the container for a command other than `zkServer.sh start-foreground`.
 
-    `znoded` and `twistd` drop root. Any other program, such as a shell, stays root. It gets a generated zoo.cfg, so
+    `znoded` and `twistd` drop root. Any other program, such as a shell, stays root and gets a generated zoo.cfg, so
     that a script can add to that file before it starts the server.
     """
     variables = Variables(os.environ)
@@ -242,9 +242,9 @@ def _check_volumes(config: Config, variables: Variables) -> None:
 
 
 def _hides_writes(config: Config, others: list[str]) -> bool:
-    """Return whether the data directories `others` may hold client writes while the server's own directory has none.
+    """Return whether the server's data directory has no client writes while one of the unused `others` may have some.
 
-    This can happen after a trial start, which leaves the server's directory initialized but without client data.
+    This can happen if the server was once started on its directory just as a test, which initializes that directory.
     """
     if config.migrate is not None or _may_have_writes(config.data_dir, config.log.dir):
         return False

@@ -75,7 +75,7 @@ class Variables:
         return list({line.key: line for line in lines if line.value}.values())
 
     def protections(self) -> list[Line]:
-        """Return the security-related zoo.cfg lines for Bitnami's and Confluent's variables. Raises ContainerError."""
+        """Return the zoo.cfg lines made from Bitnami's and Confluent's security variables. Raises ContainerError."""
         protects = self._environment.protects
         return [line for line in self.foreign_lines() if protects(line.variable) or line.text == _NO_ADMIN]
 

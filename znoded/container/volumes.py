@@ -46,7 +46,7 @@ def is_persistent(path: str) -> bool:
 
 
 def _mounted_dirs(patterns: Iterable[tuple[str, str]]) -> list[str]:
-    """Return the paths ROOT/SUBPATH, for each (ROOT glob, SUBPATH), that are on a volume mounted at or below ROOT."""
+    """Expand each (ROOT glob, SUBPATH) to ROOT/SUBPATH. Keep the paths whose volume is mounted at or below ROOT."""
     paths = (
         (root, os.path.normpath(f"{root}/{below}")) for each, below in patterns for root in sorted(glob.glob(each))
     )
@@ -54,14 +54,14 @@ def _mounted_dirs(patterns: Iterable[tuple[str, str]]) -> list[str]:
 
 
 def conf_dir(own: str) -> str:
-    """Return the directory with zoo.cfg and its scripts: `own`, unless only another image's directory has them."""
+    """Find the directory with zoo.cfg or its scripts: the default `own`, or where other ZooKeeper images keep them."""
     paths = (own, *(path for pattern in OTHER_CONF_DIRS for path in sorted(glob.glob(pattern))))
     names = ("zoo.cfg", *SCRIPTS)
     return next((path for name in names for path in paths if os.path.lexists(os.path.join(path, name))), own)
 
 
 def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
-    """Return the (data, log) directories to use: the given defaults, or those of another ZooKeeper image.
+    """Return the (data, log) directories: the given defaults, or volumes mounted as for Bitnami's or a similar image.
 
     Existing data stays where it is. New data goes to a persistent volume if there is one.
     """
@@ -77,10 +77,10 @@ def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
 
 
 def detached_log(data_dir: str) -> str:
-    """Return the path of the missing log volume if `data_dir` has ZooKeeper snapshots without logs, else "".
+    """Return where a log volume should be mounted, if `data_dir` has ZooKeeper snapshots without logs; else "".
 
     Confluent's image keeps the transaction logs on an anonymous volume. Docker Compose does not mount that volume again
-    after the service is switched to this image.
+    after the service is switched to znoded's image.
     """
     if find_zookeeper_data(data_dir) and not (is_znoded_directory(data_dir) or _has_logs(data_dir)):
         for root, below in OTHER_LOG_DIRS:
@@ -94,12 +94,12 @@ def _has_logs(path: str) -> bool:
 
 
 def is_bitnamis(path: str, own: str) -> bool:
-    """Return whether `path` is the mounted data directory of Bitnami's image, and differs from this image's `own`."""
+    """Return whether `path` is the mounted data directory of Bitnami's image, and not znoded's default one, `own`."""
     return path != own and path in _mounted_dirs(OTHER_DATA_DIRS[:1])
 
 
 def persistent_dirs(log_dir: str | None) -> list[str]:
-    """Return the directories on persistent volumes, among `log_dir` and other images' data directories."""
+    """Return the directories on persistent volumes, among `log_dir` and the data paths of other ZooKeeper images."""
     return [path for path in (*_mounted_dirs(OTHER_DATA_DIRS), log_dir) if path and is_persistent(path)]
 
 
@@ -123,7 +123,7 @@ def has_data(path: str) -> bool:
 
 
 def unused_data_dirs(used: Iterable[str], candidates: Iterable[str]) -> list[str]:
-    """Return the directories that hold data but are not `used`, among `candidates` and other images' directories."""
+    """Return the directories with data that are not `used`, among `candidates` and those of other ZooKeeper images."""
     in_use = {os.path.realpath(path) for path in used}
     paths = [
         *candidates,

@@ -133,12 +133,15 @@ def member_router(config: Config, access: OperatorAccess, handlers: Sequence[obj
 
 
 def proxy_router(proxy: Server[Any], metrics: Collector, readiness: ReadinessCheck) -> Router:
-    """Build the admin router of a proxy, or of one cell of a multi-cell proxy."""
+    """Build the admin router of a proxy, or for one of the several clusters behind a proxy."""
     return Router(ROUTES, front_end_handlers(proxy, metrics, readiness), PROXY, _gate(proxy.front_end))
 
 
 def cells_router(cells: Cells, proxies: Mapping[str, Server[Any]], metrics: Collector) -> Router:
-    """Build the admin router of a multi-cell proxy. The default cell is also at the root, for the `znoded` command."""
+    """Build the admin router of a proxy in front of several clusters, each with its routes under `/cells/NAME`.
+
+    The default cluster's routes are also served without that prefix, which is where the `znoded` command calls them.
+    """
     mounts = {
         f"/cells/{name}": proxy_router(each, metrics, each.front_end.role.readiness) for name, each in proxies.items()
     }

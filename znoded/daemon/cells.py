@@ -69,9 +69,9 @@ def assemble_cells(
 
 
 def cells_features(process: Process, own_keys: Collection[str] = ()) -> list[Feature]:
-    """Return the features of a multi-cell proxy, which counts as started once its client ports are open.
+    """Return the components of a proxy in front of several clusters. It counts as started once its ports are open.
 
-    `own_keys` are the configuration keys that are not inherited from the cells.
+    `own_keys` are the configuration keys that the proxy sets itself, instead of inheriting them from the clusters.
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
@@ -127,7 +127,7 @@ def _cell_features(process: Process, cell: Cell, proxy: Proxy, site: SharedSite 
 
 
 def _in_background(process: Process, features: list[Feature]) -> Feature:
-    """Wrap `features` in one feature that starts them without waiting, since an upstream may never be reached."""
+    """Combine components into one that starts them in the background, since their cluster may never be reachable."""
     starting: list[Deferred[None]] = []
 
     def start() -> None:

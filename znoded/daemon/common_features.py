@@ -39,7 +39,7 @@ def memory_monitor(process: Process, front_ends: Sequence[FrontEnd[Any]]) -> Mem
 
 
 def process_features(process: Process, memory: MemoryMonitor) -> list[Feature]:
-    """Return the features that start before any listener: revocation lists, GC, the memory monitor and Kerberos."""
+    """Return the components that start before any listener: revocation lists, GC, the memory monitor and Kerberos."""
     garbage, keys = process.garbage, process.config.auth.kerberos
     collector = Feature(garbage.start, garbage.stop, metrics=[partial(garbage_metrics, garbage)])
     revocations = Feature(start=partial(start_revocations, process.config, process.reactor))
@@ -58,7 +58,7 @@ def slow_log(reactor: Reactor, measured: Callable[[], Any]) -> Feature:
 
 
 def port(listen: Callable[[], Awaitable[Listener | None]]) -> Feature:
-    """Return a feature that opens a port with `listen()`, and closes it as soon as a drain or a stop begins."""
+    """Return a server component that opens a port with `listen()`, and closes it as soon as a drain or stop begins."""
     listeners: list[Listener] = []
     closing: list[Deferred[Any]] = []
 
@@ -82,9 +82,9 @@ def proxy_port(server: Server[Any]) -> Feature:
 
 
 def http_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]]]:
-    """Return the HTTP API's feature, and a function that lists its open connections.
+    """Return the server component that runs the HTTP API, and a function that lists its open connections.
 
-    The site is created only when the feature starts, so that it uses the limits that a proxy has inherited.
+    The web site is created only at start, by which time a proxy has inherited its limits from the server it follows.
     """
     site: ApiSite | None = None
 
@@ -115,14 +115,17 @@ def http_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]
 
 
 class Workers:
-    """Connects a process's front ends to its worker pool. Without `client.workers` there is no pool."""
+    """Owns a server's client listeners and, if `client.workers` is set, the worker processes that serve its clients."""
 
     def __init__(self, config: Config, reactor: Reactor) -> None:
         self._pool = Pool(reactor, config) if config.client.workers else None
         self._listeners = self._pool.listeners if self._pool else Listeners(reactor)
 
     def hosting(self) -> Hosting:
-        """Return the `Hosting` (shared listeners and worker hooks) for the next front end to be assembled."""
+        """Return the listeners and callbacks through which one cluster's clients are shared with the workers.
+
+        With several clusters, build each one's server right after its call: clusters are numbered in that order.
+        """
         if (pool := self._pool) is None:
             return Hosting(self._listeners)
         return Hosting(self._listeners, make_words=pool.add_cell, mark=pool.mark, publish_index=pool.next_publisher())
@@ -132,7 +135,7 @@ class Workers:
         return time.process_time() + (self._pool.cpu_s if self._pool else 0)
 
     def fault(self) -> str:
-        """Return the reason why the workers keep the process unready, or ""."""
+        """Return why the readiness probe must fail because the worker processes are starting or stopping, or ""."""
         return self._pool.fault if self._pool else ""
 
     def readiness(self, front_end: FrontEnd[Any]) -> Callable[[], Deferred[str]]:
@@ -144,9 +147,9 @@ class Workers:
         start: Callable[[], Any],
         api_connections: Callable[[], Iterable[Drainable]],
     ) -> list[Feature]:
-        """Return the components that start, drain and stop the client-serving front ends and the worker processes.
+        """Return the components that start, drain and stop the worker processes and this process's own client serving.
 
-        Workers start first. They also stop first, because the front ends must still answer the workers' pending writes.
+        Workers start first. They also stop first, because this process must still answer their pending writes.
         """
         first, *others = front_ends
         serving = Feature(start, partial(stop_all, front_ends), lambda: first.drain(api_connections(), others))

@@ -41,7 +41,7 @@ async def start_features(features: Iterable[Feature]) -> None:
 
 
 def drain_features(features: Sequence[Feature]) -> Deferred[Any]:
-    """Drain all features concurrently."""
+    """Have all components move their clients to other servers, concurrently, before a stop. Fires when all are done."""
     return gatherResults([maybeDeferred(feature.drain) for feature in reversed(features)])
 
 

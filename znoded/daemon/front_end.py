@@ -1,7 +1,7 @@
-"""The front end that members, proxies and workers share: builds the parts that serve clients on top of a `Backend`.
+"""The part of a member, proxy or worker process that serves clients (the front end), built on top of a `Backend`.
 
-It forwards writes to the leader, holds reads until they are confirmed, and reports active sessions to the leader.
-A standalone server needs none of that. The front end calls features only through `Hooks`.
+It forwards writes to the leader, delays reads until a read-index round confirms them, and reports active sessions to
+the leader. A standalone server needs none of that. Optional functionality is called only through `Hooks`.
 """
 
 from __future__ import annotations
@@ -56,7 +56,10 @@ BackendT = TypeVar("BackendT", bound=Backend)
 
 @dataclass(frozen=True)
 class Role:
-    """The front end's dependencies, other than the back end, that differ between members, proxies and workers."""
+    """What the client-serving code needs that differs between a member, a proxy and a worker process.
+
+    That is the link toward the leader, a view of the server's status, and callbacks such as the readiness probe.
+    """
 
     uplink: Uplink
     status: BackendView
@@ -70,7 +73,7 @@ class Role:
 
 
 class ClientPorts(NamedTuple):
-    """The listeners from which a front end gets its client connections."""
+    """The listeners from which a server gets its client connections. Several clusters behind a proxy share them."""
 
     listeners: Listeners
     #: False if another cell's front end listens and polls.
@@ -213,7 +216,7 @@ class FrontEnd(Generic[BackendT]):
         self.role.log_start()
 
     def _open(self) -> Deferred[None]:
-        """Accept connections. Until the member is `serving`, they get four-letter words and no session."""
+        """Start accepting connections. Until the server is `serving`, it answers only four-letter words."""
         self._session_clock.start()
         self._housekeeping.start()
         if self.poller is None:
@@ -228,8 +231,8 @@ class FrontEnd(Generic[BackendT]):
     def drain(self, api_connections: Iterable[Drainable] = (), others: Sequence[FrontEnd[Any]] = ()) -> Deferred[None]:
         """Stop accepting connections, and close the open ones evenly over `client.drain_ms`. Call it before `stop`.
 
-        Fires when none is left or the time is over, and at once if it is cancelled. It never fails.
-        `others` are the other cells of the process, whose connections are drained in the same pass.
+        Fires when none is left or the time is over, and at once if it is cancelled. It never fails. `others` serve the
+        other clusters behind the same proxy; their connections are drained in the same pass.
         """
         cells = [self, *others]
         if not (self.config.client.drain_ms and any(each.availability.serving for each in cells)):
@@ -301,11 +304,11 @@ class FrontEnd(Generic[BackendT]):
     # ---- callbacks from the back end
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
-        """Apply committed commands."""
+        """Apply committed commands to the tree, and send the resulting replies and watch events to clients."""
         self.delivery.apply_batch(first_index, commands)
 
     def load(self, read_table: ReadTable) -> None:
-        """Load a checkpoint or a snapshot. Clients have to reconnect, and to set their watches again."""
+        """Replace the tree with a checkpoint or snapshot. Clients have to reconnect, and to set their watches again."""
         self.admission.abort(lambda _connection: True)
         self.state.opening.clear()
         self.tree.load(read_table)
@@ -315,7 +318,7 @@ class FrontEnd(Generic[BackendT]):
             observer.state_replaced()
 
     def leader_reached(self) -> None:
-        """Handle a new leader or leader connection: resend session reports that may be lost, before any read."""
+        """On reaching a leader anew, resend the possibly lost reports of active sessions, ahead of any read."""
         self.leases.report_again()
         for observer in self.observers:
             observer.leader_reached()
@@ -326,16 +329,16 @@ class FrontEnd(Generic[BackendT]):
 
     @property
     def _report_s(self) -> float:
-        """The interval between session reports to the leader. A short tick or minimum session timeout shortens it."""
+        """How often to tell the leader which sessions are active, derived from the tick and the shortest timeout."""
         return report_interval_ms(min(self.config.tick_ms, self.config.session_timeout_min_ms // 2)) / 1000
 
     def update_report_interval(self) -> None:
-        """Shorten the report interval if new settings require it. It never grows, as sessions keep their timeouts."""
+        """Report active sessions more often if new settings require it; never less often, as sessions keep timeouts."""
         if self._report_s < self._ticking.interval_s and self._ticking.running:
             self._ticking.start(self._report_s, now=False)
 
     def _tick(self) -> None:
-        """Report the sessions active since the last tick, and check for a lost leader and for the end of a burst."""
+        """Tell the leader which sessions were active, and check for a lost leader and the end of a request burst."""
         self.role.tick()
         now_ms = self.state.monotonic_ms()
         self.leases.renew(is_regular=True)
@@ -350,7 +353,7 @@ class FrontEnd(Generic[BackendT]):
         return not self.backend.outstanding and (self.gate is None or self.gate.is_empty)
 
     def _burst_changed(self, is_in_burst: bool) -> None:
-        """Use the kernel's batch scheduling policy during a request burst. A standalone server gains nothing by it."""
+        """Use the kernel's batch scheduling policy while requests come in a burst, except on a standalone server."""
         if self.batch_policy is not None and not self.backend.standalone:
             self.batch_policy.switch(is_in_burst)
 
@@ -360,7 +363,7 @@ def _receiver(
 ) -> Callable[[Received], None]:
     """Return a function that counts the received bytes, calls `catch_up` if given, and passes the input to `serve`.
 
-    The bytes are counted here because the pipeline sees buffered input again, and would count it twice.
+    Bytes are counted here because the code behind `serve` can see buffered input twice.
     """
 
     def receive(received: Received) -> None:
@@ -374,7 +377,7 @@ def _receiver(
 
 
 async def stop_all(front_ends: Sequence[FrontEnd[Any]]) -> None:
-    """Stop a process's front ends. The owner of the ports stops last, since its poller reads all connections."""
+    """Stop serving clients for each cluster of a process. The one that reads all the shared sockets stops last."""
     if portless := [each for each in front_ends if each.poller is None]:
         await portless[0].listeners.close()
         await gatherResults([each.stop() for each in portless])

@@ -1,4 +1,4 @@
-"""Assembles a member: a front end on a Raft replica, and the features around it. Standalone, it is a cluster of one."""
+"""Assembles a member from a Raft replica, the part that serves clients, and components such as the admin listener."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ log = Logger()
 
 @dataclass(frozen=True)
 class Member:
-    """An assembled member: its server, its replica's callbacks (`application`), and its health and startup checks."""
+    """The parts of a member: the `server` for clients, the callbacks for its Raft replica, and its health checks."""
 
     server: Server[Replica]
     application: Application
@@ -198,10 +198,10 @@ def member_features(
     extra: Callable[[Replica], list[Feature]] = lambda _replica: [],
     is_installed: bool = False,
 ) -> list[Feature]:
-    """Build a member and return its components in start order. The admin listener opens before recovery.
+    """Build a member and return its components in start order. The admin listener opens before the data is loaded.
 
     `zoo_cfg` is the path of the configuration file, if that is a zoo.cfg.
-    In a cluster, `extra(replica)` returns more components, which already run while the member waits for its peers.
+    In a cluster, `extra(replica)` returns more components, which start before the member waits for its peers.
     `is_installed` means that the installer set this member up, so an empty data directory may mean lost data.
     """
     config, reactor = process.config, process.reactor
@@ -248,7 +248,7 @@ def member_features(
 
 
 def _startup_features(process: Process, member: Member) -> list[Feature]:
-    """Return the features that already run while a cluster member waits for its peers."""
+    """Return the components that start before a member waits for its peers, such as the check of its peer port."""
     replica, health, guard = member.server.front_end.backend, member.health, member.guard
     on_waiting = partial(process.supervisor.started, "waiting for the other members of the cluster")
     marker = StartMarker(process.config.data_dir, replica, process.reactor, guard, on_waiting)

@@ -69,7 +69,7 @@ class MigrationClient:
             return admin.json(method, path, body, VERIFY_TIMEOUT_S if step == "verify" else STEP_TIMEOUT_S)
 
     def take_step(self, step: str, waive: Sequence[str], as_json: bool = False, **fields: object) -> Any:
-        """POST a migration step, print the waived problems (to stderr if `as_json`), and return the response."""
+        """POST a migration step and return the response. Print the problems that `waive` told the member to ignore."""
         response = self.request("POST", step, waive=waive, **fields)
         for line in waived_lines(response):
             click.echo(f"waived: {line}", err=as_json)
@@ -120,7 +120,7 @@ def verdict_lines(response: dict[str, Any]) -> list[str]:
 
 
 def rehearsal_lines(stats: dict[str, Any]) -> list[str]:
-    """Format the statistics of `migrate verify`: the ZooKeeper writes and clients that the cluster has observed."""
+    """Format the write and client statistics that the cluster gathered by following ZooKeeper, for `migrate verify`."""
     rows = [("writes rehearsed", "none yet")]
     if stats["writes"]:
         since = datetime.fromtimestamp(stats["since_ms"] / 1000, UTC)

@@ -64,7 +64,7 @@ def _connect(plan: Plan) -> MigrationClient:
 
 
 def _check_confirmation(plan: Plan, options: Options, work_dir: WorkDir) -> None:
-    """Require a terminal if confirmation is needed. Prompt now for an undo; a migration prompts after verifying."""
+    """Require a terminal if the user must confirm. Only `--undo` asks here; a migration asks later, once verified."""
     if not start.needs_confirmation(options, work_dir):
         return
     if sys.stdin is None or not sys.stdin.isatty():
@@ -188,7 +188,7 @@ class Terminal:
             self.echo(f"You can go back with --undo until you run: znoded migrate finish {plan.admin_options}")
 
     def show_undone(self, plan: Plan, work_dir: Path, renamed: Path) -> None:
-        """Print what the operator must do after an undo. `renamed` is the new name of `work_dir`."""
+        """Print what the operator must still do after `migrate run --undo`, which renamed `work_dir` to `renamed`."""
         left = [str(renamed), *([] if Path(plan.data_dir).is_relative_to(work_dir) else [plan.data_dir])]
         left += [plan.log_dir + renamed.name.removeprefix(work_dir.name)] if plan.log_dir else []
         self.echo("For a reboot, enable ZooKeeper's unit again (systemctl enable zookeeper).")

@@ -87,7 +87,7 @@ def _straggler_text(straggler: dict[str, Any]) -> str:
 @waive_option
 @migration_options
 def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int:
-    """Check the tree against ZooKeeper's digest, and each member's settings against ZooKeeper's settings and writes."""
+    """Check the tree against ZooKeeper's digest, and that each member's settings suit ZooKeeper's setup and traffic."""
     response = admin.request("GET", "verify", waive=waive)
     report(response, as_json, *verdict_lines(response))
     return 1 if response["problems"] else 0
@@ -126,7 +126,7 @@ def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> No
 @waive_option
 @migration_options
 def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[str, ...]) -> None:
-    """Undo `migrate retreat`, or with --discard reload ZooKeeper's tree after the two trees have diverged."""
+    """Undo `migrate retreat`, which sent clients back to ZooKeeper. With --discard, reload ZooKeeper's tree instead."""
     response = admin.take_step("follow", waive, as_json, discard=discard)
     if discard:
         report(response, as_json, "the cluster loads ZooKeeper's tree and follows it")
@@ -139,7 +139,7 @@ def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[st
 @waive_option
 @migration_options
 def finish(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
-    """End the migration. New sessions get secret passwords, which ZooKeeper would not accept."""
+    """End the migration. New sessions get secret passwords, so they cannot move back to ZooKeeper."""
     response = admin.take_step("finish", waive, as_json)
     done = "the migration is finished: new sessions get secret passwords; existing ones keep theirs until they end"
     report(response, as_json, done, "Remove [migrate] from the members' configuration.")

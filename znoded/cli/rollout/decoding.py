@@ -1,4 +1,4 @@
-"""Reads back the dataclasses that the playbook carries between commands as JSON."""
+"""Rebuilds dataclasses from the JSON that the Ansible playbook passes from one `znoded rollout` command to the next."""
 
 from __future__ import annotations
 

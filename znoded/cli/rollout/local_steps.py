@@ -28,7 +28,7 @@ _REPAIR_HINT = "If a roll-out would mend a server, run `systemctl stop znoded` t
 
 @dataclass(frozen=True)
 class LocalStep:
-    """A roll-out step for the operator's machine, with the plan data that it needs. `action` names an `Action`."""
+    """A deployment step that runs on the operator's machine: the name of its `Action`, and the servers it concerns."""
 
     action: str
     servers: tuple[Target, ...]
@@ -85,7 +85,7 @@ def _run(command: click.Command, *arguments: str, **flags: str) -> int:
 
 
 def _check_leader(step: LocalStep, survey: Survey) -> None:
-    """Raise ClickException unless the members have a leader. Accepts any cluster id: the next `plan` checks the id."""
+    """Raise ClickException unless the members have a leader. The next `rollout plan` checks their cluster id."""
     listed = [each for each in step.listed if each.line]
     formed = map(survey.cluster_of, listed) if any(each.addresses for each in listed) else survey.cluster_ids
     try:

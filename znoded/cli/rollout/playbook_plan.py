@@ -34,7 +34,7 @@ _BOOKKEEPING = (Action.CLAIM, Action.RECORD, Action.REPLAN)
 
 @dataclass(frozen=True)
 class Request:
-    """The playbook's input for planning. `reports` has each `selected` machine's state as JSON; "" if unreachable."""
+    """Ansible's input to `rollout plan`. `reports` has each `selected` machine's state as JSON; "" if unreachable."""
 
     run: str
     round: int
@@ -52,7 +52,7 @@ class Request:
 
 
 def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
-    """Plan a roll-out. Return its description, and its steps up to the next replanning. Raises ClickException."""
+    """Plan a deployment. Return its description, and the steps to run before planning anew. Raises ClickException."""
     if request.round > MAX_ROUNDS:
         raise click.ClickException("The cluster or the directory keeps changing. See `znoded status`, and run again.")
     reports = zip(request.selected, request.reports, strict=True)
@@ -88,7 +88,7 @@ def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
 
 
 def _with_installed(target: Target, machine: Machine | None) -> Target:
-    """Return `target` with the client addresses of its installed configuration added: it uses those until updated."""
+    """Add to a server's client addresses those that are configured on its `machine`, which apply until an update."""
     if machine is None or machine.installed is None:
         return target
     old = machine.installed.configuration
@@ -130,7 +130,7 @@ def _query_servers(
 ) -> tuple[dict[str, str], dict[str, Membership]]:
     """Query the running servers. Return (server name -> cluster id, cluster id -> membership).
 
-    Connects with the first operator's profile that exists, because a newly added operator has no profile yet.
+    It connects with the first connection profile whose file exists, because a newly added operator has none yet.
     """
     names = [request.profile, *(f"{name}.toml" for name in (*request.targets.operators, *Pki(directory).holders()))]
     if (profile := next(filter(Path.is_file, map(directory.joinpath, names)), None)) is None:

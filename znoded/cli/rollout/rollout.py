@@ -1,4 +1,4 @@
-"""`znoded rollout`: the commands that the playbook runs. They read and print JSON."""
+"""`znoded rollout`: the commands that the Ansible playbook runs to deploy a cluster. They read and print JSON."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ def rollout() -> None:
 def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
     """Start a roll-out: print a new run id and the servers to deploy or remove, as JSON.
 
-    A server's host and PROFILE are left out if inventory.yml already has them, so that another inventory can override
-    them.
+    The output also has each server's host, and PROFILE, the operator's connection profile. Values that are already in
+    the generated inventory.yml are omitted, so that Ansible takes them from its inventories, which may override them.
     """
     if (inventory_directory / CLUSTER_FILE).exists() and not inventory_directory.samefile(directory):
         raise click.ClickException(f"the inventory is that of {inventory_directory}; run the playbook in {directory}")
@@ -71,7 +71,7 @@ def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
 def pack(directory: Path, version: str) -> None:
     """Print each server's files, including its keys, as generated from the current cluster.toml.
 
-    DIRECTORY is not changed. Fails if cluster.toml or the program has changed since `begin` printed VERSION.
+    DIRECTORY is not changed. VERSION is the checksum of cluster.toml and znoded.tar from `begin`; it must still match.
     """
     with preview(directory) as copy:
         targets = read_targets(copy or directory, is_preview=copy is not None)

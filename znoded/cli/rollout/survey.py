@@ -21,9 +21,9 @@ from znoded.rollout.state import LiveMember, Membership
 
 
 class Survey:
-    """Queries all servers once, in parallel, and holds which cluster each of them serves.
+    """Asks the given servers once, in parallel, which cluster they serve, and keeps their answers.
 
-    The addresses in the connection profile are queried too, since they may lead through a tunnel.
+    The addresses in the operator's connection settings (`profile`) are asked too, since they may lead through a tunnel.
     """
 
     def __init__(self, profile: Path, servers: Iterable[Target]) -> None:
@@ -50,7 +50,7 @@ class Survey:
         return {each.cluster_id for each in self._serving.values()}
 
     def cluster_of(self, server: Target) -> str:
-        """Return the id of the cluster that a server serves at one of its own addresses; empty if it does not."""
+        """Return the id of the cluster that `server` serves, or "" if it was not found serving at its addresses."""
         responses = (self._serving[each] for each in server.addresses if each in self._serving)
         return next((each.cluster_id for each in responses if each.member == server.number), "")
 
@@ -65,7 +65,7 @@ class Survey:
         return {number: address for address, number in reversed(own.items()) if number is not None}
 
     def flags(self, cluster_id: str) -> dict[str, str]:
-        """Return the connection flags that reach this cluster and no other. Raises ClickException if none serves."""
+        """Return the connection flags that reach only this cluster. Raises ClickException if no member is serving."""
         if not (hosts := ",".join(self.serving_members(cluster_id).values())):
             reasons = "".join(f"\n{address}: {why}" for address, why in self._faults.items())
             raise click.ClickException(f"no member serves{reasons}")

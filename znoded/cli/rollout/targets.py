@@ -1,4 +1,4 @@
-"""Reads a roll-out's servers and their files from the cluster's directory, so that later edits do not affect it."""
+"""Reads the servers to deploy, and their files, from a `znoded init` directory, once at the start of a deployment."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from znoded.installer.system import read
 
 @dataclass(frozen=True)
 class Target:
-    """A server to deploy or remove. `hosts` are its certificate's names; `addresses` are where it may serve clients."""
+    """A server to deploy or remove. `hosts` are the names in its certificate; `addresses` are its client HOST:PORTs."""
 
     name: str
     hosts: tuple[str, ...]
@@ -39,7 +39,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Targets:
-    """The servers and operators of a roll-out. `is_preview`: read from a temporary, updated copy of the directory."""
+    """The servers to deploy, and the admin users' names. `is_preview`: they come from a dry run of `init --update`."""
 
     servers: tuple[Target, ...]
     operators: tuple[str, ...]
@@ -47,7 +47,7 @@ class Targets:
 
 
 def read_targets(directory: Path, is_preview: bool) -> Targets:
-    """Read the servers and operators from a cluster directory, whose generated files must be up to date."""
+    """Read the servers and admin users from a `znoded init` directory, whose generated files must be up to date."""
     cluster, pki, servers = read_cluster(directory), Pki(directory), []
     deleted = deleted_servers(directory, cluster)
     for name, host in ({name: each.names[0] for name, each in cluster.servers.items()} | deleted).items():
@@ -60,7 +60,10 @@ def read_targets(directory: Path, is_preview: bool) -> Targets:
 
 
 def packed_bundle(directory: Path, server: Target) -> str:
-    """Return a server's folder as a base64 tar archive. A deleted server gets this release's install.sh."""
+    """Pack the files that `znoded init` generated for a server into a base64 tar archive, to send to its machine.
+
+    If the server was deleted from cluster.toml, the archive has this release's install.sh instead of the stored one.
+    """
     files = {each.name: each.read_bytes() for each in (directory / server.name).iterdir() if each.is_file()}
     if server.is_deleted:
         files[INSTALLER] = bundles.installer(server.name, bundles.read_template).encode()

@@ -1,4 +1,4 @@
-"""Reconstructs a missing `cluster.toml`, as in a 0.6 directory, from each server's files. Hand edits are kept."""
+"""Reconstructs `cluster.toml`, which znoded 0.6 did not write, from the servers' files, including their hand edits."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ def read_configs(folders: list[Path]) -> dict[str, Table]:
 def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
     """Return the members and proxies that the servers' znoded.toml files (`configs`) describe.
 
-    If the files disagree about a member, its own file wins. A member has left the cluster if any file lists a higher
-    member number but not its number.
+    If the files disagree about a member, its own file wins. A gap in any file's member numbers means that the member
+    with that number has left the cluster.
     """
     lines: dict[int, Table] = {}
     servers, left = [], set[int]()
@@ -69,7 +69,7 @@ def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
 
 
 def derive_cluster_file(pki: Pki) -> str:
-    """Return the text of a `cluster.toml` that reproduces the settings of the existing bundles."""
+    """Return the text of a `cluster.toml` that reproduces the settings in the servers' existing znoded.toml files."""
     configs = read_configs(pki.bundles)
     servers = listed_servers(pki, configs)
     present = [each for each in servers if each.bundle in configs]
@@ -107,7 +107,7 @@ def _peers(lines: Mapping[Any, Table]) -> str:
 
 
 def _edits(cluster: Cluster, server: Server, config: Table, peers: list[Any]) -> Keys:
-    """Return the keys in which `config` differs from the generated one, except the lists of members and operators."""
+    """Return the hand edits in a server's `config`, except those to the generated lists of members and admin users."""
     ours, theirs = bundles.keys_of(cluster, server), flat(config)
     edits = {path: value for path, value in theirs.items() if ours.get(path) != value and path[1:2] != ("members",)}
     if all(each in peers for each in edits.get(("proxy", "upstream"), [None])):

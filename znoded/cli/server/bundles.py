@@ -47,10 +47,10 @@ def read_template(name: str) -> str:
 def generate(
     cluster: Cluster, removed: Mapping[str, str], cas: Mapping[str, str], template: Callable[[str], str]
 ) -> dict[str, str]:
-    """Return the text of every generated file, by path.
+    """Return the text of every file that `znoded init` generates, by path.
 
-    `removed` maps the bundle names of deleted servers to their hosts, and `template` reads a file of `conf/`.
-    The operators' profiles come last, because a directory without a profile counts as unfinished.
+    `removed` maps the names of deleted servers to their hosts, `cas` has the CAs' certificates, and `template` reads a
+    file of `conf/`. The connection profiles come last, because a directory without one counts as unfinished.
     """
     files = {}
     unit = template("znoded.service").partition("\n\n")[2]
@@ -242,7 +242,7 @@ def _installer_modules() -> str:
 def _listener(host: str, port: int) -> str:
     """Return the listen address for a host: every interface, since the host may be behind NAT.
 
-    A loopback host binds only its own address, because the servers of a trial share one machine.
+    A loopback host binds only its own address, because the servers of a local test cluster share one machine.
     """
     return str(Address(host if is_loopback(host) else "", port))
 
@@ -292,7 +292,7 @@ scrape_configs:
 
 
 def _addresses(cluster: Cluster, kind: str, *table: str) -> dict[str, str]:
-    """Return the address of the first listener in the config table `table` for each server of `kind`, by bundle."""
+    """Map the name of each member or proxy (`kind`) to the address of its first listener in the config `table`."""
     addresses = {}
     for server in sorted(getattr(cluster, GROUPS[kind]).values()):
         if places := bind_addresses(keys_of(cluster, server).get((*table, "listen"), [])):

@@ -61,8 +61,8 @@ def certs(
 
     DIRECTORY, which may be that of `znoded init`, gets NAME.crt and NAME.key (PEM) for ca, member-1, member-2, ... and
     each client. A client's identity is x509:CN=NAME; with --hosts, the default clients are client and admin. Only
-    --renew replaces files: run it again with --clients alone, or with more hosts, and the same CA signs the new ones.
-    In a directory with bundles, `znoded init` adds the hosts.
+    --renew replaces files. Repeat the command with --clients alone, or with more hosts, and the same CA signs the new
+    ones. In a directory with bundles (a folder for each machine), `znoded init` adds the hosts.
 
     --revoke writes ca.crl, also into every bundle. A revoked client or server gets a new key when you name it again.
     """
@@ -138,7 +138,7 @@ def _replace_ca(pki: Pki, step: str, days: int) -> None:
 
 
 def _revoke(directory: Path, named: list[str]) -> None:
-    """Revoke the named keys and print the next steps. A name may also be a host that belongs to only one server."""
+    """Revoke the keys of the `named` clients and servers, and print the next steps. A host may stand for its server."""
     pki = Pki(directory)
     names: list[str] = []
     if not all(named):

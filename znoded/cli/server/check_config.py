@@ -219,7 +219,7 @@ def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
 
 
 def _protection_of_znodes(config: Config) -> str:
-    """Describe the credentials needed to read znodes at the admin listener, which follows the client ports' rules."""
+    """Describe the credentials needed to read znodes at the admin listener: the same that the client ports require."""
     needs = ["a client certificate"] if viewer.needs_certificate(config.client, None) else []
     needs += ["a login"] if config.auth.require and set(config.auth.require) <= VERIFIED.keys() else []
     return f"; znodes only with {' and '.join(needs)}" if needs else ""

@@ -1,4 +1,4 @@
-"""Updates a `znoded init` directory (keys, each machine's files, the znoded archive) to match its `cluster.toml`."""
+"""Updates the keys and generated files in a `znoded init` directory to match its `cluster.toml`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _HISTORY_LINE = re.compile(r"[0-9]+ [0-9a-f]{16} .+")
 
 
 class Update(NamedTuple):
-    """The planned changes of `init --update`. `wanted` and `new` map all certificates, and those to issue, to hosts."""
+    """The plan of `init --update`. `wanted` maps each certificate's name to its hosts; `new` is the part to issue."""
 
     cluster: Cluster
     files: GeneratedFiles
@@ -62,7 +62,7 @@ def read_cluster(directory: Path, text: str = "") -> Cluster:
 
 
 def _has_second_admin_table(text: str) -> bool:
-    """Return whether `text` is invalid TOML only because an admin table header clashes with a key like `admin.edit`."""
+    """Return whether `text` is invalid TOML only because a `[....admin]` header defines that table a second time."""
     return not _is_toml(text) and _is_toml(text.replace(".admin]", ".renamed]"))
 
 
@@ -75,7 +75,7 @@ def _is_toml(text: str) -> bool:
 
 
 def check_is_not_a_clone(directory: Path) -> None:
-    """Raise ClickException if the directory has a cluster's files but no CA key, as a fresh git clone does."""
+    """Raise ClickException if the directory has files of `znoded init` but no CA key, as a fresh git clone does."""
     is_described = re.search(r"^\s*operators\s*=", GeneratedFiles(directory).text(CLUSTER_FILE), re.MULTILINE)
     if (is_described or any(directory.glob(f"member-*/{INSTALLER}"))) and not Pki(directory).path(CA, "key").exists():
         raise click.ClickException(
@@ -111,9 +111,9 @@ def plan_update(directory: Path) -> Update:
 
 
 def _restore_history(directory: Path, name: str, files: GeneratedFiles) -> None:
-    """Put back the lines that `git revert` removed from a server's history file, which lists its configurations.
+    """Restore from earlier git commits the lines missing in the file that lists a server's past configurations.
 
-    Without those lines, the installer would reject the server's files as out of date.
+    `git revert` removes such lines, and without them the installer would reject the server's files as out of date.
     """
     lines = files.text(name).splitlines()
     if lost := [each for each in committed_lines(directory, name) if _HISTORY_LINE.match(each) and each not in lines]:
@@ -141,7 +141,7 @@ def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) 
 
 
 def warn_of_keys(directory: Path, planned: Update) -> None:
-    """Warn about keys that are in git, missing, expired, or still valid but not listed in `cluster.toml`."""
+    """Warn of private keys that are in git or missing, and of certificates that expired or `cluster.toml` omits."""
     pki, wanted = Pki(directory), planned.wanted
     warn_of_exposed_secrets(directory)
     if missing := [name for name in pki.holders() if name in planned.cluster.servers and not pki.has_key(name)]:
@@ -191,7 +191,7 @@ def wanted_certificates(pki: Pki, servers: Iterable[Server], clients: Collection
 
 
 def make_keys(directory: Path, wanted: Mapping[str, list[str]], days: int) -> None:
-    """Issue each wanted certificate that is missing, revoked, or for other hosts, with a new key where needed."""
+    """Issue each certificate in `wanted` (name -> hosts) that is missing, revoked, or made out to other hosts."""
     pki = Pki(directory)
     for name, hosts in wanted.items():
         if is_bundle := bool(hosts) or name == PROMETHEUS:
@@ -208,10 +208,10 @@ def make_keys(directory: Path, wanted: Mapping[str, list[str]], days: int) -> No
 def write(
     directory: Path, cluster: Cluster, names: Iterable[str], files: GeneratedFiles, program: bytes | None
 ) -> list[str]:
-    """Write the program archive and the pending files, and return the names of the files that changed.
+    """Write the changes collected in `files`, and the znoded archive `program`. Return the changed files' names.
 
-    Each changed bundle in `names` gets a new line in its history file, which install.sh reads: a sequence number, a
-    checksum, and the members as NUMBER=PEER/ROLE/CLIENT.
+    Each server in `names` whose configuration has changed gets a new line in the list of its past configurations, which
+    install.sh reads: a sequence number, a checksum, and the members as NUMBER=PEER/ROLE/CLIENT.
     """
     if program:
         write_file(directory / PROGRAM, program)

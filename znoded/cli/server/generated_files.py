@@ -43,7 +43,7 @@ def _is_from_0_6(path: Path) -> bool:
 
 
 def update_installer(bundle: Path) -> None:
-    """Replace an unedited install.sh of 0.6.0, since it would overwrite a newer revocation list with an older one."""
+    """Regenerate a server's install.sh if it is the unedited one of 0.6.0, which may install an outdated CRL."""
     if _is_from_0_6(bundle / INSTALLER):
         write_file(bundle / INSTALLER, installer(bundle.name, read_template).encode(), 0o755)
 
@@ -60,11 +60,11 @@ class GeneratedFiles:
 
     @property
     def names(self) -> set[str]:
-        """The paths of all files that were generated earlier or have a pending change."""
+        """The paths of all files that were generated earlier or are about to be written."""
         return {*self._record, *self.changes}
 
     def for_copy(self, directory: Path) -> GeneratedFiles:
-        """Return the same changes, to be written to a copy of the directory."""
+        """Return a copy of this object that writes the same files into `directory` instead."""
         files = GeneratedFiles(directory)
         files.changes, files._record = dict(self.changes), self._record
         return files
@@ -74,7 +74,7 @@ class GeneratedFiles:
         return self.changes.get(name) or _text(self._directory / name)
 
     def is_edited(self, name: str) -> bool:
-        """Return whether a file was edited by hand since it was generated or adopted into `cluster.toml`."""
+        """Return whether a file was edited by hand since it was generated, or `cluster.toml` was derived from it."""
         text = self.text(name)
         is_ours = checksum(text) == self._record.get(name) or _is_from_0_6(self._directory / name)
         return not is_ours and text not in ("", self.text(f"{name}.adopted"))
@@ -140,9 +140,9 @@ def _is_same_toml(old: str, new: str) -> bool:
 
 
 def _with_servers(old: str, new: str, hosts: Collection[str]) -> str:
-    """Return `old`, a hand-edited profile or Prometheus job, with the server address lists of `new`.
+    """Return `old`, a hand-edited connection profile or Prometheus job, with the server address lists of `new`.
 
-    Return "" if the lists themselves were edited.
+    Return "" if the old lists look edited too: they have a host outside `hosts`, or a port that `new` does not use.
     """
     old_lists, new_lists = _SERVER_LIST.findall(old), _SERVER_LIST.findall(new)
     addresses, new_addresses = (

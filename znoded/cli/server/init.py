@@ -82,7 +82,7 @@ def _add(
 ) -> None:
     """Create the missing per-machine folders (bundles) and certificates for these servers and clients.
 
-    Existing bundles are not changed, but hand edits of their member lists are taken into account.
+    Existing bundles are not changed, but the new ones also list any members that were added to those by hand.
     """
     pki, files = Pki(directory), GeneratedFiles(directory)
     if pki.has("member-1") and not pki.has_bundles:

@@ -42,7 +42,7 @@ def _has_key(entry: x509.RevokedCertificate) -> bool:
 
 
 def lists_pem(lists: Iterable[RevocationList]) -> bytes:
-    """Encode CRLs as PEM, with a text line per revoked key. install.sh uses those lines to find the newer file."""
+    """Encode CRLs as PEM, each preceded by a text line per revoked key, so that install.sh keeps newer revocations."""
     content = b""
     for each in lists:
         content += "".join(f"Revoked key {key.hex()}\n" for key in sorted(each.keys)).encode()

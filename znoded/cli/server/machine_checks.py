@@ -134,7 +134,7 @@ def _listeners(config: Config) -> Iterator[Finding]:
 
 
 def _bind_error(place: BindAddress) -> Exception | None:
-    """Try to bind a listener's port. Return the first error, or None if any address of its interface can be bound."""
+    """Try to bind a listener's port at each address of its host. Return None if one works, or else the first error."""
     try:
         found = socket.getaddrinfo(place.interface or "0.0.0.0", place.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
@@ -152,7 +152,7 @@ def _bind_error(place: BindAddress) -> Exception | None:
 
 
 def _why_unwritable(path: str, *, is_made: bool = True) -> str:
-    """Return why no file can be created in a directory, or "". `is_made` means that the server creates it if needed."""
+    """Return why no file can be created in a directory, or "". With `is_made`, the directory need not exist yet."""
     nearest = next(each for each in (Path(path), *Path(path).parents) if not is_made or os.path.lexists(each))
     try:
         tempfile.TemporaryFile(dir=nearest).close()

@@ -104,7 +104,7 @@ class Pki:
         self._directory = directory
 
     def path(self, name: str, suffix: str = "crt") -> Path:
-        """Return the path of NAME.SUFFIX: in the machine's folder NAME if there is one, or else at the top level."""
+        """Return the path of the file NAME.SUFFIX in the CA's directory, or in its subfolder NAME if that exists."""
         has_bundle = self.has_bundles and (self._directory / name).is_dir()
         return self._directory / (name if has_bundle else "") / f"{name}.{suffix}"
 
@@ -135,19 +135,19 @@ class Pki:
 
     @property
     def bundles(self) -> list[Path]:
-        """The directories of the members, the proxies and Prometheus."""
+        """The folders with the files to install on each member, on each proxy and for Prometheus."""
         folders = sorted(self._directory.glob("*/")) if self.has_bundles else []
         return [each for each in folders if _BUNDLE.fullmatch(each.name) and each.is_dir()]
 
     def needs_key(self, name: str) -> bool:
-        """Return whether `name` has no certificate, or a certificate that any CRL of its CA revokes."""
+        """Return whether the server or client `name` needs a new key, as its certificate is missing or revoked."""
         if not self.has(name):
             return True
         cas, own = self._issuers(self._issuer_of(name)), self._certificate(name)
         return any(each.revokes(own) and any(map(each.is_signed_by, cas)) for each in _crls_in(self._crl_files))
 
     def revoke(self, names: Sequence[str]) -> None:
-        """Add the named keys to every copy of the revocation list. Their files remain until new keys replace them."""
+        """Revoke the keys of these servers or clients, in every copy of ca.crl. The key files are not deleted."""
         with self._locked():
             lists = _crls_in(self._crl_files)
             for ca in CA, METRICS_CA:
@@ -215,7 +215,7 @@ class Pki:
                 raise click.ClickException(f"{path} has expired; renew it with `znoded certs --renew`")
 
     def check_client_names(self, wanted: Mapping[str, Sequence[str]]) -> None:
-        """Raise ClickException if `wanted` would name a client like a server's host, letting it pose as that server."""
+        """Raise ClickException if a client is named after a server's host, since it could then pose as that server."""
         everyone = {**{name: self.hosts_of(name) for name in self.holders()}, **wanted}
         servers = {host: name for name, hosts in everyone.items() for host in hosts} | {ANY_PROXY: "a proxy"}
         for name, hosts in everyone.items():
@@ -277,9 +277,9 @@ class Pki:
                 self.path(ca, "previous").unlink()
 
     def _has_next(self, ca: str) -> bool:
-        """Return whether a new CA is trusted but not yet signing.
+        """Return whether a CA rotation is in its first phase, where the new CA is trusted but not yet signing.
 
-        The .next file alone does not prove that: it remains in a git clone after a colleague continues the rotation.
+        The new CA's file, CA.next, is no proof: it stays in this git clone if a colleague continues the rotation.
         """
         return self.path(ca, "next").exists() and self._certificate(ca, "next") in self._trusted(ca)[1:]
 
@@ -295,7 +295,7 @@ class Pki:
     def change_hosts(self, name: str, hosts: Sequence[str], days: int) -> None:
         """Reissue a server's certificate for new hosts.
 
-        A server that moves to another machine gets a new key. Its old certificate is kept as NAME-HOST, for revocation.
+        If its first host is dropped, it gets a new key, and its old certificate is kept as NAME-HOST.crt to be revoked.
         """
         old_host = self.hosts_of(name)[0]
         if old_host not in hosts:

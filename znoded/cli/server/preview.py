@@ -23,9 +23,9 @@ _SUFFIXES = (".crt", ".crl", ".previous", ".toml")
 
 @contextmanager
 def preview(directory: Path) -> Iterator[Path | None]:
-    """Yield a private, updated copy of the directory, or None if `--update` would write nothing.
+    """Run `znoded init --update` on a temporary copy of `directory`. Yield the copy, or None if nothing changed.
 
-    Never install the copy: the real update generates different keys. Reports go to standard error.
+    The changed files are listed on standard error. Never install the copy: the real update generates different keys.
     """
     planned = cluster_directory.plan_update(directory)
     Pki(directory).check_can_sign(planned.new)
@@ -50,7 +50,7 @@ def preview(directory: Path) -> Iterator[Path | None]:
 
 
 def _needed_files(directory: Path, planned: Update) -> set[Path]:
-    """Return the files to copy for a trial update. The CAs' keys are included only if a certificate must be issued."""
+    """Return the files to copy for a dry run of `init --update`; the CAs' keys only if a certificate must be issued."""
     pki = Pki(directory)
     holders = [*planned.wanted, *((CA, METRICS_CA) if planned.new else ())]
     return {

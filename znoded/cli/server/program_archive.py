@@ -1,4 +1,4 @@
-"""Packs the `--program` of `znoded init` into the archive that the installer reads."""
+"""Packs the znoded checkout or wheels given to `znoded init --program` into the archive that servers install from."""
 
 from __future__ import annotations
 

@@ -45,9 +45,9 @@ def _arguments(flags: Mapping[str, Any]) -> list[str]:
 
 
 def _single_server(options: Options) -> MultiService:
-    """Create the service for a single server, refusing the data directory of a local cluster.
+    """Create the service for a single server. Refuse a data directory that `serve --members` made for a cluster.
 
-    There the server would serve an empty tree, and the cluster could not start again.
+    A single server would serve an empty tree from that directory, and the cluster could not start again.
     """
     from znoded import service
 

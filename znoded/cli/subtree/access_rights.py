@@ -34,7 +34,7 @@ class Rights:
 
     @classmethod
     def of(cls, connection: Connection, client: KazooLike) -> Rights:
-        """Return the client's rights, from its own digest logins and the server's reply to whoAmI."""
+        """Create `Rights` from the client's identities: its own digest logins, and the others that whoAmI reports."""
         digests = [(DIGEST.name, digest_id(secret.encode())) for of, secret in client.auth_data if of == DIGEST.text]
         try:
             return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != DIGEST.name)])

@@ -17,7 +17,7 @@ from znoded.jute.stat import Stat
 
 
 class Age(Enum):
-    """A znode's age relative to the cutoff. UNPROVED if evidence is missing, or conflicts because a clock was reset."""
+    """Whether a znode was last modified before a cutoff time. UNPROVED if unknown, or if a clock reset confuses it."""
 
     OLD = auto()
     RECENT = auto()
@@ -26,7 +26,7 @@ class Age(Enum):
 
 @dataclass
 class Bounds:
-    """The highest zxid that is known to be old, and the lowest that is known to be recent."""
+    """The highest zxid that is known to be from before a cutoff time, and the lowest known to be from after it."""
 
     old: float = -math.inf
     recent: float = math.inf
@@ -39,10 +39,10 @@ class Bounds:
 
 
 class Witnesses:
-    """Collects zxids with known times, and uses them to classify znodes as older or newer than `limit_ms`.
+    """Collects zxids with known times, and uses them to tell whether znodes changed before the timestamp `limit_ms`.
 
-    Paths include the chroot. A tenant that moved here keeps the zxids of its former cluster, so those are compared only
-    with each other. `moved_at` maps a tenant's top-level name to the zxid of its last move, or 0.
+    Paths include the chroot. A tenant that was moved from another cluster keeps that cluster's zxids, which cannot be
+    compared with this cluster's. `moved_at` maps a tenant's top-level name to the zxid of its last move, or 0.
     """
 
     def __init__(self, limit_ms: float, history: Bounds, moved_at: Callable[[str], float]) -> None:
@@ -60,7 +60,7 @@ class Witnesses:
                 bounds.add(zxid, time_ms < self._limit_ms)
 
     def age(self, path: str, stat: Stat) -> Age:
-        """Classify a znode by its mtime and, if it has no children, by when its last child was deleted."""
+        """Tell whether a znode is OLD or RECENT, by its mtime and, if it is childless, by when its last child went."""
         if stat.mtime >= self._limit_ms:
             return Age.RECENT
         if stat.num_children or stat.pzxid <= stat.mzxid:

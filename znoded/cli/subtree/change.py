@@ -33,7 +33,10 @@ SMALL_BYTES = 1000
 
 
 def plan_near_counters(difference: Difference, max_steps: int) -> None:
-    """Add sequence counter advances to `difference`. Skip, with a warning, any that need more than `max_steps`."""
+    """Plan to raise parents' sequence counters, so that new sequential znodes do not reuse a number.
+
+    Raising a counter by one takes a write. A counter that needs more than `max_steps` is skipped with a warning.
+    """
     difference.plan_counters({}, max_steps)
     for path, (reached, wanted) in list(difference.counters.items()):
         if (count := wanted - reached) > max_steps:
@@ -42,7 +45,7 @@ def plan_near_counters(difference: Difference, max_steps: int) -> None:
 
 
 def fits_one_multi(live: LiveTree, writer: Writer, plan: Plan) -> bool:
-    """Return whether the server accepts all of a plan's writes, except setACLs, in one request."""
+    """Return whether the writes in `plan`, except setACLs, fit into one request. Probes the server's size limit."""
     size_bytes = writer.request_bytes(each for each in plan if each.action is not Action.SET_ACL)
     return size_bytes <= MULTI_BYTES and _server_accepts(live, size_bytes)
 
@@ -66,7 +69,7 @@ def _server_accepts(live: LiveTree, body_bytes: int) -> bool:
 
 
 class Change:
-    """Plans and executes the writes for a `Difference`. Raises Refusal if a write is denied by an ACL or too large."""
+    """Plans and sends the writes that bring znodes to a desired state. Raises Refusal if one is denied or too large."""
 
     def __init__(self, present: Present, difference: Difference, root: str, *above: Znode | None) -> None:
         self._live = present.live
@@ -86,7 +89,7 @@ class Change:
                 raise Refusal(f"{largest.znode.path}: its request of {size_bytes} bytes is larger than {limit}")
 
     def write(self, label: str, advice: str) -> None:
-        """Execute the plan under the progress bar `label`. If it stops halfway, print what was done and `advice`."""
+        """Send the writes, with the progress bar `label`. If they stop halfway, print what was done and `advice`."""
         sys.stdout.flush()
         batch_bytes = None if self.fits else BATCH_BYTES if _server_accepts(self._live, BATCH_BYTES) else SMALL_BYTES
         try:

@@ -1,4 +1,4 @@
-"""Estimates how many bytes a change adds to the history. `tree/history/block.py` has the stored form."""
+"""Estimates how many bytes a command's writes add to the server's change history (format: `tree/history/block.py`)."""
 
 from __future__ import annotations
 

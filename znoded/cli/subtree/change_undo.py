@@ -58,7 +58,7 @@ class ChangeUndo:
         return self._print(self._footprint)
 
     def correct(self, written: set[str]) -> None:
-        """After an interrupted change, print a new undo command that covers only the `written` paths."""
+        """After the writes were interrupted, print a corrected undo command that covers only the `written` paths."""
         if self._words and (footprint := narrow_footprint(self._footprint, written)):
             self._print(footprint)
 
@@ -70,7 +70,7 @@ class ChangeUndo:
         return command
 
     def _save(self) -> None:
-        """Save the old znodes to a temporary dump, and make the undo command an `apply` of that dump.
+        """Dump the znodes that are about to change to a temporary file, so that `znoded apply` can restore them.
 
         The dump includes parents that become empty, since the server removes them if they are containers.
         """
@@ -91,7 +91,11 @@ class ChangeUndo:
         self._admin_url = connection.admin.url if connection.named_by is NamedBy.ADMIN else ""
 
     def _restorable(self, znodes: Sequence[Znode], needing_acl: set[str]) -> Iterator[tuple[Znode, bool]]:
-        """Yield (znode, whether to save its ACL). ACL entries with hidden password hashes become this client's."""
+        """Yield (znode, whether to dump its ACL) for each of `znodes`, with an ACL that can be written back.
+
+        ACL entries whose password hash the server hides are replaced with entries for this client. An ACL that was
+        altered this way is dumped only for the paths in `needing_acl`.
+        """
         for znode in znodes:
             is_hidden = any(map(lacks_hash, znode.acl))
             acl = [*filterfalse(lacks_hash, znode.acl), *(self._present.rights.own_entries() if is_hidden else ())]
@@ -99,7 +103,7 @@ class ChangeUndo:
 
 
 def _deleted_or_emptied(difference: Difference, old: State) -> set[str]:
-    """Return the deleted paths, and the ancestors that have no other descendants."""
+    """Return the paths that `difference` deletes, and each ancestor all of whose children are in the result too."""
     gone, lost_children = set(difference.deleted), Counter[str]()
     lost_children.subtract(map(parent_path, difference.created))
     for path in sorted(old, key=len, reverse=True):

@@ -66,7 +66,7 @@ class Action(Enum):
 
 
 class Write(NamedTuple):
-    """One planned write. `znode` holds the data to write; `counter` is the sequence counter after a STEP."""
+    """One planned write of `znode`. If it increments the znode's sequence counter, `counter` is the new value."""
 
     action: Action
     znode: Znode
@@ -74,7 +74,7 @@ class Write(NamedTuple):
 
     @property
     def may_be_swept(self) -> bool:
-        """Whether this write to a container or TTL znode counts as done if the server has auto-deleted the znode."""
+        """Whether this write can be skipped if the server has meanwhile removed its container or TTL znode."""
         return self.znode.kind is not None and self.action in (Action.DELETE, Action.STEP, Action.SET_ACL)
 
 
@@ -90,13 +90,13 @@ class _Swept(Exception):
 
 
 def steps(path: str, counter: int, wanted: int, kind: int | None = None) -> Iterator[Write]:
-    """Return the writes that advance a znode's sequence counter from `counter` to `wanted`."""
+    """Return the writes that raise a znode's sequence counter to `wanted`. Each creates and deletes a child."""
     znode = Znode(path, None, kind=kind)
     return (Write(Action.STEP, znode, each + 1) for each in range(counter, wanted))
 
 
 class Writer:
-    """Sends writes in batches, checking that each znode still matches `stats`. `done` counts confirmed writes."""
+    """Sends writes in batches, and stops if a znode's Stat differs from the one expected for its path in `stats`."""
 
     def __init__(self, tree: LiveTree, stats: dict[str, Stat]) -> None:
         self._tree = tree
@@ -122,9 +122,9 @@ class Writer:
         advance: Callable[[int], None] = lambda _count: None,
         limit_bytes: int | None = BATCH_BYTES,
     ) -> None:
-        """Send the writes in batches, and raise ClickException at the first failure.
+        """Send the writes in batches, passing each batch's size to `advance`. Raises ClickException at a failure.
 
-        If `limit_bytes` is None, all writes except setACLs go into one transaction.
+        If `limit_bytes` is None, all writes go into one transaction, except setACLs, which are sent separately.
         """
         pace = BatchSize(BATCH_WRITES, self._tree.connection.timeout_s)
         pace.size = FIRST_BATCH_WRITES
@@ -181,7 +181,7 @@ class Writer:
                 wait_for_reconnect(connection, client)
 
     def _check_batch(self, batch: list[Write]) -> list[Write]:
-        """Raise ConcurrentChange if a znode has changed. Return the batch without writes to auto-removed znodes."""
+        """Raise ConcurrentChange if a Stat is unexpected. Drop writes to vanished container and TTL znodes."""
         subjects = {
             parent_path(each.znode.path) if each.action is Action.CREATE else each.znode.path: each for each in batch
         }

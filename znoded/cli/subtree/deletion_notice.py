@@ -13,7 +13,7 @@ from znoded.cli.subtree.undo_command import UndoNotice, present_revision
 
 
 class Deletion:
-    """Prints the undo command of a running deletion, and tracks what was deleted. Empty `paths` means all of `root`."""
+    """Tracks the deletion of `paths`, or of all of `root` if there are none, and prints the command that undoes it."""
 
     def __init__(self, tree: LiveTree, notice: UndoNotice | None, root: str, paths: Sequence[str]) -> None:
         self._tree = tree
@@ -27,7 +27,7 @@ class Deletion:
         self.is_as_planned = False
 
     def begin(self, has_denied: bool = False) -> None:
-        """Print the undo command before deleting. Later calls print it again only if it has changed."""
+        """Print the `znoded revert` command that undoes the deletion. Later calls print it only if it has changed."""
         if self._notice is not None:
             connection = self._tree.connection
             self.revision = self.revision or present_revision(connection, self._tree.client)
@@ -44,9 +44,9 @@ class Deletion:
 
 @contextmanager
 def deletion_notice(tree: LiveTree, root: str, paths: Sequence[str] = (), size_bytes: int = 0) -> Iterator[Deletion]:
-    """Wrap a deletion: warn if it is too large to undo, and afterwards correct the undo command if needed.
+    """Yield a `Deletion`, which prints how to undo deleting `root`, or only `paths` of `size_bytes` in total.
 
-    Pass `paths` and their `size_bytes` when deleting only part of the subtree. Nothing is printed for ZooKeeper.
+    It warns if the deletion is too large to undo. Against ZooKeeper, which has no undo, nothing is printed.
     """
     connection = tree.connection
     servers = [each for each in connection.cluster.sources.values() if each.is_znoded or each.listeners]

@@ -130,7 +130,7 @@ def _is_denied(entry: Entry) -> bool:
 
 
 def _implied_parents(entries: Mapping[str, Entry]) -> set[str]:
-    """Return the ancestors that the dump omits for its persistent entries. Raises Refusal if too many or too deep."""
+    """Return the ancestors of persistent entries that have no entry themselves. Raises Refusal if too many or deep."""
     max_parents = MAX_IMPLIED_PARENTS + PARENTS_PER_ENTRY * len(entries)
     expansion = Expansion("parents that the dump leaves out", max_parents, PARENTS_PER_ENTRY * sum(map(len, entries)))
     implied: set[str] = set()

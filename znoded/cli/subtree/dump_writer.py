@@ -16,7 +16,7 @@ from znoded.tree.znode import created_count
 
 
 def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]], *, is_partial: bool = False) -> None:
-    """Write a dump from pairs of a znode and whether to include its ACL. Writes nothing if the first read fails."""
+    """Write a dump from (znode, whether to include its ACL) pairs. Writes nothing if `znodes` raises at once."""
     partial = '"partial": true, ' if is_partial else ""
     head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, {partial}"znodes": ['
     for znode, with_acl in znodes:
@@ -26,7 +26,7 @@ def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]], *,
 
 
 def temporary_dump(purpose: str, root: str, znodes: Iterable[tuple[Znode, bool]]) -> str:
-    """Write a dump of just these znodes to a private temporary file, and return the file's name. Raises OSError."""
+    """Dump (znode, whether to include its ACL) pairs to a private temporary file; return its name. Raises OSError."""
     descriptor, name = tempfile.mkstemp(prefix=f"znoded-{purpose}-", suffix=".json")
     try:
         with open(descriptor, "w") as file:

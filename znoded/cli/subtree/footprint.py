@@ -1,4 +1,4 @@
-"""Records which znodes a command changes, so that its undo touches no others. `--only` takes this record."""
+"""Records which znodes a CLI command changes. Its undo command gets that record as `--only`, and touches no others."""
 
 from __future__ import annotations
 
@@ -29,10 +29,7 @@ MAX_DECODED_BYTES = 1 << 30
 
 @dataclass(frozen=True)
 class Footprint:
-    """The paths that one command changes, with checksums of their new values and ACLs.
-
-    The old values are in the history or in a dump.
-    """
+    """The paths that one CLI command changes, with checksums of their new values and ACLs, for undoing it later."""
 
     cluster_id: str = ""
     chroot: str = ""
@@ -56,7 +53,7 @@ class Footprint:
 
     @classmethod
     def of(cls, difference: Difference, rights: Rights, connection: Connection, revision: int) -> Footprint:
-        """Record the paths and checksums that applying `difference` changes. `revision` is the last one before that."""
+        """Record the paths that `difference` will change, with checksums. `revision` is the last before the change."""
         then, now, own = difference.then, difference.now, rights.own_entries()
         acls = {path: [then[path].acl] for path in (*difference.created, *difference.values, *difference.acls)}
         for path in difference.created:
@@ -76,21 +73,21 @@ class Footprint:
 
     @property
     def paths(self) -> set[str]:
-        """All paths that the command is recorded to create, change or delete."""
+        """All paths that the CLI command creates, changes or deletes."""
         return {*self.deleted, *self.values}
 
     @property
     def paths_to_read(self) -> set[str]:
-        """The paths that an undo must read from the current tree, not including their ancestors."""
+        """The paths whose current state is needed to undo these changes. Their ancestors are not included."""
         return {*self.paths, *self.landmarks, *(map(self.moved_to, self.deleted) if self.moved else ())}
 
     def moved_to(self, path: str) -> str:
-        """Map a path under the move's source to the corresponding path under its target."""
+        """Return the path to which the recorded `znoded mv` moved `path`."""
         source, target = self.moved
         return target + path.removeprefix(source)
 
     def require_same_tree(self, connection: Connection) -> None:
-        """Raise Refusal if the connection has a different cluster or chroot than the original command had."""
+        """Raise Refusal unless the connection has the same cluster and chroot as the command that is being undone."""
         if self.cluster_id not in ("", connection.cluster.cluster_id):
             raise Refusal(f"that command ran on another cluster, {self.cluster_id}", "give --hosts as it had them")
         if self.hosts and set(self.hosts).isdisjoint(map(str, connection.addresses)):
@@ -99,7 +96,7 @@ class Footprint:
             raise Refusal(f"that command ran in the chroot {self.chroot or '/'}", "give --hosts as it had them")
 
     def limited_to(self, paths: Collection[str]) -> Footprint:
-        """Return a copy of this record that lists only the changes at `paths`."""
+        """Return a copy that lists only the changes at `paths`."""
         return replace(
             self,
             created=[path for path in self.created if path in paths],
@@ -122,7 +119,10 @@ def acl_checksum(acl: Sequence[Any]) -> str:
 
 
 def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str]:
-    """Encode a record of changes as `["--only", VALUE]`. A long or secret one goes into a private file, if possible."""
+    """Return the `--only` option that limits an undo command to the znodes in `footprint`.
+
+    Its value is the encoded footprint or, if that is long or secret, the name of a private file with it if possible.
+    """
     fields = {name: value for name, value in vars(footprint).items() if value}
     text = PREFIX + base64.urlsafe_b64encode(zlib.compress(json.dumps(fields, separators=(",", ":")).encode())).decode()
     if is_secret or len(text) > MAX_INLINE_CHARACTERS:
@@ -133,7 +133,7 @@ def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str
 
 
 def parse_footprint(text: str) -> Footprint:
-    """Decode a record of changed znodes from the value of `--only`, or from the file it names. Raises BadParameter."""
+    """Decode the `--only` value of an undo command, or the file that the value names. Raises BadParameter."""
     advice = "without --only, the command also takes back what others have written"
     try:
         if not text.startswith(PREFIX):

@@ -15,10 +15,10 @@ MIN_LIMIT_BYTES = 1 << 20
 
 
 class HistoryLimit:
-    """The history size limit of the server that a revert would read from."""
+    """The size limit of a server's history of past changes, which bounds how much `znoded revert` can undo."""
 
     def __init__(self, listener: AdminClient | None, timeout_s: float, server: Server | None = None) -> None:
-        """Fetch the limit from the admin listener, falling back to what `server` reported on its client port."""
+        """Ask the admin listener for the history's size limit. Without an answer, use the limit noted in `server`."""
         self._listener = listener
         self._timeout_s = timeout_s
         reply, server = self._fetch_status(DIAGNOSIS_TIMEOUT_S), server or Server()
@@ -27,7 +27,7 @@ class HistoryLimit:
         self.size_bytes = self._known_bytes or MIN_LIMIT_BYTES
 
     def can_hold(self, change_bytes: int) -> bool:
-        """Return whether the history can hold the change, with a margin because old segments are dropped whole."""
+        """Return whether the server's change history can hold this many bytes, though it drops old data in segments."""
         return change_bytes <= self.size_bytes - min(SEGMENT_BYTES, self.size_bytes // MIN_SEGMENTS) - BLOCK_BYTES
 
     def is_exceeded(self, change_bytes: int) -> bool:
@@ -35,7 +35,7 @@ class HistoryLimit:
         return self._known_bytes is not None and change_bytes > self._known_bytes
 
     def warning(self, change_bytes: int) -> str:
-        """Return the warning to print before a change that may not fit into the history."""
+        """Return the warning that a change of this size may be too large for `znoded revert` to undo."""
         if self._known_bytes is None:
             return "it may not be possible to undo this: it is large, and the size of the server's history is unknown"
         if self.is_of_proxy:

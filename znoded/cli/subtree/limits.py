@@ -18,7 +18,7 @@ NO_LIMIT_VARIABLE = "ZNODED_NO_PATH_LIMIT"
 
 
 def require_target(root: str, below: Collection[str] = ()) -> None:
-    """Raise Refusal if creating `root` (with chroot) and the paths `below` it exceeds the depth or length limit."""
+    """Raise Refusal if `root`, which includes the chroot, or the paths `below` it are too deep or long to create."""
     if (depth := root.count("/")) > SHALLOW_DEPTH:
         require_depth(root + max(below, key=lambda path: path.count("/"), default=""))
     require_length(root, depth + len(below))
@@ -31,7 +31,7 @@ def require_depth(path: str) -> None:
 
 
 def require_length(root: str, count: int) -> None:
-    """Raise Refusal if `root` is too long to be repeated in the paths of `count` znodes."""
+    """Raise Refusal if `count` paths that start with `root` would together exceed MAX_IMPLIED_CHARACTERS."""
     if len(root) > (limit := max(SHORT_CHARACTERS, MAX_IMPLIED_CHARACTERS // max(count, 1))):
         _refuse_unless_lifted(root, f"has {len(root)} characters, and the limit for {count} znodes is {limit}")
 
@@ -44,9 +44,9 @@ def _refuse_unless_lifted(path: str, reason: str) -> None:
 
 
 class Expansion:
-    """Limits how many unlisted znodes an input implies, so that a small input cannot expand into a huge tree.
+    """Limits the znodes that a dump or directory creates without listing them, such as missing parents.
 
-    `kind` describes these znodes in the error message.
+    This keeps a small input from expanding into a huge tree. `kind` describes these znodes in the error message.
     """
 
     def __init__(self, kind: str, max_znodes: int, extra_characters: int = 0) -> None:

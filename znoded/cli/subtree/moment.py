@@ -44,14 +44,14 @@ class BeyondHistory(click.ClickException):
 
 
 class Moment(NamedTuple):
-    """A revision, time or age that the user typed. An age is relative to the server's clock, which stamps changes."""
+    """A past point that the user typed: a zxid, a time, or an age, which counts back from the server's clock."""
 
     kind: Literal["revision", "time_ms", "age_ms"]
     number: int
 
 
 class MomentType(click.ParamType):  # type: ignore[type-arg,unused-ignore]
-    """The click parameter type of `--at` and `--to`."""
+    """The click parameter type of `--at` and `--to`, which parses a revision, a time or an age into a `Moment`."""
 
     name = "revision|time|age"
 
@@ -144,7 +144,7 @@ class Point(NamedTuple):
 
 
 def point_of(admin: AdminClient, moment: Moment) -> Point:
-    """Resolve a moment to a revision. Raises ClickException for a time that is outside the history."""
+    """Look up the revision and time for a typed revision, time or age. Raises ClickException if outside the history."""
     if moment.kind == "revision":
         reply = admin.json_if_found("GET", f"/znode/revision?until={min(max(moment.number, 0), _MAX_LONG)}") or {}
         if (until_ms := reply.get("until_ms")) is None:
@@ -165,7 +165,7 @@ def point_of(admin: AdminClient, moment: Moment) -> Point:
 
 @contextmanager
 def revision_at(admin: AdminClient, moment: Moment) -> Iterator[int]:
-    """Yield the revision for `--at`. For a time or age, print the revision afterwards, or append it to any error."""
+    """Yield the revision that `--at` means. If given as a time or age, report it when the block ends or fails."""
     if moment.kind == "revision":
         yield moment.number
         return

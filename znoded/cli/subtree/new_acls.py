@@ -20,10 +20,10 @@ from znoded.tree.acl import CREATE, DELETE, READ
 
 
 def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
-    """Return an empty znode to create as a missing parent, with the readable ACL entries of the ancestor `above`.
+    """Return an empty znode to create as a missing parent, with the ACL of its ancestor `above`. Raises Refusal.
 
-    If those entries would lock this client out, entries for its logins, or else for its IP address, are added. Raises
-    Refusal.
+    Entries with a hidden password hash are left out. If the rest would lock this client out, entries for its logins, or
+    else for its IP address, are added.
     """
     acl = list(filterfalse(lacks_hash, above.acl if above else ()))
     if not acl or rights.missing(acl, CREATE | DELETE | READ):
@@ -41,9 +41,9 @@ def warn_of_wider_acls(old: Mapping[str, Sequence[Any]], new: Mapping[str, Seque
 
 @contextmanager
 def open_acl_warning(tree: LiveTree, acls: Mapping[str, Sequence[Any]]) -> Iterator[None]:
-    """Warn on exit if a new znode defaults to the open ACL although its parent is protected.
+    """Warn after the block if it creates a znode with the default open ACL under a protected parent.
 
-    `acls` maps each path to create to its explicit ACL, which may be empty. Missing parents get the default.
+    The keys of `acls` are the paths to create. An empty ACL means the default, which missing parents get too.
     """
     paths = with_ancestors(acls)
     existing = {each.path: each.acl for each in tree.read((path for path in paths if path not in acls), full=True)}

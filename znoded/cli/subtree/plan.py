@@ -88,9 +88,9 @@ class Difference:
         return self.now.get(path, self.then[path]).kind
 
     def plan_counters(self, highest: Mapping[str, int], max_steps: int) -> None:
-        """Compute which sequence counters must be advanced so that no number is reused, and store them in `counters`.
+        """Record in `counters` the parents whose sequence counter must be raised, so that no number is used twice.
 
-        `highest` maps a path to the highest counter of any deleted znode at that path.
+        `highest` maps a path to the highest counter that an earlier, deleted znode at that path had reached.
         """
         wanted = {path: max(created_count(stat_of(znode)), highest.get(path, 0)) for path, znode in self.then.items()}
         reached = Counter(map(parent_path, self.created))
@@ -109,9 +109,9 @@ class Difference:
 
 
 def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denied: bool) -> Difference:
-    """Return a difference that only recreates the `old` znodes that are now missing. `old` may be in any order.
+    """Return the changes that recreate the `old` znodes that are missing from `now`. `old` may be in any order.
 
-    It covers just those znodes and their ancestors up to `top`, so no other znode can conflict. Raises Refusal.
+    Only those znodes and their ancestors up to `top` are compared, so other changes do not matter. Raises Refusal.
     """
     old = {path: znode for path, znode in old.items() if not (znode.stat and znode.stat.ephemeral_owner)}
     then = {path: znode for path, znode in old.items() if path not in now or is_unfinished(now[path], znode, rights)}
@@ -132,7 +132,7 @@ def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denie
 
 
 def with_counter_of(parent: Znode, old: Znode) -> Znode:
-    """Return `parent` with the sequence counter of `old`, so that new names do not collide with restored children."""
+    """Return `parent` with the sequence counter of its earlier version `old`, so that child names are not reused."""
     if not (parent.stat and old.stat):
         return parent
     stat = parent.stat._replace(cversion=old.stat.cversion, num_children=old.stat.num_children, ephemeral_owner=0)
@@ -140,19 +140,22 @@ def with_counter_of(parent: Znode, old: Znode) -> Znode:
 
 
 def content_of(znode: Znode) -> object:
-    """Return the value, the ACL without password hashes, and the owner, for a comparison."""
+    """Return what two znodes must share to be equal: value, ACL without password hashes, and ephemeral owner."""
     return znode.value, without_hashes(znode.acl), znode.stat and znode.stat.ephemeral_owner
 
 
 def is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
-    """Return whether an interrupted revert has left a znode with its temporary ACL."""
+    """Return whether the znode `now` is a restored copy of `then` that an interrupted `znoded revert` left unfinished.
+
+    Such a znode still has the extra ACL entries that this client (`rights`) added in order to create its children.
+    """
     is_new = now.stat is not None and not (now.stat.version or now.stat.aversion) and now.value == then.value
     is_temporary = is_new and set(now.acl) == {*then.acl, *rights.own_entries()}
     return is_temporary and bool(rights.missing(then.acl, CREATE | DELETE))
 
 
 def _hidden_znodes(then: State, now: State) -> Iterator[tuple[str, str]]:
-    """Yield (path, reason) for each znode that cannot be restored because it, or its ACL's hashes, cannot be read."""
+    """Yield (path, reason) for each znode to skip, as this client may not read it or the password hashes in its ACL."""
     for when, state in ("was then", then), ("is now", now):
         denied = (path for path, znode in state.items() if znode.stat is None)
         yield from ((path, f"permission denied: this identity may not read it as it {when}") for path in denied)
@@ -189,15 +192,15 @@ def _acls_differ(now: Znode, then: Znode) -> bool:
 
 
 class Plan:
-    """The ordered writes that apply a `Difference`. Raises Refusal if the ACLs do not allow them.
+    """The ordered writes that turn the current znodes into the desired ones. Raises Refusal if ACLs forbid them.
 
-    While the writes run, a znode has the first of these ACLs that allows them and exposes no value to a new reader:
-    its final ACL, its current ACL, or a temporary ACL (the intersection of both, plus entries for this client).
-    If the command is interrupted, the next run repairs a temporary ACL like any other difference.
+    A znode's ACL must allow the writes without exposing a value to a new reader. If neither its final nor its current
+    ACL does, it gets a temporary one: the intersection of both, plus entries for this client. If the command is
+    interrupted, the next run repairs a temporary ACL like any other difference.
     """
 
     def __init__(self, difference: Difference, rights: Rights, root: str, *above: Znode | None) -> None:
-        """Plan the writes. `above` holds the parent of each changed subtree, or None for an unreadable parent."""
+        """Plan the writes for `difference`. `above` has the parent of each changed subtree, or None if unreadable."""
         self._difference = difference
         then, now = difference.then, difference.now
         needs: dict[str, int] = {}
@@ -246,8 +249,8 @@ class Plan:
     def __iter__(self) -> Iterator[Write]:
         """Yield the writes in execution order, with those that free quota ahead of those that use it.
 
-        A sequence counter is advanced by creating temporary children, which needs quota, so that comes before the real
-        children. For a container or TTL znode it comes after them, or the server could remove the empty znode.
+        Raising a sequence counter creates temporary children, which need quota, so it is done before the real children
+        are created. A container or TTL znode gets its real children first, or the server could remove it as empty.
         """
         difference = self._difference
         then, now = difference.then, difference.now

@@ -67,7 +67,7 @@ def print_changed_lines(difference: Difference) -> None:
 
 
 def warn_of_stop(plan: Plan, done: Counter[Action]) -> None:
-    """Warn that a plan was interrupted, with the counts of completed writes."""
+    """Warn that a command stopped partway through its planned writes, and say how many of each kind were done."""
     created, deleted = counted(done[Action.CREATE], "znode"), done[Action.DELETE]
     values, acls = counted(done[Action.SET_VALUE], "value"), counted(done[Action.SET_ACL], "ACL")
     warn(f"stopped after creating {created}, deleting {deleted}, and setting {values} and {acls}")
@@ -91,7 +91,7 @@ def summary(difference: Difference) -> str:
 
 
 def difference_fields(difference: Difference) -> dict[str, object]:
-    """Return the changes by kind, for `--json` output."""
+    """Return the planned deletions, creations and changes of values, ACLs and counters, for `--json` output."""
     then, now = difference.then, difference.now
     return {
         "delete": [{"path": path, **value_fields(now[path].value)} for path in difference.deleted],

@@ -41,16 +41,16 @@ def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[
 
 
 def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Znode]:
-    """Read the given znodes, skipping missing ones. `paths` should be in tree order and mostly within `root`."""
+    """Read the znodes at `paths`, skipping missing ones. It is fastest if they are in tree order and within `root`."""
     if isinstance(tree, PastTree) and len(paths) >= PAGED_PATHS and any(each.stat for each in tree.read([root])):
         tree.read_ahead(root)
     return {znode.path: znode for znode in tree.read(paths, full=True)}
 
 
 class Present:
-    """Reads the current tree before a change.
+    """Reads the current state of the znodes that a command is about to change.
 
-    It prefers the server's history, which gives a consistent snapshot and identifies containers and TTL znodes.
+    If possible it reads the newest revision via the admin listener, which is consistent and shows containers and TTLs.
     """
 
     def __init__(self, connection: Connection, client: KazooLike) -> None:

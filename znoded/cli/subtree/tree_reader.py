@@ -36,9 +36,9 @@ SYSTEM = "/zookeeper"
 
 
 class Znode(NamedTuple):
-    """A znode as the CLI reads it. `stat` is None if reading is denied. Only a full read sets `value` and `acl`.
+    """A znode as the CLI reads it. `stat` is None if reading is denied; `value` and `acl` are set only on request.
 
-    `kind` is 0 for a container, the TTL in ms for a TTL znode, else None. The ZooKeeper protocol does not report it.
+    `kind` is 0 for a container, the TTL in ms for a TTL znode, else None. The client port does not reveal it.
     """
 
     path: str
@@ -49,7 +49,6 @@ class Znode(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The last component of the path."""
         return self.path.rpartition("/")[2]
 
 
@@ -62,7 +61,7 @@ class TreeReader(Protocol):
         """Yield the znodes at `paths` in order, skipping missing ones. `full` also reads values and ACLs."""
 
     def children(self, path: str) -> list[str]:
-        """Return the sorted names of a znode's children. Also raises NoNodeError and NoAuthError."""
+        """Return the sorted names of a znode's children. Raises NoNodeError, NoAuthError or ClickException."""
 
 
 class LiveTree:
@@ -101,7 +100,7 @@ class PastTree:
     def __init__(
         self, connection: Connection, admin: AdminClient, revision: int | None, *, own_hash: bool = False
     ) -> None:
-        """Create a reader. With `own_hash`, ACLs show this client's own password hash even without ADMIN."""
+        """Read the tree at `revision` (None: newest). `own_hash` unmasks this client's own password hash in ACLs."""
         self.connection = connection
         self._admin = admin
         self._options = {} if revision is None else {"revision": revision}
@@ -112,7 +111,7 @@ class PastTree:
         self._names: dict[str, list[str]] = {}
 
     def read_ahead(self, root: str) -> None:
-        """Enable prefetching: reading a znode within `root` also fetches a page of the znodes after it."""
+        """Enable prefetching: reading a znode within `root` also fetches the next znodes in depth-first order."""
         self._prefetch_root = root
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
@@ -200,7 +199,7 @@ def tree_order(path: str) -> str:
 
 
 def with_ancestors(paths: Iterable[str]) -> list[str]:
-    """Return the paths and all their ancestors, in the order of a walk."""
+    """Return the paths and all their ancestors, in depth-first order with parents first."""
     found: set[str] = set()
     for path in paths:
         while path and path not in found:
@@ -222,7 +221,7 @@ def whole_znode(path: str, fields: Any) -> Znode:
 
 
 def znode_of(path: str, version: Any) -> Znode:
-    """Build a Znode with only its Stat and value from the admin listener's JSON."""
+    """Build a Znode, with only its Stat and value, from `version`, a JSON object from the admin listener."""
     stat = {**version["stat"], "ephemeral_owner": int(version["stat"]["ephemeral_owner"] or "0", 16)}
     encoded = version["value_base64"]
     return Znode(path, Stat(**stat), None if encoded is None else base64.b64decode(encoded))

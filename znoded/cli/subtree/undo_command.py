@@ -29,7 +29,7 @@ def present_revision(connection: Connection, client: KazooLike) -> int:
 
 
 def revert_command(connection: Connection, admin_url: str, path: str, source: Sequence[str]) -> str:
-    """Return a `znoded revert` command line. `source` holds its options, such as `--to REVISION`."""
+    """Return a `znoded revert` command line. `source` has the options that say what to restore, such as `--to 42`."""
     return command_line(connection, ["revert", path, *source], admin_url)
 
 
@@ -54,10 +54,10 @@ def command_line(connection: Connection, arguments: Sequence[str], admin_url: st
 
 
 def _pinned_id(connection: Connection) -> str:
-    """Return the `--cluster-id` for a printed command: normally the id of the connected cluster.
+    """Return the `--cluster-id` that ties a printed undo command to the connected cluster.
 
-    Keep the current `--cluster-id`, if any, when giving that id would change what the printed command does: it would
-    reject a host that reports no id, or send a profile's login that this command withheld.
+    Fall back to the id that the user gave, if any, in two cases. If a host reports no id, the option would reject that
+    host. If this command did not send the login from its connection profile, the option would make the undo send it.
     """
     cluster = connection.cluster
     is_held_back = any(
@@ -89,9 +89,9 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
 
 
 def narrow_footprint(footprint: Footprint, written: set[str]) -> Footprint | None:
-    """Warn if a command stopped early, and return the record of its changes, limited to the `written` paths.
+    """If a command did not write all the paths in `footprint`, warn and return the part that it has `written`.
 
-    Return None if no new undo command is needed, because everything or nothing was written.
+    Return None if the undo command that was printed earlier needs no correction: everything or nothing was written.
     """
     if not written:
         warn("no znode was changed, so there is nothing to undo")
@@ -102,7 +102,7 @@ def narrow_footprint(footprint: Footprint, written: set[str]) -> Footprint | Non
 
 
 class UndoNotice:
-    """Prints the `revert` command that undoes a change, or a warning if the change may not fit into the history."""
+    """Prints the `revert` command that undoes a change, or warns that the server may not keep enough history for it."""
 
     def __init__(self, connection: Connection, admin_url: str, limit: HistoryLimit, change_bytes: int) -> None:
         self._connection = connection
@@ -119,25 +119,31 @@ class UndoNotice:
         self.command: str | None = None
 
     def warn(self) -> None:
-        """Warn if the change may be too large to undo. Also called in a dry run."""
+        """Warn if the server may not keep enough history to undo the coming writes. Also called in a dry run."""
         if not self._fits:
             warn(self._warning)
 
     def begin(self, heading: str, path: str, footprint: Footprint, flags: Sequence[str]) -> None:
-        """Build the undo command before a write. Print it if it is new and the change fits into the history."""
+        """Build the `znoded revert` command that undoes the coming writes (`footprint`), and print it under `heading`.
+
+        It is not printed if it is the same as at the last call, or if the server may not keep enough history for it.
+        """
         self._heading, self._path, self._footprint, self._flags = heading, path, footprint, flags
         previous, self.command = self.command, self._make_command()
         if self._fits and self.command != previous:
             self._print(self.command)
 
     def correct(self, written: set[str]) -> None:
-        """After an incomplete change, replace the undo command with one that covers only the `written` paths."""
+        """If only some writes were made, print a corrected `revert` command that covers just the `written` paths."""
         if self.command and (footprint := narrow_footprint(self._footprint, written)):
             self.begin("to undo this", self._path, footprint, self._flags)
 
     @contextmanager
     def checked_afterwards(self) -> Iterator[None]:
-        """After the block, warn if the history no longer allows the undo, or else print the command if not yet done."""
+        """Wrap a command's writes, and check afterwards that the server still has the history to undo them.
+
+        If not, warn. Otherwise print the `revert` command, if `begin` held it back because the change looked too large.
+        """
         try:
             yield
             if self._limit.is_exceeded(self._change_bytes):  # skipped on an error: a partial change may fit
@@ -162,7 +168,7 @@ class UndoNotice:
             self._print(self.command, is_certain=bool(is_kept))
 
     def _use_member(self) -> None:
-        """Make the undo command read a member's history instead of this proxy's. The user must supply the URL."""
+        """Point the printed `revert` at a member, whose URL the user must supply, instead of at this proxy."""
         self._admin_url, self._limit = "", HistoryLimit(None, self._connection.timeout_s)
 
     def _make_command(self) -> str:

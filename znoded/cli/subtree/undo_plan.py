@@ -18,10 +18,10 @@ _CHANGED = "another client has changed it since"
 def undo_difference(
     footprint: Footprint, root: str, old: State, now: State, rights: Rights, *, skip_denied: bool
 ) -> Difference:
-    """Return the difference that undoes a command's changes within `root`. Raises Refusal.
+    """Return the changes that undo a CLI command within `root`. Raises Refusal.
 
     `old` is the state before the command. `old` and `now` need only the paths that it changed (`footprint`) and their
-    ancestors.
+    ancestors. `skip_denied` skips the znodes that this client may not read.
     """
     for path, ctime in footprint.landmarks.items():
         if path not in now or ((stat := now[path].stat) and stat.ctime != ctime):
@@ -37,7 +37,10 @@ def undo_difference(
 
 
 def _last_copies(footprint: Footprint, old: State, after: State) -> set[str]:
-    """Return the move targets that an undo must keep, because their values cannot be restored at the old paths."""
+    """Return the znodes created by a `znoded mv` that its undo must not delete, as they hold the last copy of a value.
+
+    `old` is the tree before the move, and `after` is the tree as the undo would leave it.
+    """
     values = {path: each.value for path, each in after.items() if each.stat and not each.stat.ephemeral_owner}
     lost = (
         path for path in footprint.deleted if path not in old or path not in values or values[path] != old[path].value
@@ -113,7 +116,7 @@ class _Undo:
                 deleted_children[parent_path(path)] += 1
 
     def _forbids_deletion(self, path: str) -> bool:
-        """Return whether the ACL at `path` is unreadable or denies DELETE. False if the command being undone set it."""
+        """Return whether this client may lack DELETE at `path`. False for a znode that the undone command wrote."""
         parent = self._now.get(path)
         return bool(parent and path not in self._footprint.acls and self._rights.missing(parent.acl, DELETE))
 
@@ -127,7 +130,7 @@ class _Undo:
         return acl_checksum(znode.acl) in self._footprint.acls[znode.path]
 
     def difference(self, skip_denied: bool) -> Difference:
-        """Return the undo as a `Difference`. Ancestors of its znodes stay unchanged, or are recreated if missing."""
+        """Return the changes that restore or delete the chosen znodes, and recreate any missing ancestors."""
         old, now = self._old, self._now
         paths, then = with_ancestors([*self._restored, *self._deleted]), dict[str, Znode]()
         refilled = {parent_path(path) for path in self._restored if path not in now}
@@ -149,7 +152,7 @@ class _Undo:
 
 
 def _moved_back(old: Znode, copy: Znode) -> Znode:
-    """Return the znode to restore when undoing a move. A stricter ACL or higher sequence counter of `copy` is kept."""
+    """Return `old`, a moved znode's original, with the ACL and sequence counter of its `copy` if stricter or higher."""
     if not (old.stat and copy.stat):
         return Znode(old.path, None)
     if acl_checksum(old.acl) != acl_checksum(copy.acl) and grants_more(old.acl, copy.acl):

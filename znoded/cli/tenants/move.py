@@ -1,4 +1,4 @@
-"""`znoded tenant move` and `forget`: the options, the requests with their retries, and the output."""
+"""`znoded tenant move`, which moves a tenant to another cluster, and `forget`, which frees its name in the old one."""
 
 from __future__ import annotations
 
@@ -182,8 +182,8 @@ def _cluster(side: str, options: dict[str, Any], timeout_s: float, is_default: b
 def move(name: str, abort: bool, force: bool, timeout: float, as_json: bool, **options: Any) -> int | None:
     """Move a tenant to another cluster. Run it again to resume a move that was interrupted.
 
-    The tenant's writes are refused during the copy. Then the sessions that have ephemerals or watches in it end, and it
-    becomes writable at the target when they have timed out.
+    The tenant's writes are refused during the copy. Then the sessions that have ephemerals or watches in it end. The
+    target accepts writes once the timeouts of those sessions have passed.
 
     Without --from, the source is the cluster of --profile or --hosts. --auth and the TLS options are for both.
     """

@@ -1,4 +1,4 @@
-"""`znoded tenant`: list, show, set and remove the policies in /zookeeper/tenants. `move.py` has the rest."""
+"""`znoded tenant`: lists, shows, sets and removes tenants' roles and limits. `move` and `forget` are in `move.py`."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def _moves(connection: Connection, client: KazooLike, only: str | None = None) -
 
 
 def _require_here(name: str, notice: Fields | None) -> None:
-    """Raise ClickException if the tenant's move status says that this cluster does not serve it."""
+    """Raise ClickException if `notice`, the record of a tenant's move between clusters, says it is not served here."""
     if notice is not None and notice["phase"] != Phase.FROZEN:
         raise click.ClickException(printable(f"{name}: {notice_text(notice)}"))
 

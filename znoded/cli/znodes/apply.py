@@ -84,7 +84,7 @@ def apply(
     dry_run: bool,
     as_json: bool,
 ) -> None:
-    """Make a subtree equal to a directory of files or to a dump. SOURCE - reads a dump from standard input."""
+    """Make a subtree equal to a directory of files or to a dump. If SOURCE is `-`, read a dump from standard input."""
     prefix = path.rstrip("/")
     require_target(connection.chroot + prefix)
     if only and (prune or unwanted or globs or entries):
@@ -141,7 +141,7 @@ def _print_plan(difference: Difference, change: Change, subject: str, extra: Seq
 
 
 def _read_source(source: str, root: str, exclusions: Exclusions, tracked: bool, assume_complete: bool) -> Source:
-    """Read a directory or a dump, skipping excluded paths, and map its paths to znodes under `root`."""
+    """Read a directory or a `znoded dump` file as znodes under `root`. `tracked` takes only files that git tracks."""
     if source != "-" and os.path.isdir(source):
         content = read_directory(source, root, exclusions, tracked_only=tracked, assume_complete=assume_complete)
     elif tracked:
@@ -182,7 +182,7 @@ def _warn_of_gaps(content: Source, root: str, prune: bool) -> None:
 
 
 def _warn_of_exposure(content: Source, before: State, wanted: State, extra: Sequence[str]) -> None:
-    """Warn about znodes that may expose a secret."""
+    """Warn of possible leaks: git-ignored files, links to protected values, and old copies of Kubernetes volumes."""
     _warn_of("git ignores these files, but they are applied unless you give --tracked or --exclude", content.ignored)
     _warn_of(
         "links store a protected value under a more open ACL, unless you --exclude them",
@@ -195,14 +195,14 @@ def _warn_of_exposure(content: Source, before: State, wanted: State, extra: Sequ
 
 
 def _warn_of(text: str, names: Sequence[str]) -> None:
-    """Print a warning that lists the first few of `names`, if any, starting with the shallowest paths."""
+    """Print the warning `text`, followed by the first few paths in `names`, shallowest first. Do nothing if empty."""
     if shown := sorted(names, key=lambda name: (name.count("/"), name))[:SHOWN_NAMES]:
         more = f" and {len(names) - len(shown)} more" if len(shown) < len(names) else ""
         warn(f"warning: {text}: {', '.join(shown)}{more}")
 
 
 def _undo_difference(present: Present, only: Footprint, root: str, saved: Entries, skip_denied: bool) -> Difference:
-    """Return the difference that undoes an earlier command, using the old znodes that the command `saved`."""
+    """Return the changes that undo the earlier command recorded in `only`, using the old znodes that it `saved`."""
     only.require_same_tree(present.live.connection)
     old = {
         path: Znode(
@@ -219,14 +219,14 @@ def _undo_difference(present: Present, only: Footprint, root: str, saved: Entrie
 
 
 def _is_empty(entries: Entries, root: str) -> bool:
-    """Return whether the source has only directories and git's own files, such as .gitkeep."""
+    """Return whether the input of `apply` has only directories and git's own files, such as .gitkeep, below `root`."""
     return all(entry is None or path == root or f"/{GIT}" in entry.path for path, entry in entries.items())
 
 
 def _wanted_state(entries: Entries, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights) -> State:
-    """Build the desired state from the source's entries.
+    """Return the znodes as they should be after `apply` has written `entries`.
 
-    An existing znode keeps any value or ACL that the source omits. A new znode defaults to `new_acl` or its parent's.
+    What an entry omits is kept from the existing znode. A new znode gets `new_acl` if given, or else its parent's ACL.
     """
     wanted: dict[str, Znode] = {}
     unreadable = {path for path, znode in now.items() if not znode.stat}

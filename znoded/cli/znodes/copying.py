@@ -130,7 +130,7 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
 
 
 def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | None]:
-    """Return the missing parents of `target` as znodes to create, and the nearest existing ancestor if readable."""
+    """Return the missing parents of `target` as znodes to create, and its nearest existing ancestor, None if denied."""
     missing, above = present.parents(target)
     parents = {path: new_parent(path, above, present.rights) for path in missing}
     if missing and (above is None or above.acl != parents[missing[0]].acl):
@@ -142,7 +142,7 @@ def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | N
 
 
 def _whole_difference(wanted: State, now: State) -> Difference:
-    """Return the difference from `now` to `wanted`. Raises Refusal if any znode would have to be skipped."""
+    """Return the changes from `now` to `wanted`. Raises Refusal if a znode is unreadable or cannot be replaced."""
     difference = Difference(wanted, now, skip_denied=True)
     for path, reason in difference.left.items():
         raise Refusal(f"{path}: {reason}", AUTH_ADVICE)
@@ -152,7 +152,7 @@ def _whole_difference(wanted: State, now: State) -> Difference:
 def _copies(
     connection: Connection, originals: State, source: str, target: str, existing: State, overwrite: bool
 ) -> tuple[dict[str, Znode], dict[str, Znode]]:
-    """Return the persistent `originals` under their target paths, and the `existing` znodes that they overwrite."""
+    """Return (copies to write under `target`, `existing` znodes that they replace), by path. Ephemerals are skipped."""
     require_outside_system(connection, target, "write to")
     require_target(connection.chroot + target, [path[len(source) :] for path in originals])
     if existing and not existing[target].stat:

@@ -78,9 +78,9 @@ def _measure_current(connection: Connection, query: Query) -> Report:
 
 
 def _is_denied_too(tree: LiveTree, report: Report) -> bool:
-    """Return whether the client port also denies every path that the admin listener denied.
+    """Return whether the paths that the admin listener's size `report` lists as denied are denied to this session too.
 
-    The client port may allow more, because of the client's address, its certificate or `--add-auth`.
+    The session may be allowed more, because of the client's address, its certificate or `--add-auth`.
     """
     denied = report["denied"]
     return len(denied) == report["denied_count"] and all(each.stat is None for each in tree.read(denied))

@@ -15,7 +15,7 @@ class Exclusions:
     """The `--exclude` patterns of one `apply`, matched against znode paths below `root`."""
 
     def __init__(self, root: str, globs: Iterable[str], directory: str = "") -> None:
-        """Compile the patterns. A pattern may start with the source `directory`, as shell completion produces."""
+        """Compile the `--exclude` globs for the znodes under `root`. A glob may begin with the source `directory`."""
         self._patterns = {
             glob: re.compile("|".join(_path_pattern(root, each) for each in _spellings(glob, directory)))
             for glob in globs

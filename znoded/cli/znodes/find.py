@@ -136,7 +136,7 @@ def _warn_of_unproved(paths: list[str], are_included: bool) -> None:
 def _search(
     tree: LiveTree, root: str, glob: str, tests: list[Test], older_than: OlderThan | None, will_delete: bool
 ) -> tuple[dict[str, Stat | None], int, list[str]]:
-    """Return the matches in the order of `znoded tree`, the number of znodes read, and the denied paths."""
+    """Find the znodes whose name matches `glob` and that pass `tests`. Return (matches, number read, denied paths)."""
     pattern, needs_data = re.compile(fnmatch.translate(glob)), will_delete or bool(tests)
 
     def has_name(path: str) -> bool:
@@ -172,10 +172,10 @@ def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str]) -> I
 
 
 def _delete_batch(tree: LiveTree, left: dict[str, Stat], refused: list[str], written: set[str]) -> Iterator[str]:
-    """Delete the unchanged znodes of one batch and yield their paths, retrying after a lost connection.
+    """Delete the znodes in `left` that still have the given Stat, and yield their paths. Retries after a reconnect.
 
     Each attempt compares whole Stats, since a version does not show that a znode was recreated or had a child.
-    `written` collects the paths that this command has deleted, or may have.
+    `written` collects the paths that were deleted, or may have been, and `refused` those that an ACL protects.
     """
     connection, client = tree.connection, tree.client
     for repeats_left in reversed(range(MAX_REPEATS)):

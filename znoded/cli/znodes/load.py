@@ -113,8 +113,8 @@ def _has_auth_entry(entry: Entry) -> bool:
 class _Loader:
     """Writes a dump's entries to the tree.
 
-    A parent's ACL may forbid creating its children, and opening the ACL would expose its value. So during the load it
-    gets an extra ACL entry, for a temporary login with a random password. An existing znode whose current readers must
+    If a parent's ACL forbids creating its children, the loader adds an ACL entry for a temporary login with a random
+    password. Using the open ACL instead would expose the parent's value. An existing znode whose current readers must
     not see its new value also gets that entry, and those readers are removed before the value is written.
     """
 
@@ -187,7 +187,7 @@ class _Loader:
                 repeated_result(connection, client, send)
 
     def _lacks_extra_entry(self, path: str) -> bool:
-        """Return whether the loader's temporary ACL entry is gone from `path`, meaning that the final ACL is set."""
+        """Return whether a znode has its final ACL, without the entry that gave this command access during the load."""
         connection, client = self._tree.connection, self._tree.client
         try:
             acl, _ = repeated_result(connection, client, lambda: client.get_acls_async(path))
@@ -196,7 +196,7 @@ class _Loader:
         return not any(entry.id.id.startswith(f"{USER}:") for entry in acl)
 
     def _with_parents(self) -> Iterator[Entry]:
-        """Yield the entries to write. Before each, create its unlisted parents and restrict its old ACL if needed."""
+        """Yield each entry to write. First create its missing parents, and lock out readers that its new ACL drops."""
         known, previous = {each.path for each in self._entries}, "/"
         for entry in self._written:
             parent = parent_path(entry.path)
@@ -210,7 +210,7 @@ class _Loader:
             yield entry
 
     def _restrict_acl(self, entry: Entry) -> None:
-        """Restrict a znode to the intersection of its current and new ACLs, plus the loader. Raises ClickException."""
+        """Limit a znode's ACL to what both its old and new ACL grant, plus this command. Raises ClickException."""
         connection, client = self._tree.connection, self._tree.client
         acl = [*intersection(self._existing[entry.path], entry.acl), make_digest_acl(USER, self._password, all=True)]
         self._extended[entry.path] = self._existing[entry.path]
@@ -229,9 +229,9 @@ class _Loader:
         return [*requests, *([client.set_acls_async(entry.path, acl)] if acl else [])]
 
     def _set_value(self, entry: Entry) -> list[Any]:
-        """Send a setData, and return the pending requests.
+        """Send a setData for `entry`. Return its pending result in a list, or [] if it has already completed.
 
-        If the new ACL adds readers, wait for success first: otherwise a failed setData would expose the old value.
+        If the entry's ACL adds readers, wait for the reply: after a failed write, that ACL would expose the old value.
         """
         send = partial(self._tree.client.set_async, entry.path, entry.value)
         if has_no_other_readers(entry.acl, self._existing.get(entry.path, ())):

@@ -1,4 +1,8 @@
-"""Gathers evidence of znodes' ages for `find --older-than`, from the history, tenant moves and other Stats."""
+"""Works out which znodes are old enough for `find --older-than`.
+
+A Stat has the zxid of the last change to its children, but no time. That zxid is dated by comparing it with zxids whose
+times are known, from the server's history or from other znodes' Stats.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +40,15 @@ class OlderThan:
             self._witnesses = Witnesses(limit_ms, history, _read_moves(tree))
 
     def add(self, path: str, stat: Stat) -> None:
-        """Record a znode's zxids and timestamps as evidence for dating other znodes."""
+        """Remember the times of a znode's czxid and mzxid, which help to date the pzxids of other znodes."""
         self._witnesses.add(server_path(self._tree.connection, path), stat)
 
     def ages(self, root: str, stats: Mapping[str, Stat]) -> dict[str, Age]:
-        """Return each znode's `Age`. While some are unknown, look for evidence outside `root`, until the timeout."""
+        """Return for each znode in `stats` whether it is old, recent, or impossible to date.
+
+        Dating the deletion of a last child takes nearby zxids with known times. If the subtree `root` has too few, this
+        reads Stats outside it, for at most the connection's timeout.
+        """
         connection = self._tree.connection
 
         def age(path: str) -> Age:
@@ -59,7 +67,7 @@ class OlderThan:
 
 
 def _fetch_cutoff(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
-    """Return the time `age_ms` ago, by the server's clock if possible, and the zxids known to lie on either side."""
+    """Return the time `age_ms` ago, by the server's clock if possible, and the nearest known zxids before and after."""
     if connection.is_znoded and (admin := connection.admin_if_found()):
         with suppress(AdminError):
             then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
@@ -72,7 +80,7 @@ def _fetch_cutoff(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
 
 
 def _read_moves(tree: LiveTree) -> Callable[[str], float]:
-    """Return a function from a tenant's name to the zxid of its last move: 0 if never moved, infinity if unknown."""
+    """Return a function that gives the zxid at which a tenant last changed clusters: 0 if never, infinity if denied."""
     try:
         names = tree.children(NOTICES_ROOT)
     except NoNodeError:
@@ -85,7 +93,7 @@ def _read_moves(tree: LiveTree) -> Callable[[str], float]:
 
 
 def _znodes_outside(tree: LiveTree, root: str) -> Iterator[Znode]:
-    """Yield the znodes outside a subtree, breadth first from its ancestors. Long child lists are only sampled."""
+    """Yield the ancestors of `root`, and then their other descendants breadth first. Long child lists are sampled."""
     ancestors, path = [], root
     while path := parent_path(path):
         ancestors.append(path)

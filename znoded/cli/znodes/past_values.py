@@ -26,11 +26,11 @@ class PastValues:
         self._retry_at_s = 0.0
 
     def begin_batch(self) -> None:
-        """Reset the lookup time budget for a new batch of changes."""
+        """Reset the time that may be spent on fetching old values, for a new batch of changes."""
         self._remaining_s = BUDGET_S
 
     def read(self, path: str, revision: int) -> Znode | None:
-        """Return the znode as it was at `revision`, or None if the lookup fails or is skipped."""
+        """Return the znode as it was at `revision`. None on failure, soon after one, or if the time budget is spent."""
         start_s = time.monotonic()
         if self._remaining_s <= 0 or start_s < self._retry_at_s:
             return None

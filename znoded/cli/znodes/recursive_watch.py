@@ -81,7 +81,7 @@ class RecursiveWatch:
             return list(self._pending)
 
     def is_pending(self, path: str) -> bool:
-        """Return whether a notification for `path` is queued. One always arrives before a read shows the change."""
+        """Return whether a notification for `path` is queued. It always arrives before any read sees its change."""
         return path in self._latest
 
     def remove_oldest(self) -> None:
@@ -151,10 +151,10 @@ class RecursiveWatch:
 
 
 def _without_child_watches(early: list[Notification]) -> list[Notification]:
-    """Drop the deletions that are reported twice after a reconnect: by a child watch, then by the server's replay.
+    """Drop duplicate deletions from `early`, the notifications that arrived right after a reconnect.
 
-    Within the replay, a deletion is followed only by a creation of that path or by a later zxid. So a deletion that is
-    followed by any other event for its path came from a child watch.
+    A deletion can be reported by a child watch, and again when the server replays the missed changes. In the replay,
+    the next event for that path is a creation or has a later zxid. Any other next event marks a duplicate.
     """
     following: dict[str, Notification] = {}
     replay: list[Notification] = []

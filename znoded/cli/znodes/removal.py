@@ -118,7 +118,7 @@ def _warn_of_unreadable(walk: Walk) -> None:
 
 
 def _delete_subtree(tree: LiveTree, root: str) -> tuple[int, int]:
-    """Delete a subtree, and print its undo. Returns how many znodes were deleted, and how many were not."""
+    """Delete a subtree, and print the command that restores it. Return how many znodes were and were not deleted."""
     walk, paths, in_batches = Walk(tree, root, system=False), [], 0
     expected, has_other_writers = set[str](), False
     with deletion_notice(tree, root) as deletion:

@@ -29,7 +29,7 @@ class Source(NamedTuple):
 
 
 class Scope(NamedTuple):
-    """The part of a subtree that one `apply` works on."""
+    """The znodes that one run of `znoded apply` writes, deletes or leaves alone."""
 
     #: The source's entries, plus the parents of znodes that must not be pruned.
     entries: Entries
@@ -42,7 +42,7 @@ class Scope(NamedTuple):
 
 
 def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Collection[str], *, prune: bool) -> Scope:
-    """Decide which znodes `apply` may change. `--exclude` overrides `--delete`, which overrides the source."""
+    """Decide which existing znodes (`before`) `apply` may change. `--exclude` beats `--delete`, which beats a file."""
     entries, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
     known = without_subtrees(before, source.gaps)
     excluded = {path for path in before if path not in entries and exclusions.covers_children(path)}
@@ -66,7 +66,10 @@ def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Col
 
 
 def exposing_links(source: Source, before: State, wanted: State) -> Iterator[tuple[str, str]]:
-    """Yield (exposed, protected) znode paths whose values come from one linked file; `exposed` has more readers."""
+    """Find symlinks and hard links in a source directory that would put one value into znodes with different ACLs.
+
+    Yields pairs of znode paths (exposed, protected), where `exposed` has readers that `protected` does not have.
+    """
     for names in source.aliases:
         znodes = [znode for path in sorted(names) if (znode := wanted.get(path) or before.get(path))]
         by_acl = {tuple(znode.acl): znode.path for znode in znodes}

@@ -71,7 +71,7 @@ class Checkout:
                 self._add_submodule(os.path.normpath(os.path.join(directory, quoted or plain.strip())))
 
     def is_listed(self, file: str) -> bool:
-        """Return whether git says that this file or directory should exist, as recorded in `expected`."""
+        """Return whether this file or directory is known from git to belong to the checkout, even if not on disk."""
         directory, name = os.path.split(file)
         return name in self.expected[directory]
 

@@ -99,7 +99,7 @@ class _Reader:
         return Source(entries, dict(sorted(self._gaps.items())), self._ignored, aliases, self._checkout.warnings)
 
     def is_current(self) -> bool:
-        """Return whether every Kubernetes volume that was read is still at the same version."""
+        """Return whether no Kubernetes volume was updated during the read, which would have repointed its symlink."""
         return all(os.path.realpath(link) == target for link, target in self._versions.items())
 
     def _add(self, visit: _Visit, path: str, shown: str) -> None:
@@ -122,7 +122,7 @@ class _Reader:
             self._add_file(visit, path, real, status)
 
     def _resolve(self, file: str, shown: str) -> tuple[str, os.stat_result]:
-        """Check a file's name and its target, and return its real path and status."""
+        """Return a file's real path and status. Raises Refusal for a bad znode name or a link out of the directory."""
         status = os.stat(file)
         if file != self._top and not check_name(os.path.basename(file).encode(errors="surrogatepass")):
             raise Refusal(f"{shown}: the name of a znode must be UTF-8 without control characters and emoji")
@@ -164,7 +164,7 @@ class _Reader:
             (self._waiting.appendleft if file in self._links else self._waiting.append)(_Visit(child, file, ancestors))
 
     def _list(self, directory: str) -> dict[str, str]:
-        """Map each child's name to its file path, including files that git has not checked out."""
+        """Map the names in `directory` to their paths, including the names that git tracks but has not checked out."""
         names = set() if self._tracked_only else set(os.listdir(directory))
         if names & {GIT, GITMODULES}:
             self._checkout.visit(directory)

@@ -42,7 +42,7 @@ FIRST_RETRY_S, MAX_RETRY_S = 1.0, 10.0
 
 
 class Event(NamedTuple):
-    """A znode's change or state, printed as one line. `revision` is None if the value was not read."""
+    """A znode's change or state, printed as one line. `revision` is the mzxid of `value`, or None if none was read."""
 
     kind: str
     path: str
@@ -61,7 +61,7 @@ class Retries:
         self.is_pending = False
 
     def record(self, status: int) -> None:
-        """Record the command's exit status. A failure schedules a retry, and a success resets the back-off."""
+        """Record the exit status of the user's command. A failure schedules a retry; a success resets the back-off."""
         self.is_pending = status != 0
         if self.is_pending:
             delay_s = self._backoff.next()
@@ -114,7 +114,7 @@ def watch(
 
 
 def _execute(command: str, state: Event, as_json: bool) -> int:
-    """Run a shell command with the value as its input, and return its status. An interrupt stops its children too."""
+    """Run a shell command with `state.value` as input, and return its status. An interrupt stops its children too."""
     revision = "" if state.revision is None else str(state.revision)
     env = os.environ | {"ZNODED_EVENT": state.kind, "ZNODED_PATH": state.path, "ZNODED_REVISION": revision}
     interrupts: list[int] = []
@@ -171,7 +171,7 @@ class Watcher:
     """Produces change events by comparing a znode with its last seen state when a watch fires or after a reconnect.
 
     For a subtree, events come from a recursive watch. Comparing then finds only what the server does not report:
-    unreadable znodes, and the result of changes that it cannot replay.
+    unreadable znodes, and changes during a disconnection that the server cannot send afterwards.
     """
 
     def __init__(self, connection: Connection, client: KazooLike, root: str, recursive: bool) -> None:
@@ -193,7 +193,7 @@ class Watcher:
         client.add_listener(self._state_changed)
 
     def begin(self) -> Event:
-        """Set the watches. Returns the state of the root."""
+        """Start watching the znode or subtree. Return the watched znode's state, as an "exists" or "absent" event."""
         try:
             if self._watch:
                 self._watch.ensure_set()
@@ -210,9 +210,9 @@ class Watcher:
             yield from self._next_changes()
 
     def newest_states(self, count: int | None) -> Iterator[Event]:
-        """Yield the root's present state: at once, after each batch of changes, and when a retry is due.
+        """Yield the watched znode's state: at once, after each batch of changes, and to rerun a failed user command.
 
-        Ends when there were `count` changes and no retry is pending.
+        Ends when there were `count` changes and no rerun is pending.
         """
         last, changed, total, read_s = None, {EVERYTHING}, 0, time.monotonic()
         while True:
@@ -233,7 +233,7 @@ class Watcher:
                 total += 1
 
     def _read_root(self, last: Event | None) -> Event | None:
-        """Read the watched znode, and describe it as an event that follows `last`. None if the connection is down."""
+        """Read the watched znode; return an event such as "created" or "changed" since `last`. None if disconnected."""
         existed = last and last.revision is not None
         try:
             self._connection.result(self._client.sync_async("/"))  # a new session may be at a server that lags
@@ -285,7 +285,7 @@ class Watcher:
         return None if notification.kind == "deleted" else self._client.get_async(notification.path)
 
     def _handle_notification(self, notification: Notification, request: Any) -> Event:
-        """Record a notification as seen, and return its event with the value from the getData `request`."""
+        """Turn a notification into an event, and update the last seen state. `request` is the znode's pending read."""
         kind, path = notification.kind, notification.path
         siblings, children = (
             self._seen[each][2] if each in self._seen else set() for each in (parent_path(path), path)
@@ -307,7 +307,7 @@ class Watcher:
         return Event(kind, path, stat.mzxid, value)
 
     def _superseded_event(self, notification: Notification, revision: int | None, value: bytes | None) -> Event:
-        """Build the event for a change overwritten before we could read it. Use the history's value, else `value`."""
+        """Build the event for a value overwritten before it was read: use the server's old copy, or else `value`."""
         kind, path, zxid = notification.kind, notification.path, notification.zxid
         past = self._past.read(path, zxid) if zxid >= self._ahead.get(path, 0) else None
         if past and past.stat and past.stat.mzxid == zxid:
@@ -333,7 +333,7 @@ class Watcher:
         return client.get_async(path, self._on_watch), client.get_children_async(path, self._on_watch)
 
     def _result(self, request: Any) -> Any:
-        """Wait for a read's reply. Raises ConnectionLoss after a reconnect, as missed events must be replayed first."""
+        """Wait for a read's reply. Raises ConnectionLoss after a reconnect, until the recursive watch is set again."""
         try:
             return self._connection.result(request)
         finally:

@@ -91,7 +91,7 @@ def create(
     entries: Sequence[str],
     as_json: bool,
 ) -> None:
-    """Create a znode and print its path. VALUE - reads standard input."""
+    """Create a znode and print its path. If VALUE is `-`, read it from standard input."""
     path = checked_path(path + "0")[:-1] if sequential and path else checked_path(path)
     content, acl = _value(value, file, is_null), parse_arguments(entries)
     parent = path.rpartition("/")[0]
@@ -182,8 +182,8 @@ def write_each(
 ) -> int:
     """Send one write per path, with a progress bar. Returns how many succeeded.
 
-    NoNode, NoAuth and NotEmpty only print a warning, and count as success if `is_done(path)`. Other errors raise
-    ClickException. With `may_repeat`, writes are retried after a lost connection.
+    NoNode, NoAuth and NotEmpty only print a warning. They count as success if `is_done(path)`, as does NoNode with
+    `missing_is_done`. Other errors raise ClickException. With `may_repeat`, writes are retried after a lost connection.
     `written` collects the paths that were written, or may have been.
     """
     connection, written = tree.connection, set() if written is None else written

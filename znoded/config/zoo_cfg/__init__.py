@@ -55,9 +55,9 @@ def read(
 
 
 def read_service(path: str, number: int) -> Translation:
-    """Translate the zoo.cfg of ZooKeeper server `number`, except for its directories and membership.
+    """Translate the zoo.cfg of ZooKeeper server `number` to znoded's settings, except directories and membership.
 
-    This works on a copy of the file on any machine. Raises OSError or ValueError, like `read`.
+    This works on a copy of the file on any machine. Raises OSError or ValueError.
     """
     result = Translation(path, {"member": number, "cluster.members": [number]}, as_zookeeper=True)
     return _run_steps(result, {}, [step for step in STEPS if step not in PER_SERVER_STEPS])

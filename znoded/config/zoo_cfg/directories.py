@@ -37,10 +37,10 @@ def put_directories(result: Translation) -> None:
 
 
 def _directory(key: str, result: Translation) -> str | None:
-    """Return the absolute path in a directory setting. As in Java, `~` is not expanded.
+    """Return the absolute path in a directory setting, or None if it is unset. As in Java, `~` is not expanded.
 
-    The path's text can also be decoded with its backslashes kept, or as Latin-1, as ZooKeeper does. If the existing
-    data is at such a variant of the path, return that variant.
+    Existing data may be under another spelling of the path: with its backslashes not taken as escapes, or decoded as
+    Latin-1 by ZooKeeper. That spelling is then returned.
     """
     path = result.text(key)
     if not path or "\0" in path:

@@ -40,7 +40,7 @@ def _positive(text: str) -> int:
 
 
 def _fsync_threshold(text: str) -> int:
-    """Parse the slow-fsync threshold, clamped to 1 ms to 1 h: 0 logs every fsync in ZooKeeper, but none in znoded."""
+    """Parse the slow-fsync threshold, at most 1 h. ZooKeeper's 0 (log all) becomes 1 ms, as 0 means off in znoded."""
     return min(max(property_integer(text), 1), HOUR_MS)
 
 
@@ -53,7 +53,7 @@ def _skips_acls(text: str) -> bool:
 class Plain(NamedTuple):
     """Maps a ZooKeeper setting to one znoded key.
 
-    `default` is ZooKeeper's default value. It is given only where znoded's own default would be worse for clients.
+    `default` replaces znoded's own default with ZooKeeper's, for the settings where clients would otherwise fare worse.
     """
 
     dotted: str
@@ -141,7 +141,7 @@ def _other_than(pattern: str) -> Callable[[str], bool]:
 class Unsupported(NamedTuple):
     """A ZooKeeper security setting that znoded does not support.
 
-    It prevents startup if `is_enabled(value)` is true and `used(translation)` says that the setting would matter.
+    It prevents startup if its value turns it on (`is_enabled`) and the feature that it protects is in use (`used`).
     """
 
     pattern: str
@@ -182,7 +182,7 @@ RESTRICTIONS = re.compile(r"ssl\.(quorum\.)?(ciphersuites|enabledProtocols|clien
 
 
 def take_conditional_protections(result: Translation) -> None:
-    """Resolve security flags that a shell script sets conditionally: take the stricter value, or report a problem."""
+    """Handle security flags that java.env or the like sets under an `if`: turn switches on, and refuse other values."""
     for setting in result.conditional:
         in_force = result.settings.get(setting.key)
         if SWITCHES.fullmatch(setting.key) and (is_on(setting.value) or UNKNOWN in setting.value):
@@ -194,7 +194,7 @@ def take_conditional_protections(result: Translation) -> None:
 
 
 def drop_misspelt_switches(result: Translation) -> None:
-    """Drop security flags set to `yes` or the like, if `result` must match ZooKeeper, which honours only `true`."""
+    """With `result.as_zookeeper`, ignore security flags set to `yes` or the like, as ZooKeeper honours only `true`."""
     for key in result.matching(SWITCHES.pattern) if result.as_zookeeper else ():
         value = result.settings[key].value
         if is_on(value) and not property_boolean(value) and not key.endswith("ostnameVerification"):
@@ -203,7 +203,7 @@ def drop_misspelt_switches(result: Translation) -> None:
 
 
 def refuse_unsupported(result: Translation) -> None:
-    """Report the settings that match `UNSUPPORTED`, including flags that a script sets only conditionally."""
+    """Add a problem to `result` for each `UNSUPPORTED` setting in use, even if java.env sets it only under an `if`."""
     for setting in {(each.key, each.value): each for each in (*result.conditional, *result.settings.values())}.values():
         for pattern, why, is_enabled, used in UNSUPPORTED:
             if re.fullmatch(pattern, setting.key):

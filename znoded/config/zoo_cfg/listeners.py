@@ -117,9 +117,9 @@ def put_metrics(result: Translation) -> None:
 
 
 def _put_metrics_tls(result: Translation, plain_port: int | None) -> int | None:
-    """Translate the HTTPS settings for metrics, and return the port to listen on.
+    """Translate the HTTPS settings for metrics. Return the HTTPS port if there is one, or else `plain_port`.
 
-    Only ZooKeeper releases after 3.9 have these keys. As there, a client certificate is required by default.
+    Only ZooKeeper releases after 3.9 have these keys. Like them, znoded requires a client certificate by default.
     """
     needs, wants = (result.text(f"{tls.METRICS}.{name}.client.auth") or "true" for name in ("need", "want"))
     auth_mode = "need" if needs.lower() != "false" else "want" if wants.lower() != "false" else "none"

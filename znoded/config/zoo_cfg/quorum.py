@@ -22,7 +22,7 @@ _SCRYPT_COST = 1 << 14
 
 
 def put_protection(result: Translation) -> None:
-    """Translate quorum TLS and quorum SASL. TLS comes first, because certificates may substitute for Kerberos."""
+    """Translate ZooKeeper's quorum TLS, then its quorum SASL, to znoded's keys. Kerberos is accepted only with TLS."""
     enabled = [key for key in ("sslQuorum", "portUnification", *SASL_KEYS) if result.get(key, is_on)]
     if not result.result("cluster.members"):
         for key in enabled:
@@ -69,7 +69,7 @@ def _put_secret(result: Translation, enabled_by: str) -> None:
 
 
 def _logins(learner: list[LoginModule], server: list[LoginModule]) -> tuple[tuple[str, str], ...]:
-    """Return the sorted (user, password) pairs that this member sends or accepts; empty if it has none to send."""
+    """Return the sorted (user, password) pairs of both quorum JAAS sections, or () if `learner` has no full login."""
     own = {(module.options.get("username", ""), module.options.get("password", "")) for module in learner}
     if not own or not all(user and password for user, password in own):
         return ()

@@ -67,7 +67,7 @@ def _host(text: str) -> str:
 
 
 def bound_at(port: int, host: str) -> str:
-    """Return the endpoint string that binds `host` as Java would: a name binds only its own address."""
+    """Return the endpoint string that listens on `host` only, as Java does, or on all interfaces for a wildcard."""
     if host in WILDCARDS:
         return endpoint_at(str(port))
     return endpoint_at(str(port), "127.0.0.1" if host.lower() == "localhost" else host)

@@ -48,7 +48,7 @@ class Script:
         self._files = 0
 
     def read(self, path: str, depth: int = 0) -> None:
-        """Apply a script's variable assignments. Raises OSError, or ValueError for bad syntax or an exceeded limit."""
+        """Record the variables that a script assigns. Raises OSError, or ValueError if it is malformed or too large."""
         self._files += 1
         if self._files > MAX_FILES:
             raise ValueError(f"more than {MAX_FILES} files are sourced")

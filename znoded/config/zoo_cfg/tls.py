@@ -52,9 +52,9 @@ def put_table(result: Translation, table: str, prefix: str, enabled_by: str, aut
 
 
 def _location(store: str, enabled_by: str, result: Translation) -> str | None:
-    """Return the absolute path of a key or trust store, or report a problem and return None.
+    """Return the absolute path in the setting `{store}.location`, or report that `enabled_by` needs a usable one.
 
-    The format is detected later from the content, as Java does for JKS and PKCS12.
+    That is a key or trust store. Its format is detected later from the content, as Java does for JKS and PKCS12.
     """
     path, kind = result.text(f"{store}.location"), result.text(f"{store}.type")
     if not path:
@@ -67,7 +67,7 @@ def _location(store: str, enabled_by: str, result: Translation) -> str | None:
 
 
 def _put_list(result: Translation, dotted: str, key: str, known: Collection[str]) -> None:
-    """Translate a list of protocols or cipher suites. Names not in `known` are dropped, which is only stricter."""
+    """Copy the protocols or cipher suites in zoo.cfg's `key` to znoded's key `dotted`, dropping those not `known`."""
     if not (listed := result.get(key, names)):
         return
     unknown = ", ".join(name for name in listed if name not in known)

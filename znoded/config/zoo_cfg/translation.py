@@ -28,7 +28,7 @@ class Setting:
 
     @property
     def name(self) -> str:
-        """The setting's name in messages: its key, and its source if it is a JVM flag."""
+        """The setting's name in messages: its key and, for a JVM flag, the file or variable that sets it."""
         key = self.key if self.key.isprintable() and 0 < len(self.key) <= 80 else shown(self.key)
         return f"{key} (in {self.source})" if self.source else key
 
@@ -76,7 +76,7 @@ class Translation:
     handled: set[str] = field(default_factory=set)
 
     def text(self, key: str) -> str | None:
-        """Return a setting's value and mark it handled. Return None if it is absent or comes from a shell command."""
+        """Return a ZooKeeper setting's value, and note its use. None if it is absent or set by a shell's `$(...)`."""
         self.handled.add(key)
         setting = self.settings.get(key)
         if setting and setting.source and UNKNOWN in setting.value:
@@ -118,7 +118,7 @@ class Translation:
         self.origins[dotted] = self._name(key)
 
     def result(self, dotted: str) -> Any:
-        """Return the value that the command line or an earlier step set for a dotted znoded key, or None."""
+        """Return the value that a dotted znoded key has so far, from the command line or from zoo.cfg, or None."""
         if dotted in self.overrides:
             return self.overrides[dotted]
         inner: Any = self.table

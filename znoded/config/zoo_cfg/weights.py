@@ -50,7 +50,7 @@ def _weight(text: str) -> int:
 
 
 def _difference(voters: Collection[int], listed: list[list[int]], weights: Mapping[int, int]) -> str:
-    """Describe a case in which the groups' quorum differs from a simple majority; empty if there is none."""
+    """Describe a case where a quorum of the `listed` server groups differs from a simple majority; "" if none does."""
     everybody = [number for members in listed for number in members]
     if twice := {number for number in everybody if everybody.count(number) > 1}:
         return f"{_servers(twice)} would count twice"
@@ -68,7 +68,7 @@ def _difference(voters: Collection[int], listed: list[list[int]], weights: Mappi
 
 
 def _fewest(groups: list[Group], count: int, weight_needed: Callable[[Group], int]) -> list[int]:
-    """Return the smallest set of voters that reaches `weight_needed` in each of `count` groups."""
+    """Return the ids of the fewest voters that reach `weight_needed` in any `count` of the `groups`."""
     choices = sorted((_heaviest(group.weights, weight_needed(group)) for group in groups), key=len)
     return [number for choice in choices[:count] for number in choice]
 
