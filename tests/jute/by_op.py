@@ -1,4 +1,4 @@
-"""Which record stands behind the header of each op's requests and replies (protocol facts 2)."""
+"""Which record stands behind the header of each op's requests and replies (protocol.md 2)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each record's bytes, field by field, as protocol facts 1, 2 and 8 list them."""
+"""Each record's bytes, field by field, as protocol.md 1, 2 and 8 list them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The numbers of ops, errors, flags and permissions are the protocol's (protocol facts 1.3, 2, 3, 5.1, 6.1)."""
+"""The numbers of ops, errors, flags and permissions are the protocol's (protocol.md 1.3, 2, 3, 5.1, 6.1)."""
 
 from __future__ import annotations
 

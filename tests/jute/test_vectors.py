@@ -1,4 +1,4 @@
-"""The bytes that a real ZooKeeper was seen to send (protocol facts 17)."""
+"""The bytes that a real ZooKeeper was seen to send (protocol.md 17)."""
 
 from __future__ import annotations
 

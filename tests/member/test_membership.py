@@ -1,4 +1,4 @@
-"""What a leader makes of a reconfig, in ZooKeeper's order of checks and with its codes (protocol facts 3 and 12)."""
+"""What a leader makes of a reconfig, in ZooKeeper's order of checks and with its codes (protocol.md 3 and 12)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who may do what, and which ACLs may be stored (protocol facts 6)."""
+"""Who may do what, and which ACLs may be stored (protocol.md 6)."""
 
 from __future__ import annotations
 

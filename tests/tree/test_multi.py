@@ -1,4 +1,4 @@
-"""Several operations as one (protocol facts 8)."""
+"""Several operations as one (protocol.md 8)."""
 
 from __future__ import annotations
 

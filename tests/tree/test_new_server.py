@@ -1,4 +1,4 @@
-"""What a new server has (protocol facts 4 and 5.4)."""
+"""What a new server has (protocol.md 4 and 5.4)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which paths are valid (protocol facts 5.3)."""
+"""Which paths are valid (protocol.md 5.3)."""
 
 from __future__ import annotations
 

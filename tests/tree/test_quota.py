@@ -1,4 +1,4 @@
-"""Quotas (protocol facts 11)."""
+"""Quotas (protocol.md 11)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The numbers of sequential znodes (protocol facts 4)."""
+"""The numbers of sequential znodes (protocol.md 4)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Containers and TTL nodes that go by themselves (protocol facts 5.2)."""
+"""Containers and TTL nodes that go by themselves (protocol.md 5.2)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The watch table: what fires, once or again, and what is removed. The rules are protocol facts 7.1, 7.2 and 7.5."""
+"""The watch table: what fires, once or again, and what is removed. The rules are protocol.md 7.1, 7.2 and 7.5."""
 
 from __future__ import annotations
 

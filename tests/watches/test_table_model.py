@@ -1,4 +1,4 @@
-"""The watch table against a model so plain that it can be read off protocol facts 7: a set of (way, path, watcher)."""
+"""The watch table against a model so plain that it can be read off protocol.md 7: a set of (way, path, watcher)."""
 
 from __future__ import annotations
 

@@ -153,7 +153,7 @@ def _sasl_server(first_token: bytes, config: AuthConfig) -> DigestMd5Server | Gs
 
 
 def sasl_step(connection: SaslClient, token: bytes, config: AuthConfig) -> bytes | None:
-    """Process a client's SASL token and return the reply token (protocol facts 13). Raises SaslFailure.
+    """Process a client's SASL token and return the reply token (protocol.md 13). Raises SaslFailure.
 
     Return None if there is no reply token or SASL is off. The last step adds the user's identity to the connection.
     """

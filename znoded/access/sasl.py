@@ -1,4 +1,4 @@
-"""SASL DIGEST-MD5 (RFC 2831): a server for our clients (protocol facts 13), and a client for ZooKeeper's quorum port.
+"""SASL DIGEST-MD5 (RFC 2831): a server for our clients (protocol.md 13), and a client for ZooKeeper's quorum port.
 
 This obsolete mechanism is kept for clients that support no other. Only qop `auth` is offered, so there is no security
 layer. An exchange is: an empty token, the server's challenge, the client's response, and the server's proof that it

@@ -2,5 +2,5 @@
 
 `frames.py` splits a byte stream into payloads, and a `Reader` (`primitives.py`) decodes their values. Start at
 `records.py`, which declares requests and replies with the field types in `fields.py`. `ops.py` and `errors.py` hold the
-codes, and `txns.py` decodes ZooKeeper's transaction log. "Protocol facts N" cites docs/internals/protocol.md.
+codes, and `txns.py` decodes ZooKeeper's transaction log. "protocol.md N" cites docs/internals/protocol.md.
 """

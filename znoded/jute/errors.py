@@ -1,4 +1,4 @@
-"""Error codes of reply headers and multi results (protocol facts 3), and the exception that carries one.
+"""Error codes of reply headers and multi results (protocol.md 3), and the exception that carries one.
 
 Never send a code outside this table: on an unknown code, Kazoo's connection thread dies and the Java client hits a null
 pointer. Codes that only clients generate are omitted.

@@ -74,7 +74,7 @@ class Reader:
     def vector(self, read_item: Callable[[Reader], T], min_item_bytes: builtins.int) -> list[T] | None:
         """Read a count and that many items. Rejects a count that cannot fit, at `min_item_bytes` for each item.
 
-        Count -1 returns None. Any other negative count means empty, as in ZooKeeper (protocol facts 18).
+        Count -1 returns None. Any other negative count means empty, as in ZooKeeper (protocol.md 18).
         """
         count = self.int()
         if count < 0:

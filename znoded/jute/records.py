@@ -172,7 +172,7 @@ class CheckRequest(Record):
 
 @record
 class ReconfigRequest(Record):
-    """A reconfig request. Unused fields are null; `config_id` -1 matches any configuration (protocol facts 12)."""
+    """A reconfig request. Unused fields are null; `config_id` -1 matches any configuration (protocol.md 12)."""
 
     joining: UString
     leaving: UString

@@ -1,4 +1,4 @@
-"""Stat, the 68-byte record of a znode's versions, times and counts (protocol facts 4)."""
+"""Stat, the 68-byte record of a znode's versions, times and counts (protocol.md 4)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decodes ZooKeeper's transactions, as its logs store them and its leader sends them (protocol facts 14.3).
+"""Decodes ZooKeeper's transactions, as its logs store them and its leader sends them (protocol.md 14.3).
 
 A transaction holds a write's outcome in absolute values, such as a sequential znode's final name or the new version.
 """

@@ -3,5 +3,5 @@
 Start at `tree.py`. `Tree.apply` takes a committed command (`commands.py`) and dispatches it to the module of its
 operation, such as `create.py`, `set_data.py` or `sessions.py`. That module changes the znodes (`znode.py`), queues
 watch events, records the change in `history/` and returns the reply. `reads.py` answers reads, and `tables.py`
-converts the state to and from a checkpoint. "Protocol facts N" cites a section of docs/internals/protocol.md.
+converts the state to and from a checkpoint. "protocol.md N" cites a section of docs/internals/protocol.md.
 """

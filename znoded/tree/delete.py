@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
-#: The znodes that nobody may delete (protocol facts 5.4).
+#: The znodes that nobody may delete (protocol.md 5.4).
 RESERVED = frozenset((b"/", b"/zookeeper", b"/zookeeper/quota", b"/zookeeper/config"))
 
 _NODE_DELETED, _CHILDREN_CHANGED = int(EventType.NODE_DELETED), int(EventType.NODE_CHILDREN_CHANGED)

@@ -1,4 +1,4 @@
-"""The multi operation: several writes and version checks, applied atomically (protocol facts 8).
+"""The multi operation: several writes and version checks, applied atomically (protocol.md 8).
 
 Each operation is applied immediately, so that later operations see it. If one is refused, all are rolled back.
 """

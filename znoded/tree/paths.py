@@ -1,4 +1,4 @@
-"""Validates znode paths as ZooKeeper does (protocol facts 5.3), and finds parents and names. Paths are UTF-8 bytes."""
+"""Validates znode paths as ZooKeeper does (protocol.md 5.3), and finds parents and names. Paths are UTF-8 bytes."""
 
 from __future__ import annotations
 

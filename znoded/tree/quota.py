@@ -1,4 +1,4 @@
-"""ZooKeeper's quotas: limits on a subtree, and the tracking of its usage (protocol facts 11).
+"""ZooKeeper's quotas: limits on a subtree, and the tracking of its usage (protocol.md 11).
 
 Clients create two znodes in /zookeeper/quota/PATH: zookeeper_limits puts a quota on /PATH, and zookeeper_stats holds
 its usage as text. The usage is stored only there, so it is in every checkpoint and the same at every member.

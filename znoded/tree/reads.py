@@ -1,6 +1,6 @@
 """The read operations. Each returns an error code and the reply record, which is empty on an error.
 
-Paths are not validated: an invalid path simply does not exist (protocol facts 2). The root is b"/".
+Paths are not validated: an invalid path simply does not exist (protocol.md 2). The root is b"/".
 """
 
 from __future__ import annotations

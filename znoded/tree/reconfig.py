@@ -1,4 +1,4 @@
-"""Membership changes, and their publication in /zookeeper/config (protocol facts 12).
+"""Membership changes, and their publication in /zookeeper/config (protocol.md 12).
 
 The leader works out the result of a reconfig, and proposes the new membership or an error code. The tree only stores
 and publishes that result. In this module, `membership` is an encoded `Membership`, and `text` is the same in
@@ -75,7 +75,7 @@ def clear_membership(tree: Tree) -> None:
 
 
 def check_request(tree: Tree, command: bytes, is_pending: bool) -> CheckedReconfig:
-    """Decode a reconfig command and check its preconditions, in ZooKeeper's order (protocol facts 3).
+    """Decode a reconfig command and check its preconditions, in ZooKeeper's order (protocol.md 3).
 
     `is_pending` means that an earlier change is still in progress. Raises Refused or JuteError.
     """

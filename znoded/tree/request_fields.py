@@ -87,7 +87,7 @@ def create_ttl_fields(record: bytes, at: int) -> CreateFields:
 
 
 def multi_ops(record: bytes, at: int) -> MultiOps:
-    """Decode the multi at offset `at` into (op, fields) pairs. Raises JuteError if malformed (protocol facts 8).
+    """Decode the multi at offset `at` into (op, fields) pairs. Raises JuteError if malformed (protocol.md 8).
 
     As in ZooKeeper, a null path is malformed. So are a null ACL and invalid flags in a create, except in a createTTL.
     """

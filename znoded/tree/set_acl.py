@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def set_acl(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """Apply a setACL and return the new Stat, in which only aversion changes. No watch fires (protocol facts 4)."""
+    """Apply a setACL and return the new Stat, in which only aversion changes. No watch fires (protocol.md 4)."""
     request = SetAclRequest.decode(Reader(command, at))
     path = request.path
     if path is None or not check_path(path):

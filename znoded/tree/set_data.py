@@ -37,7 +37,7 @@ _FIRST_RESERVED = quota.ROOT_SLASH
 def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """Apply the setData request at offset `at`, and return the new Stat. Raises JuteError or Refused.
 
-    The checks run in ZooKeeper's order (protocol facts 3), and a null path is invalid. The request is decoded inline,
+    The checks run in ZooKeeper's order (protocol.md 3), and a null path is invalid. The request is decoded inline,
     because this is the most common write.
     """
     try:

@@ -1,4 +1,4 @@
-"""The sweep, which deletes emptied containers and expired TTL nodes (protocol facts 5.2).
+"""The sweep, which deletes emptied containers and expired TTL nodes (protocol.md 5.2).
 
 It also deletes the lock znodes that were kept for a while after their session expired (see `lock_delay`).
 """

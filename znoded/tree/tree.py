@@ -173,7 +173,7 @@ class Tree:
         self._make_reserved_nodes()
 
     def _make_reserved_nodes(self) -> None:
-        """Create the built-in znodes. They have zxid 0 and use no sequence numbers (protocol facts 4)."""
+        """Create the built-in znodes. They have zxid 0 and use no sequence numbers (protocol.md 4)."""
         for path, aversion, children in (
             (b"/", 0, (b"/zookeeper",)),
             (b"/zookeeper", 0, (CONFIG, b"/zookeeper/quota")),

@@ -1,6 +1,6 @@
 """Accessors for a stored znode, which is the bytes of a getData reply: the data as a buffer, then the 68-byte Stat.
 
-The fields are read and replaced at fixed offsets from the end (protocol facts 4).
+The fields are read and replaced at fixed offsets from the end (protocol.md 4).
 """
 
 from __future__ import annotations

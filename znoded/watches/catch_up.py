@@ -1,6 +1,6 @@
 """Restores a client's watches after a reconnect, and computes the events that it missed.
 
-One-shot watches behave as in ZooKeeper (protocol facts 7.4). Unlike in ZooKeeper, persistent watches get every missed
+One-shot watches behave as in ZooKeeper (protocol.md 7.4). Unlike in ZooKeeper, persistent watches get every missed
 change, once and in order, if the history reaches back far enough. Otherwise events are synthesized from the current
 state, so that a client that re-reads every znode it is notified of misses nothing.
 """

@@ -2,7 +2,7 @@
 
 As in ZooKeeper 3.9, a watcher (a connection) may watch a path in four modes at once: one-shot data, one-shot children,
 persistent, and persistent-recursive. A change is looked up in two tables, DATA and CHILD, and a watcher is notified
-once per table (protocol facts 7.1, 7.2).
+once per table (protocol.md 7.1, 7.2).
 
 Watchers are opaque: anything hashable. Paths are `bytes`, and are not validated here.
 """

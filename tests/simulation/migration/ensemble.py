@@ -1,4 +1,4 @@
-"""A model of a ZooKeeper ensemble: one committed history, and leaders that come and go (protocol facts 15).
+"""A model of a ZooKeeper ensemble: one committed history, and leaders that come and go (protocol.md 15).
 
 A leader may die with proposals under way, of which the next one keeps some, and with INFORMs that never arrive. It may
 lose its quorum and go on answering. And the ensemble may lose what it had committed. A new leader may have another

@@ -1,4 +1,4 @@
-"""Exports a tree as a data directory from which ZooKeeper 3.8 and 3.9 can start (protocol facts 14.6)."""
+"""Exports a tree as a data directory from which ZooKeeper 3.8 and 3.9 can start (protocol.md 14.6)."""
 
 from __future__ import annotations
 

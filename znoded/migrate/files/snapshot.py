@@ -1,4 +1,4 @@
-"""Decodes and encodes ZooKeeper's snapshot format (protocol facts 14.2). No I/O."""
+"""Decodes and encodes ZooKeeper's snapshot format (protocol.md 14.2). No I/O."""
 
 from __future__ import annotations
 

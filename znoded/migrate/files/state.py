@@ -1,4 +1,4 @@
-"""Holds ZooKeeper's state in its stored form, and replays transactions onto a fuzzy snapshot (protocol facts 14.4).
+"""Holds ZooKeeper's state in its stored form, and replays transactions onto a fuzzy snapshot (protocol.md 14.4).
 
 The server keeps applying writes while it takes a snapshot, so the snapshot may contain effects of later transactions.
 The replay therefore tolerates conflicts: transactions assign absolute values, and the last one to touch a znode wins.

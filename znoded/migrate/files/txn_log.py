@@ -1,4 +1,4 @@
-"""Reads ZooKeeper's transaction log format (protocol facts 14.3) from a seekable stream."""
+"""Reads ZooKeeper's transaction log format (protocol.md 14.3) from a seekable stream."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ def quoted_subject(certificate: Certificate) -> str:
 
 
 def subject_rfc2253(certificate: Certificate) -> bytes:
-    """The subject as Java's X500Principal.getName() gives it, which is what x509 ACLs hold (protocol facts 13)."""
+    """The subject as Java's X500Principal.getName() gives it, which is what x509 ACLs hold (protocol.md 13)."""
     return rfc2253(subject_of(certificate.tbs_certificate_bytes)).encode()
 
 

@@ -651,7 +651,7 @@ class Pipeline:
         except (JuteError, SaslFailure) as error:
             self._stats.auth_failures += 1
             self._state.client_log.add(connection.host, connection.port, f"SASL authentication failed: {error}")
-            no_token = encode_buffer(None)  # the one error that has a body (protocol facts 13)
+            no_token = encode_buffer(None)  # the one error that has a body (protocol.md 13)
             is_required = SASL.text in self._state.config.auth.require
             code = ErrorCode.SESSION_CLOSED_REQUIRE_AUTH if is_required else ErrorCode.AUTH_FAILED
             self._reply_in_order(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))

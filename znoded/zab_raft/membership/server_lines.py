@@ -1,4 +1,4 @@
-"""Parses and formats ZooKeeper's server lines (protocol facts 12), as used in configurations and reconfig requests:
+"""Parses and formats ZooKeeper's server lines (protocol.md 12), as used in configurations and reconfig requests:
 
     server.1=host:2888:3888:participant;host:2181
 
