@@ -38,7 +38,7 @@ class Supervisor:
             globalLogPublisher.addObserver(self._remember_failure)  # type: ignore[arg-type]
 
     def started(self, status: str) -> None:
-        """Tell systemd and a daemon's parent process that the service is ready. Call it again to update `status`."""
+        """Tell systemd and a daemon's parent that startup is done, or only awaits other servers. May be repeated."""
         self._notify(f"READY=1\nSTATUS={status}")
         self._release_parent(b"0")
 

@@ -94,7 +94,7 @@ def _former_peers(state: State, cluster_id: str) -> set[str]:
 
 
 def _is_used_elsewhere(server: Server, state: State, cluster_id: str) -> bool:
-    """Return whether `server`, which has no data, is installed for another cluster that still has a running member."""
+    """Return whether `server` is a proxy or an empty member of another cluster that still has a running member."""
     machine = server.machine
     if machine is None or machine.installed is None or machine.has_other_server:
         return False

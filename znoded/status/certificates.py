@@ -154,7 +154,7 @@ class CertificateExpiry:
 
 
 def deadline_metrics(clients: Clients) -> Iterator[Metric]:
-    """Yield the expiry time of each certificate or CRL that soon expires in this process or its workers.
+    """Yield the expiry times of the certificates and CRLs that expire soonest in this process or its workers.
 
     Also yield how many of them are already due for renewal. `mntr` shows only that: its keys cannot hold a subject.
     """

@@ -203,7 +203,7 @@ def fix_acl(acl: Acls | None, identities: Iterable[Identity], options: TreeOptio
     """Validate a requested ACL, drop its duplicates, and expand its `auth` entries to the sender's identities.
 
     Schemes newer than the cluster's feature `level` are not accepted. Raises Refused (INVALID_ACL, or QUOTA_EXCEEDED
-    for too many entries), or JuteError if an entry's id is null. See docs/internals/protocol.md, 6.3 and 6.4.
+    for too many entries), or JuteError if a required id is null. See docs/internals/protocol.md, 6.3 and 6.4.
     """
     fixed: list[Acl] = []
     for entry in dict.fromkeys(acl or ()):

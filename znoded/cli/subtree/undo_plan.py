@@ -116,7 +116,7 @@ class _Undo:
                 deleted_children[parent_path(path)] += 1
 
     def _forbids_deletion(self, path: str) -> bool:
-        """Return whether this client may lack DELETE at `path`. False for a znode that the undone command wrote."""
+        """Return whether `path` has an unreadable ACL or is known to deny DELETE. False if the command wrote it."""
         parent = self._now.get(path)
         return bool(parent and path not in self._footprint.acls and self._rights.missing(parent.acl, DELETE))
 

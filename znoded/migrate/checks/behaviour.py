@@ -107,8 +107,8 @@ def _access_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check,
 def _request_mismatches(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
     """Yield (failed check, message) where ZooKeeper, as `seen`, allows other request sizes or four-letter words.
 
-    The check is None if the difference is harmless. A member may accept larger requests than ZooKeeper if
-    `limits.frame_bytes` is set. If ZooKeeper allows all words, missing ones are not reported: they may be unused.
+    The check is None if the difference is harmless. A member may accept larger requests than ZooKeeper unless
+    `limits.frame_bytes` has its default. If ZooKeeper allows all words, missing ones pass: they may be unused.
     """
     size, allowed = config.limits.frame_bytes, config.words.allow
     if seen.sizes.get(size + 1) and size < MAX_CLUSTER_COMMAND_BYTES - config.limits.identity_bytes_per_connection:

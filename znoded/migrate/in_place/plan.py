@@ -128,7 +128,7 @@ class Plan:
 
     @property
     def supervisor_needs(self) -> str:
-        """Text that tells the operator what the member's supervisor "has to run", and where it must allow writes."""
+        """Setup advice that continues "The supervisor ...": its command, and the directories to make writable."""
         writable = " ".join(f'"{path}"' if " " in path else path for path in self.member_directories)
         return (
             f"has to run znoded serve --config {shlex.quote(self.config_path)}, and let it write to its directories "

@@ -485,7 +485,7 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
 def _keep_running(machine: Machine, board: Board) -> Step | None:
     """Return a step that keeps ZooKeeper up while the migration is undone, or None if no step is needed.
 
-    This applies while ZooKeeper orders the writes, and this machine lacks the right to restart a running ZooKeeper.
+    Used outside this machine's turn, also in a freeze after the export. It never restarts a running ZooKeeper.
     """
     stage = _stage(board, machine.server)
     if stage < Stage.MOVED or machine.zookeeper is Listens.PUBLIC:
@@ -577,8 +577,8 @@ def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
 def _roll_back_turn(machine: Machine, board: Board, is_undo: bool) -> Step:
     """Return the next step to get the client ports served again after this machine failed to restart ZooKeeper.
 
-    Normally the ports go back to ZooKeeper. They go to the member if ZooKeeper is not on them, and the migration is
-    being undone, the member has them already, or there was a second failure.
+    Normally ZooKeeper gets the ports back, and always if it still listens on them. Otherwise the member takes them in
+    three cases: during an undo, if it already has them, or if more than one step of this run has failed.
     """
     if machine.zookeeper is Listens.PUBLIC or not (is_undo or machine.has_ports or machine.failures > 1):
         return _return_ports(machine, board, Stage.RETURNED if is_undo else Stage.AGREED)

@@ -16,7 +16,7 @@ log = Logger()
 
 
 class RemovedCas:
-    """Watches a file of trusted CAs, and tells which open connections to close because their CA was removed."""
+    """Finds the connections to close because their CA was removed. `current()` is None if TLS files are unusable."""
 
     def __init__(self, path: str, current: Callable[[], SSL.Context | None], clock: Callable[[], float]) -> None:
         self._path = path

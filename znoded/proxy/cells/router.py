@@ -171,7 +171,7 @@ class Router:
             log.error("{twins}", twins=twins)
 
     def _describe_twins(self) -> Iterator[str]:
-        """Yield an error for each two clusters that share a session secret: one could resume the other's sessions."""
+        """Yield an error for each cluster that shares a session secret: the two could resume each other's sessions."""
         firsts: dict[bytes, Cell] = {}
         for cell in self.cells.values():
             first = firsts.setdefault(cell.state.tree.cell_secret, cell) if cell.availability.serving else cell
@@ -186,7 +186,7 @@ class Router:
                 )
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the number of tenants that exist in several clusters at once, and the counts of routing refusals."""
+        """Yield the number of tenants that several clusters claim to host, and the counts of routing refusals."""
         yield gauge("proxy_tenant_conflicts", len(self.conflicts), "tenants", "Claimed by several cells", PARENT)
         for reason, count in self._refusals.items():
             text = "Connections and requests refused because of a tenant's cell"

@@ -326,7 +326,7 @@ class Pipeline:
         return False
 
     def _count_if_unread(self, connection: ClientConnection, size_bytes: int) -> None:
-        """Count reply bytes as unread output if the client's socket is full, so that the limits on it apply."""
+        """If the socket is full, count reply bytes toward the limit on all unread output, not the connection's own."""
         if connection.is_blocked:
             connection.waiting_bytes += size_bytes
             self.unread.add(connection, size_bytes)

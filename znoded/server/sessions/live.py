@@ -179,7 +179,7 @@ class SessionTracker:
         return False
 
     def suspend_expiry(self) -> None:
-        """Stop indexing sessions by deadline, to save CPU while this process is not the leader. `has_due` resumes."""
+        """Stop indexing sessions by deadline, to save CPU while this process expires none. `has_due` resumes."""
         self._keeps_buckets = False
         self._buckets.clear()
         self._overdue.clear()

@@ -40,7 +40,7 @@ class TailBlock(NamedTuple):
 
 
 class SealedSegment(NamedTuple):
-    """A full group of blocks of znode history, maybe not in the checkpoint yet. Its `blocks` are shared, not copied."""
+    """A closed group of history blocks, maybe not in the checkpoint yet. Its `blocks` stay in `HistoryLog._tail`."""
 
     segment: Segment
     blocks: Sequence[TailBlock]

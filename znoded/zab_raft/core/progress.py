@@ -66,7 +66,7 @@ class Progress:
 
     @property
     def takes_entries(self) -> bool:
-        """Whether the next append may carry entries: not if too many are in flight, or if it repeats a probe."""
+        """Whether the next append may carry entries: not if the window is full or the same probe may be in transit."""
         return not self.window.full and not (self.mode is Mode.PROBE and self._probed_index == self.next_index)
 
     def mark_active(self) -> None:

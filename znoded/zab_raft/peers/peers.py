@@ -131,7 +131,7 @@ class PeerHandler(SnapshotHandler, StreamEvents, Protocol):
         """Called when `znoded recover` has made a new cluster out of this member's cluster. This member must stop."""
 
     def refused(self, cause: Cause | None) -> None:
-        """Called each time that a peer refuses to have a connection with this member.
+        """Called each time that a peer refuses a connection with this member for a known `Cause`.
 
         `cause` is None if the refusal cannot be trusted: a peer that had not yet authenticated claimed that another
         process holds this member's raft id.

@@ -308,7 +308,10 @@ class Digests:
             self._announce(node, latest, latest.verdict)
 
     def _checkpoint_verified(self, is_sound: bool, node: Node, latest: _Round) -> None:
-        """Let the leader's state hash count if its checkpoint is sound. Otherwise have all members hash again."""
+        """Record whether the leader's checkpoint is intact; if not, restart the comparison of state hashes.
+
+        If no hash has a majority, the leader's hash is taken as correct, but only after this check has passed.
+        """
         latest.is_verifying = latest.is_verified = is_sound
         if not is_sound and node.leader == node.id:
             latest.mismatch_ticks = 0
