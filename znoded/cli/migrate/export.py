@@ -29,7 +29,7 @@ _STILL_FROZEN = "The cluster is frozen: repeat the command, or let the cluster g
 @click.command()
 @click.argument("out_dir", required=False)
 @click.option(
-    "--live", is_flag=True, help="Freeze a running cluster and export it; it follows ZooKeeper when that starts."
+    "--live", is_flag=True, help="Freeze and export a running cluster. It follows ZooKeeper once ZooKeeper starts."
 )
 @click.option(
     "--abort", is_flag=True, help="With --live: thaw the cluster. Only if the export has never served a client."

@@ -54,8 +54,8 @@ def _age_ms(text: str) -> int:
 @click.option("--value", metavar="REGEX", type=_regex, help="The value contains a match.")
 @click.option("--ephemeral", is_flag=True, help="It belongs to a session.")
 @click.option("--empty", is_flag=True, help="It has neither a value nor children.")
-@click.option("--older-than", "age_ms", metavar="AGE", type=_age_ms, help="It was last written before, such as 7d.")
-@click.option(INCLUDE, is_flag=True, help="With --older-than: also if it lost its last child at an unknown time.")
+@click.option("--older-than", "age_ms", metavar="AGE", type=_age_ms, help="Last written over AGE ago, such as 7d.")
+@click.option(INCLUDE, is_flag=True, help="With --older-than: also match znodes whose age cannot be proved.")
 @click.option("--delete", is_flag=True, help="Delete the matches without children; ephemerals only with --ephemeral.")
 @json_option
 @session_options
