@@ -104,7 +104,7 @@ class Pki:
         self._directory = directory
 
     def path(self, name: str, suffix: str = "crt") -> Path:
-        """Return the path of the file NAME.SUFFIX in the CA's directory, or in its subfolder NAME if that exists."""
+        """Return the path of NAME.SUFFIX in the CA's directory or, if `has_bundles`, in its subfolder NAME if any."""
         has_bundle = self.has_bundles and (self._directory / name).is_dir()
         return self._directory / (name if has_bundle else "") / f"{name}.{suffix}"
 
