@@ -15,7 +15,7 @@ FIRST_PAUSE_S, MAX_PAUSE_S = 0.05, 1.0
 
 
 class Cleanup:
-    """Retries `request`, such as a lock release, in the background until it succeeds or fails for good.
+    """Retries `request`, such as a lock release, in the background while it fails temporarily and `is_needed()`.
 
     It continues even if the caller is cancelled. Only the process `origin` sends it, never a forked child.
     """

@@ -53,8 +53,8 @@ class KeepAlives:
     ) -> set[str]:
         """Keep the session `secret` alive. Return the lock znodes that were deleted, having asked about `keys`.
 
-        Many sessions' keep-alives are batched. One that its batch does not confirm is resent alone, for a 0.4 server or
-        a session that a proxy routes to another cluster. Raises ApiError, or Unavailable after `within_s`.
+        Many sessions' keep-alives are batched. One that its batch does not confirm is resent alone, which also covers
+        0.4 servers and a session in another cluster behind a proxy. Raises ApiError, or Unavailable after `within_s`.
         """
         io = self._client.io
         until_s = io.now_s() + within_s

@@ -50,7 +50,7 @@ class Held:
 
     @property
     def standing(self) -> Standing:
-        """The lock's state as far as the client knows: SAFE, JEOPARDY (in doubt; pause work), or LOST or released."""
+        """The lock's state as the client knows it: SAFE, JEOPARDY (in doubt; pause work) or LOST (also if released)."""
         keys, standing = self.session.held_keys, self.session.standing
         if standing is Standing.LOST or self.key not in keys:
             return Standing.LOST

@@ -66,7 +66,7 @@ def distance(sequence: int, origin: int) -> int:
 
 
 def is_shared(path: bytes) -> bool:
-    """Return whether `path` names a read lock of Kazoo, znoded or Curator. A change here makes replicas diverge."""
+    """Return whether `path` names a read lock of Kazoo, znoded or Curator. All replicas must use the same rule."""
     name = path.rpartition(b"/")[2]
     return b"__rlock__" in name or b"__READ__" in name
 

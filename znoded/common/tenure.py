@@ -102,7 +102,7 @@ class Tenure:
             self._session_timeout_s = self._granted_s
 
     def set_timeout(self, session_timeout_s: float) -> None:
-        """Record a renegotiated session timeout. It takes effect when the server next confirms the lock."""
+        """Record a renegotiated session timeout. It takes effect with the server's next confirmation."""
         self._granted_s = session_timeout_s
 
     def end(self) -> None:

@@ -384,4 +384,4 @@ class Config:
         if self.cell.listen:
             return self.cell.listen
         host, port = Address.parse(self.cell.members[self.member].peer)
-        return endpoint_at(str(port), host if is_ip_address(host) else "")
+        return endpoint_at(str(port), host if is_ip_address(host) else "")  # a DNS name may not be a local address

@@ -262,7 +262,7 @@ class LockHolder:
         return Outcome(status, note if leased.has_stopped_daemon else "")
 
     def _acquire(self, fenced: FencedLock) -> Lease | None:
-        """Acquire the lock, or return None if it is still held by others after `--wait`."""
+        """Acquire the lock; None if others still hold it after `--wait`. Taking a free lock may use `--timeout`."""
         if self.wait_s is None:
             return fenced.acquire()
         ends_s = time.monotonic() + self.wait_s

@@ -158,7 +158,7 @@ def kill_descendants(spared: Collection[int] = ()) -> None:
 
 
 def is_command_paused(watchdog_pid: int) -> bool:
-    """Return whether this process's descendants, except the watchdog, are all stopped or in uninterruptible sleep."""
+    """Return whether all descendants but the watchdog are stopped, dead, or in disk I/O, after which they stop."""
     return all(process.state in b"TtDZX" for pid, process in descendants().items() if pid != watchdog_pid)
 
 

@@ -85,7 +85,7 @@ def _run(command: click.Command, *arguments: str, **flags: str) -> int:
 
 
 def _check_leader(step: LocalStep, survey: Survey) -> None:
-    """Raise ClickException unless the members have a leader. The next `rollout plan` checks their cluster id."""
+    """Raise ClickException unless the members have a leader. Their cluster id may be new, and is checked later."""
     listed = [each for each in step.listed if each.line]
     formed = map(survey.cluster_of, listed) if any(each.addresses for each in listed) else survey.cluster_ids
     try:

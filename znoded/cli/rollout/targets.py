@@ -1,4 +1,4 @@
-"""Reads the servers to deploy, and their files, from a `znoded init` directory, once at the start of a deployment."""
+"""Reads the servers to deploy and their files from a `znoded init` directory once, so later edits have no effect."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Targets:
-    """The servers to deploy, and the admin users' names. `is_preview`: they come from a dry run of `init --update`."""
+    """The servers to deploy or remove, and the admin users. `is_preview`: read from a dry run of `init --update`."""
 
     servers: tuple[Target, ...]
     operators: tuple[str, ...]

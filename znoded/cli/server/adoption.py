@@ -107,7 +107,7 @@ def _peers(lines: Mapping[Any, Table]) -> str:
 
 
 def _edits(cluster: Cluster, server: Server, config: Table, peers: list[Any]) -> Keys:
-    """Return the hand edits in a server's `config`, except those to the generated lists of members and admin users."""
+    """Return the hand edits in a server's `config`, except its member list and the admin users of `cluster`."""
     ours, theirs = bundles.keys_of(cluster, server), flat(config)
     edits = {path: value for path, value in theirs.items() if ours.get(path) != value and path[1:2] != ("members",)}
     if all(each in peers for each in edits.get(("proxy", "upstream"), [None])):

@@ -210,7 +210,7 @@ def write(
 ) -> list[str]:
     """Write the changes collected in `files`, and the znoded archive `program`. Return the changed files' names.
 
-    Each server in `names` whose configuration has changed gets a new line in the list of its past configurations, which
+    Each server in `names` whose configuration, certificates or program changed gets a new line in a file that
     install.sh reads: a sequence number, a checksum, and the members as NUMBER=PEER/ROLE/CLIENT.
     """
     if program:

@@ -74,7 +74,7 @@ class GeneratedFiles:
         return self.changes.get(name) or _text(self._directory / name)
 
     def is_edited(self, name: str) -> bool:
-        """Return whether a file was edited by hand since it was generated, or `cluster.toml` was derived from it."""
+        """Return whether a file was hand-edited since it was generated, or since `cluster.toml` was derived from it."""
         text = self.text(name)
         is_ours = checksum(text) == self._record.get(name) or _is_from_0_6(self._directory / name)
         return not is_ours and text not in ("", self.text(f"{name}.adopted"))

@@ -60,7 +60,7 @@ class Witnesses:
                 bounds.add(zxid, time_ms < self._limit_ms)
 
     def age(self, path: str, stat: Stat) -> Age:
-        """Tell whether a znode is OLD or RECENT, by its mtime and, if it is childless, by when its last child went."""
+        """Return a znode's `Age`, from its mtime and, if it is childless, from when its last child was deleted."""
         if stat.mtime >= self._limit_ms:
             return Age.RECENT
         if stat.num_children or stat.pzxid <= stat.mzxid:

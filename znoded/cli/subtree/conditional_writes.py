@@ -96,7 +96,7 @@ def steps(path: str, counter: int, wanted: int, kind: int | None = None) -> Iter
 
 
 class Writer:
-    """Sends writes in batches, and stops if a znode's Stat differs from the one expected for its path in `stats`."""
+    """Sends writes in batches, and stops if a znode was deleted or got another value or ACL since `stats` was read."""
 
     def __init__(self, tree: LiveTree, stats: dict[str, Stat]) -> None:
         self._tree = tree
@@ -107,7 +107,7 @@ class Writer:
         self._step_name = f"znoded-step-{secrets.token_hex(4)}"
         # In a multi, ZooKeeper 3.4 refuses create2, and later versions may answer it without the Stat.
         self._create_op = Op.CREATE2 if tree.connection.is_znoded else Op.CREATE
-        self.done: Counter[Action] = Counter()
+        self.done: Counter[Action] = Counter()  # the writes that the server has confirmed
         self._confirmed: set[str] = set()
         self._in_flight: list[Write] = []
 

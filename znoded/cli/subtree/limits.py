@@ -31,7 +31,7 @@ def require_depth(path: str) -> None:
 
 
 def require_length(root: str, count: int) -> None:
-    """Raise Refusal if `count` paths that start with `root` would together exceed MAX_IMPLIED_CHARACTERS."""
+    """Raise Refusal if `root` is longer than SHORT_CHARACTERS and too long to repeat in the paths of `count` znodes."""
     if len(root) > (limit := max(SHORT_CHARACTERS, MAX_IMPLIED_CHARACTERS // max(count, 1))):
         _refuse_unless_lifted(root, f"has {len(root)} characters, and the limit for {count} znodes is {limit}")
 

@@ -144,7 +144,7 @@ class Point(NamedTuple):
 
 
 def point_of(admin: AdminClient, moment: Moment) -> Point:
-    """Look up the revision and time for a typed revision, time or age. Raises ClickException if outside the history."""
+    """Look up the revision and time that `moment` means. Raises ClickException for a time outside the history."""
     if moment.kind == "revision":
         reply = admin.json_if_found("GET", f"/znode/revision?until={min(max(moment.number, 0), _MAX_LONG)}") or {}
         if (until_ms := reply.get("until_ms")) is None:

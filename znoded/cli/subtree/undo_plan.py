@@ -152,7 +152,7 @@ class _Undo:
 
 
 def _moved_back(old: Znode, copy: Znode) -> Znode:
-    """Return `old`, a moved znode's original, with the ACL and sequence counter of its `copy` if stricter or higher."""
+    """Return `old`, a moved znode's original, keeping any ACL restriction or higher sequence counter of its `copy`."""
     if not (old.stat and copy.stat):
         return Znode(old.path, None)
     if acl_checksum(old.acl) != acl_checksum(copy.acl) and grants_more(old.acl, copy.acl):

@@ -113,7 +113,7 @@ def _has_auth_entry(entry: Entry) -> bool:
 class _Loader:
     """Writes a dump's entries to the tree.
 
-    If a parent's ACL forbids creating its children, the loader adds an ACL entry for a temporary login with a random
+    As a parent's ACL may forbid creating children, the loader adds an ACL entry for a temporary login with a random
     password. Using the open ACL instead would expose the parent's value. An existing znode whose current readers must
     not see its new value also gets that entry, and those readers are removed before the value is written.
     """
@@ -187,7 +187,7 @@ class _Loader:
                 repeated_result(connection, client, send)
 
     def _lacks_extra_entry(self, path: str) -> bool:
-        """Return whether a znode has its final ACL, without the entry that gave this command access during the load."""
+        """Return whether this command's temporary ACL entry is gone. If so, a denied retry of setACL counts as done."""
         connection, client = self._tree.connection, self._tree.client
         try:
             acl, _ = repeated_result(connection, client, lambda: client.get_acls_async(path))

@@ -333,7 +333,7 @@ class Watcher:
         return client.get_async(path, self._on_watch), client.get_children_async(path, self._on_watch)
 
     def _result(self, request: Any) -> Any:
-        """Wait for a read's reply. Raises ConnectionLoss after a reconnect, until the recursive watch is set again."""
+        """Wait for a read's reply. Raises ConnectionLoss if the recursive watch must first fetch missed events."""
         try:
             return self._connection.result(request)
         finally:

@@ -67,7 +67,7 @@ def _location(store: str, enabled_by: str, result: Translation) -> str | None:
 
 
 def _put_list(result: Translation, dotted: str, key: str, known: Collection[str]) -> None:
-    """Copy the protocols or cipher suites in zoo.cfg's `key` to znoded's key `dotted`, dropping those not `known`."""
+    """Copy the `known` protocols or ciphers from zoo.cfg's `key` to znoded's `dotted`. Dropping the rest is safe."""
     if not (listed := result.get(key, names)):
         return
     unknown = ", ".join(name for name in listed if name not in known)
