@@ -15,8 +15,8 @@ from znoded.tree.acl import SUPER, Identity
 def with_superuser(identity: Identity, config: AuthConfig) -> tuple[Identity, ...]:
     """Return a verified identity, plus SUPER if the configuration makes it a superuser.
 
-    The SASL user `super` is a superuser only if `auth.sasl_users` lists it. Otherwise the name could come from a
-    Kerberos principal, which the cluster's operators do not control.
+    The name `super` makes a SASL user a superuser only if `auth.sasl_users` lists it. Otherwise the name could come
+    from a Kerberos principal, which the cluster's operators do not control.
     """
     is_named = b":".join(identity).decode(errors="replace") in config.superusers
     is_super = is_named or (identity == (SASL.name, SASL.wildcard) and SASL.wildcard.decode() in config.sasl_users)

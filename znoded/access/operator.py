@@ -73,7 +73,7 @@ class OperatorAccess:
     """Checks the credentials of an operator at one member, or at a proxy, whose `data_dir` is None."""
 
     def __init__(self, data_dir: str | None, auth: AuthConfig | Callable[[], AuthConfig]) -> None:
-        """Check for the token in `data_dir`, if any. At a proxy `auth` is a callable, as superusers arrive later."""
+        """Create the checker. At a proxy `auth` is a callable, as a proxy learns its superusers after it starts."""
         self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth

@@ -54,7 +54,7 @@ class Viewer:
 
 
 class Viewers:
-    """Authenticates admin requests. Admits superusers, the operator token, and logins that the client ports accept."""
+    """Authenticates admin requests. Admits superusers, the operator token, and anyone the client ports would serve."""
 
     def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
         self._config = config

@@ -286,7 +286,7 @@ class _Page:
         return self._is_full and not self._open
 
     def indexes(self, block: Block, oldest: int) -> range:
-        """Return the indexes of the changes in `block` that are newer than revision `oldest`, newest first."""
+        """Return the indexes of the changes in `block` after revision `oldest` that the page may need, newest first."""
         end = block.first_after(self._start)
         if self._is_full and end:
             latest_ms = block.time_ms(end - 1) + MAX_PAUSE_MS

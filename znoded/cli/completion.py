@@ -53,7 +53,7 @@ class _Fish(FishComplete):
 
 
 def register_shells() -> None:
-    """Replace Click's completion for bash and fish with versions that escape znode names."""
+    """Replace Click's completion for bash and fish with versions that handle special characters in znode names."""
     add_completion_class(_Bash)
     add_completion_class(_Fish)
 

@@ -73,7 +73,7 @@ class Operations:
         return {"alive": alive, **self._missing(fields, set(filter(None, confirmed))), **after_barrier(self._backend)}
 
     def _missing(self, fields: Fields, session_ids: set[int]) -> Fields:
-        """Return {"missing": those of the request's `keys` that do not exist or are not owned by these sessions}."""
+        """List as `missing` the request's `keys` that these sessions do not own, without revealing if they exist."""
         if "keys" not in fields:
             return {}
         nodes = {key: self._backend.tree.nodes.get(key.encode()) for key in fields["keys"]}

@@ -90,7 +90,7 @@ class Locks:
         self._require_current(attempt)
 
     def _require_current(self, attempt: Attempt) -> None:
-        """Raise superseded if a lock znode with the request's contender name was deleted after the request arrived.
+        """Raise superseded if the history shows that, since the request arrived, a znode with its name was deleted.
 
         While this request was delayed, the client may have acquired and released the lock through a retry.
         """
@@ -99,7 +99,7 @@ class Locks:
             raise errors.superseded(text_of(request.lock))
 
     def _was_deleted(self, attempt: Attempt, after: int) -> bool:
-        """Return whether a lock znode of this request, or of a retry of it, was deleted since the revision `after`."""
+        """Return whether the history since revision `after` shows a deleted lock znode of this request or a retry."""
         history = self._backend.history
         with suppress(Unreadable):
             for block in map(
@@ -112,7 +112,7 @@ class Locks:
         return False
 
     async def _write(self, attempt: Attempt, txn: TxnRequest) -> Committed:
-        """Write a transaction that creates or updates a lock znode. Mark `attempt` as possibly queued for the lock."""
+        """Create or update a lock znode with `txn`. Mark `attempt` as possibly queued, unless the write is rejected."""
         before = attempt.may_be_queued, attempt.has_pending_write
         attempt.may_be_queued = attempt.has_pending_write = True
         try:

@@ -109,7 +109,7 @@ class Queues:
         return self.holder_now(lock) or next((await self.of(lock)).holders(), None)
 
     def now(self, lock: bytes) -> Queue | None:
-        """Return a lock's current queue, or None if it has too many znodes to scan without blocking the reactor."""
+        """Return a lock's current queue, or None if that needs a scan so long that it would block the reactor."""
         tree = self._tree
         if self._divergences != self._state.divergences:  # a repair changes the tree without a revision
             self._divergences = self._state.divergences

@@ -52,7 +52,7 @@ class LargeCalls:
     async def run(
         self, call: Call, operation: str, fields: Fields, handler: Callable[[Allowance], Awaitable[Fields]]
     ) -> Fields:
-        """Run `handler`. If it reads or writes over `SMALL_BYTES`, queue it as a large call and rerun it with no limit.
+        """Run `handler`. If it reads or writes too many bytes, queue it as a large call and rerun it with no limit.
 
         Raises the API error `busy` if the call waits too long.
         """

@@ -108,7 +108,7 @@ class ApiSite(LimitedSite):
         self.backend.stop()
 
     def movable(self) -> list[ApiChannel]:
-        """Return the connections that have no call in progress, and so can be closed to rebalance load."""
+        """Return the connections on which no call waits for a lock, and which can thus be closed to rebalance load."""
         return list(self.open_channels.difference(self.in_flight.values()))
 
     def enter(self, channel: ApiChannel) -> bool:

@@ -23,7 +23,7 @@ class ChangeGroup(Group):
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
         """Queue one revision's changes as one message for all these streams, omitting what their clients may not read.
 
-        If access may differ between clients (an `ip` ACL), queue nothing: each stream reads the history instead.
+        If access must be checked per client, as for an `ip` ACL, queue nothing: each stream reads the history instead.
         """
         if any(change.needs_replay for change in changes):
             self.catch_up()
@@ -72,7 +72,7 @@ class WatchStream(Stream):
     def write(self) -> None:
         """Send queued events to the client or, while the watch catches up, encode some more past events.
 
-        Encoding continues even if the client is not reading: only one stream may encode at a time, and others wait.
+        Encoding continues even if the client is not reading, because other streams may be waiting for it to finish.
         """
         if self._builder is None:
             super().write()

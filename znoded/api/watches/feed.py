@@ -295,7 +295,7 @@ class Feed:
     def _queue(self, revision: int, hits: Hits, touched: dict[Group, None]) -> None:
         """Queue `hits`, one revision's watched changes, for each group of watchers, and add those groups to `touched`.
 
-        Once the memory budget is used up, a group is told to read the revision from the history instead.
+        Once the memory budget is used up, a group reads its changes from the history instead, unless they are small.
         """
         encoded, spent_bytes = EncodedRevision(revision), 0
         for watched, last_first in hits.changes.items():

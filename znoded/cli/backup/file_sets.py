@@ -57,7 +57,7 @@ def file_sets(path: str, log_dir: str | None = None) -> list[FileSet]:
 
 
 def is_server_directory(path: str) -> bool:
-    """Return whether `path` has a server's files, even without `meta`. False if a restore into it was interrupted."""
+    """Return whether `path` has a server's files, even without `meta`. An unfinished restore's files do not count."""
     if os.path.exists(os.path.join(path, "meta")):
         return True
     if not os.path.isdir(path) or os.path.exists(os.path.join(path, UNFINISHED_SEED)):

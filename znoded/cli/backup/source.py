@@ -39,7 +39,7 @@ source_options = stacked(
 
 
 def is_data_directory(place: str) -> bool:
-    """Return whether `place` is taken for a member's data directory: any directory is, unless it holds backups."""
+    """Return whether `place` is taken for a member's data directory: any directory without scheduled backups is."""
     return os.path.isdir(place) and not backups_among(os.listdir(place))
 
 

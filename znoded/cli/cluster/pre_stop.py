@@ -100,7 +100,7 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
 
 
 def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: int, state_at: StateAt) -> Step | None:
-    """Return a `Step` that adds or removes members to match the StatefulSet's `replicas`, or None if none is needed.
+    """Return a `Step` that adds ready members or removes surplus ones to match the StatefulSet's `replicas`, or None.
 
     Pod N runs member N + 1. Members that run outside this StatefulSet are never removed.
     """
@@ -142,7 +142,7 @@ class LocalMember:
 def wait_until_spare(
     member: LocalMember, stateful_set: str, replicas: Callable[[], int | None], state_at: StateAt, timeout_s: float
 ) -> None:
-    """Block until the quorum can spare this pod's member. Raises ClickException on a timeout or if the member fails."""
+    """Block until this pod's member may stop. Raises ClickException on a timeout or if the member does not answer."""
     began_s = leader_seen_s = time.monotonic()
     last_printed = ""
     while (wanted := replicas()) != 0 and "members" in (view := member.members()):

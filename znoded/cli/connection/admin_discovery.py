@@ -134,7 +134,7 @@ class AdminDiscovery:
         return not is_proven, self._token_member not in (None, server.member), not server.has_leader
 
     def _is_proven(self, listener: Listener, server: Server, names_cluster: bool) -> bool:
-        """Return whether a cluster id or test session shows the listener to be in our cluster. Raises OtherCluster."""
+        """Return whether the listener is known to be in our cluster. Raise OtherCluster if it is known not to be."""
         cluster = self._cluster
         cluster.check(listener.url, server)
         if (server.cluster_id and cluster.cluster_id) or cluster.pinned_id:

@@ -40,7 +40,7 @@ def _explain_all(seen: dict[Address, str], context: ssl.SSLContext | None) -> st
     with ThreadPoolExecutor(len(seen)) as pool:
         for address, text in zip(seen, pool.map(cause, seen), strict=True):
             hosts.setdefault(text, []).append(str(address))
-    texts = sorted(hosts, key=lambda text: not text.startswith(NOT_SERVING))
+    texts = sorted(hosts, key=lambda text: not text.startswith(NOT_SERVING))  # the likeliest cause first
     return printable("; ".join(f"{','.join(hosts[text])}: {text}" for text in texts))
 
 

@@ -85,7 +85,7 @@ class Discovery:
                 check_by_probe(address, server, dial, self.cluster_id)
 
     def _query(self, address: Address, tls: ssl.SSLContext | None) -> Server:
-        """Ask all IP addresses of a host for their cluster id and members, and return the first answer."""
+        """Ask all IP addresses of a host, which may be several members, for the cluster id. Return the first answer."""
         resolved = {Address(str(each[4][0]), address.port) for each in socket.getaddrinfo(*address)}
         dials = (partial(connect, each, self._timeout_s, tls, address.host) for each in resolved)
         answers = [in_background(partial(query_server, dial, address.host, MEMBERS_REQUEST)) for dial in dials]
@@ -102,7 +102,7 @@ class Discovery:
         return {address: (each.done() and each.exception()) or TimeoutError() for address, each in silent.items()}
 
     def verify(self, address: Address, dial: Dial, rediscover: Callable[[Address], Discovery | None] | None) -> None:
-        """Before a session connects and logs in, raise OSError unless the client port belongs to the expected cluster.
+        """Before a session connects and logs in, raise OSError if the client port seems to be in the wrong cluster.
 
         `dial` connects to the port. A different cluster id is accepted if `rediscover`, which queries the user's hosts
         afresh, finds that id too: the cluster has then been replaced, as by a restore.

@@ -237,7 +237,7 @@ class Connection:
 
     @cached_property
     def announce_change(self) -> Callable[[], None]:
-        """A function to call before each write. It warns, once, if the target cluster comes only from ZNODED_ADMIN."""
+        """A function to call for each write. It warns, once, if the target cluster comes only from ZNODED_ADMIN."""
 
         def announce() -> None:
             if self.is_named_by_admin_variable:
@@ -338,7 +338,7 @@ class Connection:
     # ---- the client ports
 
     def session_addresses(self, tries_default_hosts: bool = True) -> list[Address]:
-        """Return the addresses for a session: the hosts or, given only an admin URL, that server's client ports."""
+        """Return the addresses for a session: the hosts, or else the client ports of the admin URL's server."""
         cluster = self.cluster
         if self.named_by is NamedBy.ADMIN:
             self.admin.find()

@@ -77,7 +77,7 @@ class Deletions:
             if page["oldest_revision"] > self._after:
                 raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(self._admin)}")
             self.has_hidden |= page["has_hidden"]
-            for change in page["changes"]:
+            for change in page["changes"]:  # filter here too, since znoded 0.5 ignores `deleted_after`
                 if change["revision"] <= self._after:
                     return
                 if change["kind"] == "deleted" and not change["path"].startswith(f"{SYSTEM}/"):

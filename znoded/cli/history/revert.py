@@ -435,7 +435,7 @@ def _write(
 ) -> None:
     """Execute the writes that put the subtree back. Undoing a `mv` is atomic if it fits in one multi request.
 
-    On failure, save the old state unless `has_copy`, and print `resume_command()`, if the history allows a retry.
+    If it stops partway, save the old state unless `has_copy`, and print `resume_command()` if a retry is possible.
     """
     sys.stdout.flush()
     writer = Writer(live, {path: stat_of(difference.now[path]) for path in difference.guarded})
@@ -457,7 +457,7 @@ def _write(
 
 
 def _save(difference: Difference) -> str | None:
-    """Save the state being restored to a file, as the history may drop it. Return its name, or None if not saved."""
+    """Save the old state to a file, as the revert may push it out of the history. Return the file's name, or None."""
     with_acl = {*difference.created, *difference.acls}
     paths = with_acl.union(difference.values)
     if not paths:
