@@ -140,7 +140,7 @@ class PeerHandler(SnapshotHandler, StreamEvents, Protocol):
     def original_answers(self, address: str) -> None:
         """Called on finding that this process runs on a copy of the data directory of a member that still runs.
 
-        The original has answered at `address`, which the membership records for this member.
+        The original, or its replacement, has answered at `address`, which the membership records for this member.
         """
 
 

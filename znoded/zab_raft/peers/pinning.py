@@ -39,7 +39,7 @@ class Pinning:
         self._warned: set[str] = set()
 
     def set_members(self, members: Mapping[int, tuple[int, str]]) -> None:
-        """Record the host that each member's certificate must name. `members` maps raft ids to (number, address)."""
+        """Record each member's host, for checking its certificate. `members` maps raft ids to (number, address)."""
         self._membership = dict(members[raft_id] for raft_id in sorted(members))
 
     def knows(self, number: int) -> bool:

@@ -28,11 +28,11 @@ class Driver:
         self._is_scheduled = False
 
     def start(self, iterate: Callable[[], None]) -> None:
-        """Start running the loop: from now on, each iteration calls `iterate`."""
+        """Make each loop iteration call `iterate` from now on. Until then, iterations do nothing."""
         self._iterate = iterate
 
     def run_once(self) -> None:
-        """Run one loop iteration now. An iteration that `wake` has already scheduled still runs later."""
+        """Run one loop iteration now. One that `wake` has scheduled stays scheduled, or wake-ups would pile up."""
         if not self.failed:
             self.guarded(self._iterate)
             self.waiters.poke()
@@ -48,7 +48,7 @@ class Driver:
         self.run_once()
 
     def halt(self) -> None:
-        """Stop calling Raft during a clean shutdown. Unlike after `fail`, a last checkpoint may still be stored."""
+        """Stop calling Raft, once a clean shutdown has closed the log. A last checkpoint may still be stored."""
         self.failed = True
         self.waiters.poke()
 

@@ -26,6 +26,7 @@ class Refusal(Enum):
 class Plan(NamedTuple):
     """A membership change that is ready to propose: the Raft configuration `change`, and the resulting `membership`.
 
+    The change's `context` is the command that the state machine applies.
     If `has_moved`, every member whose address changes is already listening at its new address.
     """
 
@@ -112,10 +113,10 @@ class StateMachine(CheckpointedMachine, Protocol):
         """Whether a client has ever written to the state. Writes in restored or imported data count too."""
 
     def digest_input(self) -> tuple[Changes, bytes]:
-        """Return what to hash on top of the checkpoint: a copy of the tables' changes, and the state in no table."""
+        """Return what to hash on top of the checkpoint: a copy of replicated tables' changes, and all other state."""
 
     def read_ahead(self, read_table: ReadTable) -> ReadTable:
-        """Read a snapshot's large tables into memory. Return a replacement for `read_table` to pass to `load`.
+        """Read a snapshot's large tables into memory if they fit. Return the table reader to pass to `load`.
 
         Called in another thread while the old state is still in use. Nothing is applied in the meantime.
         """

@@ -216,7 +216,7 @@ class Replica:
 
     @property
     def grade(self) -> int:
-        """This member's health as a `Grade`, lowest is best. A problem shows only once it has lasted for some seconds.
+        """This member's health as a `Grade`, lowest is best. A problem shows only once it has lasted for a while.
 
         The leader is never graded `FAR` (distant from a quorum): clients would gain nothing by using another member.
         """

@@ -210,7 +210,8 @@ class RunningReplica:
     def drained(self) -> Deferred[None]:
         """Wait until this member's proposals are applied, or for at most `STOP_TIMEOUT_S`.
 
-        A standalone server has no timeout, but gives up on a full disk. Writes held back by the rate limit are ignored.
+        A standalone server has no timeout, but gives up on a full disk. Writes held back by the rate limit are ignored,
+        since they may be waiting for a checkpoint.
         """
         own = self.proposals.own
         if self._options.standalone:

@@ -550,7 +550,7 @@ class CheckpointSource:
     def on_release_request(self, release: Callable[[int], None]) -> None:
         """Register `release` to be called when this open read view hinders writes to the checkpoint.
 
-        It gets the bytes by which the file grew since the view opened. The writer waits for it. It must not raise.
+        It runs in the writer's thread, and gets the bytes by which the file has grown so far. It must not raise.
         """
         self._release = release
 

@@ -61,8 +61,8 @@ class Meta:
     A cluster member has a `raft_id` and an `incarnation`, the directory's random id (32 hexadecimal digits); a
     standalone server has neither. Until a member has joined its cluster, `cell` is empty and `raft_id` is 0.
 
-    `seed` is set while the directory holds restored or imported data that belongs to no cluster or member yet. `stamp`
-    is then the inode and ctime of the file `seed-stamp`, so that a copied directory is detected and gets its own id.
+    `seed` is set while the directory holds data that belongs to no cluster yet; any member may start on it. That sets
+    `stamp` to the inode and ctime of the file `seed-stamp`, so that a copied directory is detected and gets its own id.
     """
 
     cell: str
@@ -217,7 +217,7 @@ class DataDirectory:
     def has_other_files(self) -> bool:
         """Return whether the data directory's files were swapped behind this process's back. Thread-safe.
 
-        That is so if a volume was mounted over it, or if its files changed between locking it and calling `open`.
+        That is so if a volume was mounted over it, or if it is locked but not yet opened and its files have changed.
         """
         for path, held in tuple(self._folders.items()):
             with suppress(OSError):  # a folder that is merely missing makes the log fail instead
@@ -244,9 +244,9 @@ class DataDirectory:
             os.unlink(os.path.join(self.path, SEED_STAMP))
 
     def renew(self, member: int, standalone: bool, seed: Origin | None) -> None:
-        """Assign a directory that belongs to no cluster to `member`, with a new directory id (standalone: cluster id).
+        """Assign a directory that belongs to no cluster to `member`, and generate new ids for it.
 
-        `seed` is the origin of its restored or imported data, if any. As an exception, the directory id stays if the
+        `seed` is the origin of the data that it already holds, if any. As an exception, the directory id stays if the
         same member restarts on such data, because the cluster may already have reserved a raft id for it.
         """
         cell = os.urandom(CLUSTER_ID_BYTES).hex() if standalone and not seed else ""

@@ -40,7 +40,7 @@ class SyncCounts:
         self._counted: set[int] = set()  # raft ids
 
     def connected(self, raft_id: int) -> None:
-        """Note that a member has reconnected, so that the metrics count one more sync when it has caught up."""
+        """Note that a member has reconnected, so that the metrics count its next sync as a new one."""
         self._counted.discard(raft_id)
 
     def snapshot_started(self, term: int, raft_id: int) -> None:

@@ -73,7 +73,7 @@ def _has_slower_disk(own: Report, other: Report) -> bool:
 
 
 def _is_busier(own: Report, other: Report) -> bool:
-    """Return whether `own` uses more CPU than `other`: then load may explain its slowness, rather than a fault."""
+    """Return whether `own` uses more CPU than `other`. Its slowness may then be load, which follows the clients."""
     return own.cpu_percent > max(IDLE_PERCENT, other.cpu_percent)
 
 

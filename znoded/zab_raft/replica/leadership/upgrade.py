@@ -17,7 +17,7 @@ _log = Logger()
 
 
 class Upgrade:
-    """At the leader, raises the cluster's feature level (protocol version) once every member supports a newer one."""
+    """At the leader, raises the cluster's feature level (protocol version) once every member allows a newer one."""
 
     def __init__(self, peers: Peers, machine: StateMachine, leader: LeaderListener, proposals: Proposals) -> None:
         """Set up, refusing peers too old for the loaded state. Log if upgrades are on hold. Raises OSError."""

@@ -154,7 +154,7 @@ class Backpressure:
         self._log_changes(max(backlog_bytes, unstored_bytes))
 
     def _best_quorum_rate(self) -> int:
-        """Return the highest write rate (bytes/s) that a quorum can checkpoint. Stalled voters count as slowest."""
+        """Return the highest write rate (bytes/s) that a quorum allows. Stalled or absent voters count as slowest."""
         configuration, rates = self._node.configuration, self._voter_rates()
         worst = min(rates.values())
         if worst == UNLIMITED:

@@ -101,7 +101,7 @@ class RemovalNotice:
             self._removal, self._until_s = removal, inf
 
     def holds(self) -> bool:
-        """Return whether to delay applying a member's removal until it knows of the commit. Call before each apply."""
+        """Return whether to delay applying a member's removal until it knows of the commit. Polled at every tick."""
         if (removal := self._removal) is None:
             return False
         now_s = self._reactor.seconds()

@@ -75,7 +75,7 @@ class Retention:
         self._writes.append((last_index, size_bytes))
 
     def measure_space(self, log_path: str, checkpoint_file: str) -> None:
-        """Recompute how much log may be kept for lagging followers: at most half of the log's disk space. Blocks."""
+        """Limit the log kept for followers that make progress to half of the disk space that it could use. Blocks."""
         try:
             usable_bytes = (self._bytes + shutil.disk_usage(log_path).free) // 2
             self._advancing_bytes = min(usable_bytes, ADVANCING_BYTES + 2 * os.path.getsize(checkpoint_file))

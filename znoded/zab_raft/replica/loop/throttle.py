@@ -31,7 +31,8 @@ class Throttle:
     """Holds back writes that exceed the rate or in-flight limit, then queues them in `own` for the leader.
 
     Each session's writes stay in order. Commands that open, resume or close a session skip the rate limit until
-    `waiting_limit_bytes` are held back. Then they wait too, or new connections could add writes without bound.
+    `waiting_limit_bytes` are held back, or they have used up their reserve. Then they wait too, or new connections
+    could add writes without bound.
     """
 
     def __init__(

@@ -43,7 +43,7 @@ class Binder:
 
         A raft id is reserved for one data directory. This asks the leader to reserve it for that of `other`, or for a
         new id if it is taken; the reason then ends with `advice`. `seed` is the version of any data that `other`
-        brings: the leader is not asked if joining would discard writes in it.
+        brings. To protect that data, the request may be refused without asking the leader.
         """
         owner = self._owner(cluster, raft_id)
         has_bindings = raft_id in cluster.bindings or self._peers.levels.required >= Level.SAFETY
@@ -89,7 +89,7 @@ class Binder:
         return raft_id in node.configuration.all_voters if owner is None else owner != incarnation
 
     def next_change(self, node: Node, cluster: ClusterState) -> ConfChange | None:
-        """Return a Raft change that records which data directory owns each raft id that has no owner yet, or None.
+        """Return a Raft change that gives raft ids without an owner to their data directories, if known; or None.
 
         Pending requests from joining members are consumed, whether or not they are granted.
         """

@@ -64,7 +64,7 @@ class ClusterState(NamedTuple):
 
     Until its first snapshot, a member that joined later knows only its peers' `addresses`.
     `bindings` maps each raft id to the id of the data directory that owns it (from feature level 4).
-    `foundation` is set if the cluster was bootstrapped from existing data (from feature level 4).
+    `foundation` is set if the cluster began with restored, imported or standalone data (from feature level 4).
     `term_starts` has the log indexes at which recent terms began, with gaps if a version before 0.6 ran.
     `left_behind` has addresses not to dial, because they came with data that was copied from another cluster.
     """

@@ -188,7 +188,7 @@ class Replacer:
             )
 
     def _may_replace(self, membership: Membership, synced: Collection[int]) -> bool:
-        """Return whether a member that lost its data may be replaced now: a quorum is in sync, and no other is joining.
+        """Return whether a member that lost its data may be replaced now: a quorum is in sync, and no join blocks it.
 
         Without a quorum, the change would stay uncommitted in the log. If the member then came back with its old data
         directory, the change would commit and remove it needlessly.

@@ -2,8 +2,9 @@
 
 A member cannot know that its directory was rolled back to an old copy. So each peer connection begins with a summary of
 the sender's log (its `Lineage`), and a starting member waits briefly for these summaries before it votes. It refuses
-its vote to a candidate that lacks entries which any member has committed. Members that have committed different entries
-ignore each other, so both keep their data until an operator chooses.
+its vote to a candidate that lacks entries which any member has committed; Raft would elect such a candidate only after
+a rollback. Members that have committed different entries ignore each other, so both keep their data until an operator
+chooses.
 """
 
 from __future__ import annotations

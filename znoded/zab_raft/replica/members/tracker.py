@@ -27,7 +27,7 @@ from znoded.zab_raft.storage.increment import Changes
 
 
 class MembershipTracker:
-    """Keeps a replica's view of the membership current, and answers join requests. `cluster` is what it stores."""
+    """Tracks the membership, and answers join requests. `cluster` is the metadata as of the last applied entry."""
 
     def __init__(
         self,
@@ -113,7 +113,7 @@ class MembershipTracker:
     # ---- changes
 
     def bind(self, change: ConfChange) -> None:
-        """Record which data directory owns each raft id named in `change`. Call this just before applying it."""
+        """Record the (raft id, data directory id) pairs that `change` carries. Call this just before applying it."""
         self.cluster = self.cluster.with_bindings(change.bindings)
 
     def note_term(self, entry: Entry) -> None:

@@ -61,7 +61,7 @@ class QuorumLossRecovery(StoredState):
     def __init__(
         self, path: str, machine: OfflineMachine, files: Files | None = None, log_dir: str | None = None
     ) -> None:
-        """Lock the data directory at `path` and load its data for inspection. Raises StorageError or OSError."""
+        """Lock and load the data directory, changing no more than a start would. Raises StorageError or OSError."""
         self._files = files or Files()
         with ExitStack() as on_error:
             self.directory = DataDirectory.existing(path, self._files, log_dir)

@@ -97,7 +97,7 @@ def read_repair(data_path: str, cell: str) -> Repair | None:
 
 
 def note_failure(directory: DataDirectory, error: BaseException) -> bool:
-    """If `error` means that this member's data is unusable, record that on disk. Return False if the write fails.
+    """If `error` says that this member has diverged or must rejoin, record that. Return False if the write fails.
 
     The next start then fetches the data from the leader again, or rejoins the cluster under a new raft id.
     """
@@ -189,7 +189,7 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
 
 
 def note_repair(directory: DataDirectory, stage: Stage, reason: str) -> None:
-    """Record that the next start must replace this member's data. A term and vote salvaged earlier are kept."""
+    """Record that a repair or a rejoin is due at the next start. A term and vote salvaged earlier are kept."""
     earlier = read_repair(directory.path, directory.meta.cell)
     _write(directory, Repair(stage, reason, earlier.promises if earlier else NO_PROMISES))
 

@@ -133,7 +133,7 @@ class Seed(StoredState):
         )
 
     def bootstrap_cluster(self, membership: Membership, decision: Bootstrap) -> None:
-        """Start a new cluster from the restored or imported data, or a standalone server if `membership` is empty."""
+        """Start a new cluster from this existing data, or a standalone server if `membership` is empty."""
         directory, seed_zxid = self._directory, self.machine.zxid
         index, configuration = max(self.last_index, decision.unused_zxid) + 1, membership.configuration
         stays_unused = self.mark.history == UNUSED and len(membership.members) == 1  # see `was_always_alone`

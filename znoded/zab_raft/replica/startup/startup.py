@@ -68,6 +68,7 @@ class Recovered(NamedTuple):
     peers: Peers
     cluster: ClusterState
     node: Node
+    #: The open log, in which all of the node's entries are durable.
     log: Log
     #: The last index and the size in bytes of each recovered segment or record, for log retention.
     writes: list[tuple[int, int]]

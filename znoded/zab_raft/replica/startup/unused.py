@@ -62,7 +62,7 @@ def is_unused_at(path: str, machine: OfflineMachine) -> bool:
 
 
 def release(directory: DataDirectory, keeps_state: bool) -> None:
-    """Make a data directory that no client has written to belong to no cluster. This can be repeated after a crash.
+    """Detach a data directory from its cluster, once `is_unused` has said yes. This can be repeated after a crash.
 
     With `keeps_state`, its state becomes a new cluster's initial data. Otherwise it is marked for `clear` to erase.
     """
