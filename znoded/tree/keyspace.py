@@ -32,7 +32,7 @@ def measure(tree: Tree) -> int:
 
 
 def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
-    """Raise Refused if adding `added_bytes` exceeds the tree's size limit or, with the overhead, its memory limit."""
+    """Raise Refused if this growth exceeds the tree's size or memory limit. A multi may reuse space that it freed."""
     undo, total_bytes = tree.undo, tree.keyspace_bytes + added_bytes
     is_freed = undo is not None and total_bytes <= undo.keyspace_bytes
     if added_bytes > 0 and total_bytes > tree.keyspace_limit_bytes and not is_freed:

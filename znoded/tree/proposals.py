@@ -49,7 +49,7 @@ def sweep_node(time_ms: int, path: bytes, mzxid: int, pzxid: int) -> bytes:
 
 
 def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, level: int = Level.BASE) -> bytes:
-    """Build a new leader's first command, which replicates its options. `cell_secret` is ignored if one is set."""
+    """Build the command that replicates a leader's term and options. `cell_secret` is ignored if one is set."""
     record = encode_long(term) + encode_buffer(cell_secret) + encode_buffer(options.encode(level))
     if level >= Level.ONE_ENGINE:
         limit_bytes = UNSET if options.keyspace_bytes is None else options.keyspace_bytes

@@ -1,8 +1,9 @@
 """Membership changes, and their publication in /zookeeper/config (protocol.md 12).
 
-The leader works out the result of a reconfig, and proposes the new membership or an error code. The tree only stores
-and publishes that result. In this module, `membership` is an encoded `Membership`, and `text` is the same in
-ZooKeeper's `server.N` lines. The `version` line, which is the zxid of the change, is added when it is applied.
+The leader works out the result of a reconfig from the state in which it will be applied, and proposes the new
+membership or an error code. The tree only stores and publishes that result. In this module, `membership` is an encoded
+`Membership`, and `text` is the same in ZooKeeper's `server.N` lines. The `version` line, which is the zxid of the
+change, is added when it is applied.
 """
 
 from __future__ import annotations

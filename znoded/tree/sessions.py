@@ -119,7 +119,10 @@ def session_password(cell_secret: bytes, session_id: int) -> bytes:
 
 
 def _new_password(tree: Tree, session_id: int) -> bytes:
-    """Derive a new session's password from the cluster's secret or, during a migration, exactly as ZooKeeper does."""
+    """Derive a new session's password from the cluster's secret or, during a migration, exactly as ZooKeeper does.
+
+    That lets the session move back to ZooKeeper.
+    """
     return zookeeper_password(session_id) if tree.migration else session_password(tree.cell_secret, session_id)
 
 

@@ -126,7 +126,7 @@ def take_changes(tree: Tree, dirty: Dirty) -> Changes:
 
 
 def take_everything(tree: Tree) -> Changes:
-    """Return the tree's whole state, to fill an empty checkpoint. The history of changes is discarded."""
+    """Return the tree's whole state, to fill an empty checkpoint. Discards the history, which was in the old one."""
     mark_all_dirty(tree)
     tree.history.log.reset(tree.zxid)
     return tree.take_changes()

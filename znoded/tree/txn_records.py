@@ -1,4 +1,4 @@
-"""The wire layouts of TXN, the etcd-style transaction behind HTTP API writes. The classes explain the fields.
+"""The wire layouts of TXN, the etcd-style transaction behind HTTP API writes. ZooKeeper clients cannot send it.
 
 request   long owner, vector<compare>, vector<op> then, vector<op> otherwise
 compare   ustring path, int target, int relation, buffer value, long number

@@ -204,7 +204,8 @@ class _Entry:
     def _is_next(self, session_id: int, attach: int, sequence: int, op: int) -> bool:
         """Return whether a command is next in its session's order, and if so record its sequence number.
 
-        False means a duplicate. Raises Refused if it is from a replaced connection, out of order or invalid.
+        False means a duplicate. That is no error, because the original may still await its reply. Raises Refused if the
+        command is from a replaced connection, out of order or invalid.
         """
         tree = self._tree
         if op == Op.CREATE_SESSION:

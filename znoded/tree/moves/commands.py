@@ -138,7 +138,7 @@ def _raise_zxid(tree: Tree, step: Step) -> None:
     """Raise this cluster's zxid above that of the cluster that a tenant comes from, so the tenant's zxids only grow.
 
     Also adopt the source's `Jumps.lead` if it is higher. A restore restarts zxids at the wall clock time plus that
-    offset, so they stay above the source's even after a restore.
+    offset, so they stay above the source's even after a restore. No write is lost, so no `Gap` is recorded.
     """
     tree.move_zxid(max(tree.zxid, step.zxid + 1))
     tree.jumps = tree.jumps._replace(lead=max(tree.jumps.lead, step.lead))

@@ -3,7 +3,7 @@
     source   SETTLED -> FROZEN -> RELEASED -> PURGING -> AWAY        FROZEN -> SETTLED is the abort
     target   SETTLED or AWAY -> INCOMING -> SETTLED                  INCOMING -> DISCARDING -> as before, after an abort
 
-The source alone decides whether to give the tenant up (RELEASED) or abort. The target takes writes only after that.
+The source alone decides whether to give the tenant up (RELEASED) or abort. The target takes no writes before RELEASED.
 """
 
 from __future__ import annotations
@@ -98,8 +98,8 @@ class TenantState(Enum):
 class TenantStatus(NamedTuple):
     """A cluster's report on whether it has a tenant. A proxy compares the reports to route the tenant's requests.
 
-    `generation` grows with each move between clusters, so the report with the highest one counts. ACTIVE or FROZEN
-    means that this cluster has the tenant, and MOVED that the tenant is between two clusters.
+    `generation` grows with each move between clusters, and the tenant's home is the ACTIVE or FROZEN cluster with the
+    highest one. If some cluster reports MOVED with a still higher one, the tenant is between two clusters.
     """
 
     state: TenantState
@@ -188,7 +188,7 @@ def roots_of(name: bytes) -> tuple[bytes, ...]:
 
 
 def tenant_of(path: bytes) -> bytes:
-    """Return the tenant name that `path` falls under, even if no such tenant exists. Empty for /zookeeper itself."""
+    """Return the tenant name that `path` falls under, even if no such tenant exists. Empty for shared paths."""
     top, _, rest = path[1:].partition(b"/")
     if top != b"zookeeper":
         return top

@@ -27,7 +27,7 @@ _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 
 
 def load_root(tree: Tree, item: Item) -> None:
-    """Add a topmost znode of an arriving tenant. A missing parent is created with /zookeeper's ACL, for safety."""
+    """Add a topmost znode of an arriving tenant. A missing parent gets /zookeeper's ACL, to grant no extra access."""
     parent = parent_of(item.path)
     if parent not in tree.nodes:
         _create(tree, parent, b"", tree.acls.get(b"/zookeeper"))

@@ -1,8 +1,8 @@
 """Tracks the tenants and their usage, and checks that clients have the role that a request needs.
 
-All of this is derived from znodes: a tenant exists if it has a policy (its limits and roles) in /zookeeper/tenants.
-ZooKeeper and feature level 1 let any client write there, so old policies are not trusted. A policy counts only from
-`since_zxid` on: the zxid at which the superuser first wrote one at feature level 2 or above.
+A tenant exists if it has a policy (its limits and roles) in /zookeeper/tenants. ZooKeeper and feature level 1 let any
+client write there, so a policy counts only if it was written at or after `since_zxid`: the zxid at which the superuser
+first wrote one at feature level 2 or above. Only that zxid is stored; the rest is derived from the znodes.
 """
 
 from __future__ import annotations
@@ -254,7 +254,7 @@ class Tenants:
 
 
 def is_setting(path: bytes) -> bool:
-    """Return whether `path` configures a quota (in /zookeeper/quota) or a lock's delay (in /zookeeper/lock_delay)."""
+    """Return whether `path` is among the settings below /zookeeper/quota or /zookeeper/lock_delay."""
     return path.startswith(_SETTINGS)
 
 

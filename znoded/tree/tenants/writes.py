@@ -1,4 +1,4 @@
-"""Refuses writes that exceed a tenant's limits, hold a credential, hit a moving tenant or set an invalid policy."""
+"""Refuses writes that exceed a tenant's limits, hold a banned secret, hit a moving tenant or set an invalid policy."""
 
 from __future__ import annotations
 

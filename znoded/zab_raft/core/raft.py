@@ -486,7 +486,7 @@ class Raft:
         return contradicts
 
     def _was_discarded(self, index: int) -> bool:
-        """Return whether this member discarded this entry along with a damaged log, and so needs a snapshot."""
+        """Return whether this entry was in a discarded log. The leader may never resend it, so a snapshot is needed."""
         return self.log.last_index < index <= self.floor.index and self.is_below_floor
 
     def _reject(self, request: AppendRequest) -> None:

@@ -62,7 +62,7 @@ class Table(NamedTuple):
     - `digest`: a hash of the configured member list.
     - `voters`: the member numbers of the voters.
     - `addresses`: member number -> "host:port" for all members, including this one.
-    - `seed`: the origin and last zxid of this member's seed (restored or imported initial data), if it has one.
+    - `seed`: the origin and last zxid of this member's seed (initial data), if it has one.
     - `was_standalone`: the seed is a directory that a standalone server ran on.
     - `was_member`: the directory has been in a cluster, or in contact with one.
     - `migrates`: `[migrate]` is set. All must agree on it, since the first leader decides whether to follow ZooKeeper.
@@ -131,8 +131,8 @@ class Table(NamedTuple):
     def request(self) -> bytes:
         """The payload of this member's join request.
 
-        It is the hash of the configured member list. If this member has restored or imported data, the origin and last
-        zxid of that data follow. Otherwise a flag may follow: the operator wants a new cluster without data.
+        It is the hash of the configured member list. If this member has initial data with client writes, the origin and
+        last zxid of that data follow. Otherwise a flag may follow: the operator wants a new cluster without data.
         """
         if self.seed and self.has_data and not self.is_seed_empty:
             return self.digest + _MARK.pack(*self.seed)
@@ -166,7 +166,7 @@ class Empty(NamedTuple):
 
 
 class Seeded(NamedTuple):
-    """A join response: the responder has no cluster, but has restored or imported data that ends at `zxid`.
+    """A join response: the responder has no cluster, but has initial data (a seed) that ends at `zxid`.
 
     `digest` and `voters` are hashes of its member list and its voters. `history` identifies the data's origin, and
     `was_standalone` says that a standalone server left it. These two need feature level 4, the response itself level 2.

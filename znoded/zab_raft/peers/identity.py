@@ -18,7 +18,7 @@ _PREDECESSOR_BYTES = 5
 
 
 def new_cluster_id(*, pinned: bool = True) -> bytes:
-    """Return a random cluster id. With `pinned`, it ends in a flag that turns on host name checks for peer TLS."""
+    """Return a random cluster id. With `pinned`, it ends in a flag that makes peer TLS check host names by default."""
     mark = PINNED_MARK if pinned else b""
     return os.urandom(CLUSTER_ID_BYTES - len(mark)) + mark
 

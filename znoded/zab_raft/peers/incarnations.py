@@ -34,7 +34,7 @@ class Incarnations:
         return self._known
 
     def bind(self, bindings: Mapping[int, bytes], has_left: Callable[[int], bool] = lambda raft_id: False) -> None:
-        """Save the cluster's map of raft id -> data directory id to the file `peers`, dropping ids that have left.
+        """Merge the cluster's map of raft id -> data directory id into the file `peers`, dropping ids that have left.
 
         A write error is ignored: the Raft log holds `bindings` too, so the file matters only if the log is discarded.
         """

@@ -57,7 +57,7 @@ class Levels:
     """Tracks the newest data format (feature level) that this member supports, and the one that its cluster requires.
 
     `allowed` is the supported level, capped by the operator. `reported` has each other member's `allowed`, by member
-    number, from its last handshake. `on_raised()` is called when the required level rises.
+    number, as of when this member last dialled it. `on_raised()` is called when the required level rises.
     """
 
     def __init__(self) -> None:
