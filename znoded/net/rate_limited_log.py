@@ -131,7 +131,7 @@ class ClientLog:
             log.info("suppressing further log lines about {host} for the rest of this minute", host=host)
 
     def allows(self, subject: str) -> bool:
-        """Return whether the rate limit allows another log line about `subject`. Each subject has its own limit."""
+        """Count a log line about `subject`, and return whether its rate limit allows it. Use few distinct subjects."""
         return bool(self._subjects.admit(subject))
 
     def end_period(self) -> None:

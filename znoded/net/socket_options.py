@@ -77,7 +77,7 @@ def push(transport: Any) -> None:
 
 
 def allow_bulk(transport: Any) -> None:
-    """Let a TCP or TLS transport write up to `BULK_BYTES` per system call. For large reads, use `fit_reads`."""
+    """Let a TCP or TLS transport write up to `BULK_BYTES` per system call. Call `fit_reads` after each read."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
         tcp.SEND_LIMIT = BULK_BYTES

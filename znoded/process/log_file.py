@@ -89,7 +89,7 @@ class LogFile:
         try:
             yield
         finally:
-            fcntl.flock(self._descriptor, fcntl.LOCK_UN)
+            fcntl.flock(self._descriptor, fcntl.LOCK_UN)  # if the file was reopened, closing the old one unlocked it
 
     def _rotated_numbers(self) -> list[int]:
         folder, name = os.path.split(self._path)

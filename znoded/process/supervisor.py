@@ -45,7 +45,7 @@ class Supervisor:
     def stopping(self, drain_s: float = 0.0) -> None:
         """Report that the process is stopping, and ask systemd to allow `drain_s` for draining clients.
 
-        If the service never started, print the last critical log message to the terminal, and make twistd exit with 1.
+        If a daemon never started, print the last critical log message to the terminal, and make twistd exit with 1.
         """
         extension = f"\nEXTEND_TIMEOUT_USEC={(drain_s + STOP_LIMIT_S + GRACE_S) * 1e6:.0f}" if drain_s else ""
         self._notify(f"STOPPING=1{extension}")

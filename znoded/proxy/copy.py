@@ -192,7 +192,7 @@ class Copy:
         tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
         for table, key, value in zip(items[::3], items[1::3], items[2::3], strict=True):
             known = self._tree.nodes.get(key, value)
-            tables[table][key] = known if known == value else value
+            tables[table][key] = known if known == value else value  # an unchanged znode shares the old copy's memory
         for table, rows in tables.items():
             if table in self._arriving.digest.tables:
                 self._arriving.digest.change(table, rows)

@@ -59,7 +59,7 @@ class Addresses:
         self._has_met_member = True
 
     def avoid(self, left_behind: Iterable[str]) -> None:
-        """Stop dialling the member addresses `left_behind`, where the cluster that this one was copied from may run."""
+        """Make `learn` ignore the addresses `left_behind`, where the cluster that this one was copied from may run."""
         if self.left_behind != (addresses := frozenset(left_behind)):
             self.left_behind, self._membership = addresses, b""
 

@@ -185,7 +185,7 @@ class Attempt:
         return self._create.session
 
     def _leave(self) -> Event | None:
-        """Start deleting this attempt's znodes. Return an event for the end of that, or None if it has no znodes."""
+        """Start deleting this attempt's znodes. Return a completion event, or None if this process created none."""
         create, nodes = self._create, self._nodes()
         self._create, self._znodes = None, []
         if create is None or self._recipe_connection.origin.is_inherited:

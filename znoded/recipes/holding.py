@@ -77,7 +77,7 @@ class Holding:
             return standing, self._tenure.changes_in_s(now_s), remaining_s
 
     def end(self) -> None:
-        """Record that the lock is not held any more, because it was released or its znodes or session are gone."""
+        """Record that the lock is not held any more, for example because it was released or a znode is gone."""
         with self._guard:
             self._tenure.end()
         self._on_change(self)

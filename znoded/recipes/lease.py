@@ -86,7 +86,7 @@ class Lease:
 
     @property
     def standing(self) -> Standing:
-        """The lock's state: SAFE (held), JEOPARDY (no contact with the cluster, so uncertain), or LOST or released."""
+        """The lock's state: SAFE (held), JEOPARDY (no contact, so uncertain) or LOST. It is LOST after a release."""
         return Standing.LOST if self._origin.is_inherited else self._holding.status()[0]
 
     @property
@@ -112,7 +112,7 @@ class Lease:
         return GuardedTransaction(self._client, self.node, self.token)
 
     def wait_until_safe(self, timeout_s: float | None = None) -> bool:
-        """Block while lost contact leaves the lock in doubt, for at most `timeout_s`. Return whether it is held."""
+        """Block while lost contact leaves the lock in doubt, for at most `timeout_s`. Return whether it is SAFE."""
         ends_s = None if timeout_s is None else self._clock.now_s() + timeout_s
         changed: Event = self._client.handler.event_object()
         self._paused.add(changed)

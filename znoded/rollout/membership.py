@@ -55,7 +55,7 @@ def check_manual_changes(state: State, live: Membership) -> None:
 
 
 def _was_deleted(number: int, state: State) -> bool:
-    """Return whether an earlier, unfinished roll-out had deleted member `number` from cluster.toml."""
+    """Return whether member `number` was missing from cluster.toml during an earlier, unfinished roll-out."""
     for server in state.members:
         if server.machine and any(each.number == number for each in server.installed.members):
             installed = server.machine.installed.history[:-1] if server.machine.installed else ()

@@ -242,7 +242,8 @@ class _Planner:
         """Yield the steps that restart the running servers that need it, one at a time, while the members are healthy.
 
         `started` names the servers that earlier steps start, which are awaited here. `moving` names the members whose
-        peer address changes at their restart.
+        peer address changes at their restart. Before a proxy restarts, the proxies that need no restart must be healthy
+        too, since it could get the same fault.
         """
         pending = [each for each in self._serving if self._changes[each.name].restart or each.name in moving]
         # Proxies come first, unless all members move: then no address in a proxy's new configuration works yet.

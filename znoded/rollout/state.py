@@ -69,7 +69,7 @@ Membership = Mapping[int, LiveMember]
 
 @dataclass(frozen=True)
 class State:
-    """The facts from which a deployment is planned. `clusters` has each working cluster's members, by cluster id."""
+    """The facts for planning a deployment. `clusters` has the members of each cluster with a leader, by cluster id."""
 
     servers: tuple[Server, ...]
     clusters: Mapping[str, Membership]

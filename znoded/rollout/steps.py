@@ -33,7 +33,7 @@ class Action(Enum):
     WAIT_LEADER = "wait for a leader"
     WAIT_ROLE = "wait for {} to catch up"
     WAIT_SERVING = "wait for {} to serve"
-    WAIT_HEALTHY = "wait until the cluster is healthy"
+    WAIT_HEALTHY = "wait until the cluster is healthy"  # and the step's servers respond to the operator's machine
 
     #: The steps after a REPLAN are only a forecast.
     REPLAN = "collect the facts again"

@@ -66,7 +66,7 @@ class MigrationListener(TreeObserver):
         self._collecting: list[Callable[[bool], None]] = []
 
     def confirm(self, then: Callable[[bool], None]) -> None:
-        """Call `then(True)` once all of ZooKeeper's commits so far are applied; `then(False)` if it disconnects."""
+        """Call `then(True)` once all of ZooKeeper's commits so far are applied, or `then(False)` on failure."""
         self._collecting.append(then)
         self._send_barrier()
 

@@ -1,6 +1,6 @@
 """Parses, merges and encodes the cluster's list of ZooKeeper's servers and their addresses.
 
-The list is replicated, and keeps every client address that it has ever had. The operator deletes those addresses from
+The list is replicated, and client addresses are never removed from it. The operator deletes those addresses from
 zoo.cfg before the cutover, which is just when the cluster must check that they are closed.
 """
 

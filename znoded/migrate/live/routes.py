@@ -38,7 +38,7 @@ class Migration:
         self._control = control
 
     async def status(self, call: Call) -> Reply:
-        """Report the migration's phase, next step and blockers. Only callers who may read znodes see their paths."""
+        """Report the migration's phase, next step and blockers. Paths that the caller may not list are hidden."""
         viewer = _viewer_of(call)
         with refusals():
             status = await self._control.status(viewer, _waived_in_query(call))

@@ -90,7 +90,10 @@ class Scheduler:
         self._schedule()
 
     def repeat(self, step: Callable[[], bool], lane: Hashable) -> None:
-        """Run `step` now, however busy the reactor is. While it returns True, queue it in `lane` to run again."""
+        """Run `step` now, however busy the reactor is. While it returns True, queue it in `lane` to run again.
+
+        No other work may use `lane`.
+        """
         if step() and lane not in self._lanes:
             self.defer(partial(self.repeat, step, lane), lane)
 

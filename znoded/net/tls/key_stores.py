@@ -249,7 +249,7 @@ def has_signed(issuer: Certificate, certificate: Certificate) -> bool:
 
 
 def _jks(data: bytes, password: str) -> tuple[list[Certificate], list[tuple[bytes, list[Certificate]]]]:
-    """Parse JKS into (trusted certificates, encrypted keys with chains). An empty `password` skips the checksum."""
+    """Parse JKS into (trusted certificates, encrypted keys with chains). As in Java, no password skips the checksum."""
     secret, body = password.encode("utf-16-be"), data[:-_SHA1_BYTES]
     if password and not hmac.compare_digest(_sha1(secret + _JKS_SALT + body), data[-_SHA1_BYTES:]):
         raise PasswordError("the password is wrong, or the file is damaged")

@@ -128,7 +128,7 @@ def iteration_counts(data: bytes) -> Iterator[int]:
 
 
 def private_keys(data: bytes) -> Iterator[tuple[bytes, bool]]:
-    """Yield (PKCS8 data, is encrypted) for each private key in a PKCS12 file, skipping encrypted containers."""
+    """Yield (PKCS8 data, is encrypted) for each private key in a PKCS12 file. Keys are in unencrypted containers."""
     for kind, content in _safes(data):
         for bag in next(elements(content.octets)).parts if kind == _DATA else ():
             bag_kind, value, *_ = bag.parts

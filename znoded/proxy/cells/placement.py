@@ -73,8 +73,8 @@ class Placements:
     def _decide(self, tenant: bytes, claims: Claims) -> Cell:
         """Of several clusters that each appear to host a tenant, return the one that the tenant moved to last.
 
-        `claims` has each cluster's count of the tenant's moves. A lower count is excused only while the proxy's view of
-        that cluster may be stale. After that, or on a tie, this raises RoutingError.
+        `claims` has a number per cluster that grows with each move. A lower one is excused only while the proxy's view
+        of that cluster may be stale. After that, or on a tie, this raises RoutingError.
         """
         now_s = self._seconds()
         before, since_s = self._disputed.get(tenant, ({}, now_s))

@@ -344,7 +344,7 @@ class Downstream:
         backend = self._feed.backend
         while self._held:
             kind, commands = self._held[0]
-            stamped = with_time(commands, wall_ms())
+            stamped = with_time(commands, wall_ms())  # a proxy's clock is not trusted
             if kind is Kind.PROPOSE or (kind is Kind.CHANGE and backend.standalone):
                 is_taken = backend.propose_accepted(stamped)
             else:

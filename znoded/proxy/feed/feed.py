@@ -212,7 +212,7 @@ class Feed(TreeObserver):
 
     def usage_from_below(self, source: Downstream, report: bytes) -> None:
         """Record a report of tenant usage from the proxy `source`, and pass it to all other connected servers."""
-        self._usage.reported(0, report)
+        self._usage.reported(0, report)  # the report itself contains its sender's id
         if not self.backend.standalone:
             self.backend.send_to_members(report)
         self._pass_down(report, source)

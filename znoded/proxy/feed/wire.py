@@ -148,7 +148,7 @@ class Welcome(NamedTuple):
 
 
 class ProxyStatus(NamedTuple):
-    """A proxy's status report. `via` names the proxy between it and the recipient; empty for a direct connection."""
+    """A proxy's status report. `via` names its upstream proxy; empty if it connects directly to the recipient."""
 
     name: str
     address: str

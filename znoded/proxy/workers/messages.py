@@ -28,7 +28,7 @@ HEARTBEAT_S = 0.5
 
 
 class Start(NamedTuple):
-    """The first message to a worker, with its settings. `mark` is a random id that tells it from other processes."""
+    """The first message to a worker. `member_number` and the random id `mark` identify it as the owner of a session."""
 
     config: Config
     member_number: int
