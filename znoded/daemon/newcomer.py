@@ -25,7 +25,7 @@ _UNLISTED = (
 
 
 class MemberOrProxy:
-    """Runs a server as a member, and restarts it as a proxy for as long as the cluster's membership omits it."""
+    """Runs a server as a member. If it finds at startup that it is not one, it runs as a proxy until it is added."""
 
     def __init__(self, zoo_cfg: str | None, toml: str | None) -> None:
         self._zoo_cfg = zoo_cfg
@@ -33,7 +33,10 @@ class MemberOrProxy:
         self._is_proxy = False
 
     def features(self, process: Process) -> list[Feature]:
-        """Return the components to start: a proxy's if the server was found not to be a member, else a member's."""
+        """Return a proxy's components if the server was found not to be a member, else a member's.
+
+        `ServerService` calls this again on each restart within the process. The proxy keeps its own settings.
+        """
         if self._is_proxy:
             proxy_process = replace(process, config=as_proxy(process.config))
             return proxy_features(proxy_process, INHERITED, partial(self._watch_proxy, process))

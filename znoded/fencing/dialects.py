@@ -298,7 +298,7 @@ class _MariaDB:
         return None
 
     async def _advance_with_counter(self, name: str, token: int, highest: int, counter: _Counter) -> None:
-        """Store the fencing token and count this check. Fail if the transaction's snapshot shows an outdated count."""
+        """Store the fencing token and count this check. Fail if the snapshot lacks a write that it must see."""
         latest = highest, counter.value  # the token too, since release 0.5 counts no checks
         seen, seen_count = (await self.read(name), await self.read(counter.key)) if self._may_have_snapshot else latest
         if (seen, seen_count) != latest:

@@ -30,7 +30,7 @@ class FencingGuard:
     exceptions propagate. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
 
     A transaction that read data before its first `check` may not see an earlier write that was made with the same
-    token. `strict` rejects such a transaction too.
+    token. With `strict`, missing such a write also fails the check.
     """
 
     def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens", *, strict: bool = False) -> None:

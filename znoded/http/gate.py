@@ -101,8 +101,8 @@ class Gate:
     def _is_own_host(self, request: LimitedRequest, access: Access) -> bool:
         """Return whether the request's Host header passes the DNS rebinding check.
 
-        A listener that is not on loopback may have DNS names that we do not know. Unless `admin.hosts` is set, the name
-        is checked only where an attacker's page could read znodes: on routes that need neither a login nor TLS. Such a
+        A listener that is not on loopback may have DNS names that we do not know. Unless `admin.hosts` is set, such a
+        listener checks the name only where an attacker's page could read znodes without a login or TLS. That
         page has no credentials, and its host name would not match the TLS certificate.
         """
         config = self._config()

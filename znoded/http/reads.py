@@ -111,7 +111,7 @@ class Reads:
 
     @asynccontextmanager
     async def large_page(self) -> AsyncIterator[None]:
-        """Hold one of the few slots for building a multi-megabyte response. Callers must await `barrier` first."""
+        """Hold one of the few slots for building a multi-megabyte response. Await `barrier` first: it may be slow."""
         async with self.turns.take("pages", LARGE_PAGES):
             await self.pause()
             yield

@@ -131,7 +131,7 @@ def _check_program(machine: Machine, mode: Mode) -> None:
 
 
 def _plan_data(machine: Machine, options: Options) -> tuple[bool, str]:
-    """Return whether to restore a backup, and the name of the file that lets the member bootstrap ("" for none)."""
+    """Return whether to restore a backup, and which file to create to let the member bootstrap ("" for none)."""
     data = machine.installed_data if options.mode is Mode.KEYS else machine.data
     if data.has_tree and options.restore and not machine.is_restored:
         raise has_data_error(machine)

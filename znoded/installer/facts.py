@@ -209,7 +209,7 @@ class Machine:
 
     @property
     def shows_earlier_run(self) -> bool:
-        """Whether data, backups or a completed installation on this machine show that the cluster has run before."""
+        """Whether data, backups, a completed installation or the file `deployed` show that the cluster ran before."""
         has_started = self.installed is not None and (self.record.is_deployed or not self.record.is_restart_due)
         is_used = self.data.has_tree or (has_started and not self.installed_data.marks)
         return is_used or self.has_backups or self.deployment is not None

@@ -40,8 +40,8 @@ SECRET_BYTES = 32
 def flow_of(command: bytes) -> Flow | None:
     """Return a command's throttling queue: one per client connection, and one for the servers' own commands.
 
-    Session expiries and deletions of empty containers return None, and are never throttled. The number of sessions and
-    znodes bounds them, except that a deletion is proposed repeatedly until it is applied.
+    Session expiries and deletions of expired znodes, such as empty containers, return None and are never throttled. The
+    number of sessions and znodes bounds them, except that a deletion is proposed repeatedly until it is applied.
     """
     _, _, _, sequence, op, _ = HEAD.unpack_from(command)
     if op == _SET_MEMBERSHIP:

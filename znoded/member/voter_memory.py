@@ -36,8 +36,8 @@ def binding_limits(capacities: Mapping[int, int | None], logged: Collection[int]
 class VoterMemory:
     """Reports this member's memory capacity and, at the leader, proposes changes to `Tree.voter_memory`.
 
-    That replicated table has each voter's capacity, and limits the tree's size. An entry stays until its voter reports
-    a new value, is outgrown by the tree or stops voting. `capacity_bytes()` is this member's capacity; 0 if unlimited.
+    That replicated table has the voters' capacities that limit the tree's size, as chosen by `binding_limits`. Its
+    entries survive leader changes. `capacity_bytes()` is this member's capacity; 0 if unlimited.
     """
 
     def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, capacity_bytes: Callable[[], int]) -> None:

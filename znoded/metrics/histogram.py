@@ -1,4 +1,4 @@
-"""A histogram of durations that is cheap enough to update on the server's hot paths."""
+"""A histogram of durations that is cheap enough to update once for every batch of requests."""
 
 from __future__ import annotations
 

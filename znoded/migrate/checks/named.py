@@ -68,7 +68,7 @@ class UnknownCheck(MigrationError):
 
 
 def checks_named(names: Iterable[str]) -> frozenset[Check]:
-    """Return the migration safety checks with these names, whichever step they apply to. Raises UnknownCheck."""
+    """Return the named checks of any step, so that one `--waive` list serves all steps. Raises UnknownCheck."""
     try:
         return frozenset(CHECKS[name] for name in names)
     except KeyError as error:

@@ -108,7 +108,7 @@ class Rules:
                 yield "tenant_value"
 
     def _is_full(self, tree: Tree, added_bytes: int) -> bool:
-        """Return whether `added_bytes` would take the tree over its size limit, and over its size before this txn."""
+        """Return whether `added_bytes` would take the tree over its size limit. A multi may reuse space it frees."""
         setting_bytes = self._limits.keyspace_bytes
         limit_bytes = (tree.keyspace_default_bytes if setting_bytes is None else setting_bytes) or keyspace.NO_LIMIT
         before_bytes = tree.keyspace_bytes if tree.undo is None else tree.undo.keyspace_bytes

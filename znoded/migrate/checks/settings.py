@@ -49,10 +49,11 @@ class Kind(Enum):
 
 
 class Row(NamedTuple):
-    """How to compare a setting with ZooKeeper's. `unset` is ZooKeeper's default; `fails` spots harmful differences."""
+    """How to compare a setting with ZooKeeper's. `unset` is ZooKeeper's default."""
 
     setting: str
     check: Check
+    #: Returns whether the difference is harmful. Called only if the values differ.
     fails: Callable[[Pair], bool]
     effect: str
     unset: object = None

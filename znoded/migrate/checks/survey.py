@@ -110,8 +110,8 @@ class Survey:
     async def _run(self) -> SurveyResult:
         """Ask all members which sessions they serve, and find the sessions that may still be connected to ZooKeeper.
 
-        Sessions created after the request are ignored. Such a session could be missing from every report although its
-        client is connected to the cluster.
+        A session that opens at the cluster after the request is ignored. It could be missing from every report although
+        its client is connected.
         """
         state, strays = self._state, Strays()
         sessions, reports = set(state.tree.sessions), await self._request_reports()

@@ -134,7 +134,7 @@ class OldFiles:
 
     @property
     def last_zxid(self) -> int:
-        """The highest zxid in the names of ZooKeeper's data files, or 0. Zxids with a counter of 0 are ignored.
+        """The highest zxid in the names of ZooKeeper's data files, or 0. Zxids that only start an epoch are ignored.
 
         If ZooKeeper has accepted a write since its oldest snapshot, the result is at least that first write's zxid.
         """

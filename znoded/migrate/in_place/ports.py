@@ -31,7 +31,7 @@ def port_count(server_count: int) -> int:
 
 
 def candidates(first_port: int, servers: Collection[int], server: int) -> list[Ports]:
-    """Return the sets of ports that `server` may use to migrate, in the order to try. No two servers share a port."""
+    """Return the sets of ports that `server` may try, in order. They differ by server, so servers can share a host."""
     size = len(Ports._fields)
     starts = range(first_port, first_port + port_count(len(servers)), size)[
         sorted(servers).index(server) :: len(servers)

@@ -106,7 +106,7 @@ def _drive(run: Run, console: Console) -> bool:
 
 
 def _lock(work_dir: WorkDir, options: Options, progress: Progress) -> BinaryIO:
-    """Take the lock that allows one `znoded migrate run` at a time. With --undo, wait for the other one to exit."""
+    """Take the lock that allows one `znoded migrate run` at a time. An undo waits for a migration to see it and end."""
     deadline_s = time.monotonic() + (options.timeout_s if options.is_undo else POLL_S * 8)
     while (lock := work_dir.lock("run")) is None:
         if time.monotonic() > deadline_s:

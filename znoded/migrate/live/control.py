@@ -145,7 +145,7 @@ class Control:
     # ---- status and verification
 
     async def status(self, viewer: Viewer | None = _OPERATOR, waive: Collection[Check] = ()) -> Status:
-        """Return the migration's phase, its next step and what blocks that. A `viewer` of None gets fewer details."""
+        """Return the migration's phase, its next step and what blocks that. `viewer` is None without client access."""
         if not self._availability.serving:
             raise StepRefused("the member is starting or stopping, or waits for the other members of its cluster")
         surveyed = None if self._tree.migration is None else await self._survey.run()
@@ -271,7 +271,7 @@ class Control:
         return {"zxid": self._tree.zxid, "took_ms": took_ms, "waived_checks": judgement.waived}
 
     async def retreat(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Disconnect the clients and send them back to ZooKeeper, by listing its addresses in /zookeeper/config."""
+        """Send clients back to ZooKeeper: disconnect them, and list its addresses in /zookeeper/config for Curator."""
         migration = await self._require_phase(Phase.FOLLOWING)
         servers = [server for server in self._ports.servers if server.clients]
         if not servers:

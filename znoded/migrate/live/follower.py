@@ -161,8 +161,8 @@ class Follower:
     def take_active_sessions(self) -> Iterable[tuple[int, int]]:
         """Return (id, timeout in ms) of the sessions active since the last call, for a PING to ZooKeeper's leader.
 
-        Sessions of ZooKeeper's own clients are left out, since the cluster does not hear from those clients. As a side
-        effect, this updates the timeout for ZooKeeper's leader, which depends on the shortest session timeout.
+        Sessions of ZooKeeper's own clients are left out: the cluster can restart their timeouts without hearing from
+        them, so they would only seem active. This also updates how long ZooKeeper's leader may stay silent.
         """
         state = self._state
         ensemble = self.ensemble
