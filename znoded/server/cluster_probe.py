@@ -19,6 +19,6 @@ def probe_request(cluster_id: str) -> bytes:
 
 
 def probe_response(first_bytes: bytes, cluster_id: Callable[[], str]) -> bytes:
-    """Return the reply "yes" if a connection's `first_bytes` ask whether this is cluster `cluster_id()`; else b""."""
+    """Return `THIS_CLUSTER` if a connection's `first_bytes` ask whether this is cluster `cluster_id()`; else b""."""
     matches = first_bytes.startswith(_PREFIX) and (own := cluster_id()) and first_bytes == probe_request(own)
     return THIS_CLUSTER if matches else b""

@@ -156,7 +156,7 @@ class Handshake:
         return data[4 + length :]
 
     def answer_probe(self, first_bytes: bytes) -> bytes:
-        """Answer a member that probes this port to learn which cluster it serves. Return b"" for any other input."""
+        """Return a confirmation if `first_bytes` ask whether this port serves a cluster, and it does; else b""."""
         return probe_response(first_bytes, lambda: self._backend.cluster_id)
 
     def _run_word(self, connection: ClientConnection, data: bytes) -> None:

@@ -26,7 +26,7 @@ GRANTED_ONCE: Verdict = (GRANTED, None, b"", UNLIMITED)
 class TreeObserver:
     """Base class for callbacks on changes of the tree. Subclasses override only the methods that they need.
 
-    Each batch of commands triggers `committed`, `internal_applied`, `before_replies` and `after_replies`, in order.
+    For a batch of commands, the order is `committed`, any `internal_applied`, `before_replies`, `after_replies`.
     """
 
     def committed(self, first_index: int, commands: list[bytes]) -> None:

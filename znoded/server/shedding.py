@@ -57,7 +57,7 @@ class Shedding:
     def __init__(
         self, state: ServerState, availability: Availability, backend: Backend, reactor: Reactor, survey: ClusterSurvey
     ) -> None:
-        self.api: ApiConnections | None = None
+        self.api: ApiConnections | None = None  # set when the HTTP API starts
         self._state = state
         self._availability = availability
         self._backend = backend

@@ -64,7 +64,7 @@ class UnreadOutput:
             self.wake_next()
 
     def wait(self, then: Callable[[], None]) -> None:
-        """Call `then` once the server's unsent output is below `limits.unread_bytes`. It must call `wake_next`."""
+        """Call `then` once unsent output is below the limit. It must call `wake_next` after producing its output."""
         self._waiting.append(then)
 
     def wake_next(self) -> None:

@@ -94,7 +94,7 @@ class CertificateExpiry:
             yield from cas_without_list(self._trusted.get(ca_file, ()), lists)
 
     def deadlines(self, revocations: Revocations) -> list[Deadline]:
-        """Return the earliest upcoming expiry dates of the client certificates, CAs and CRLs that this process uses."""
+        """Return the most urgent expiry dates of the client certificates, CAs and CRLs that this process uses."""
         for use, path, password in self._files:
             self._refresh(path, password, is_ca=use.endswith("_ca"))
         shown = revocations.clients.in_use(now_s := time.time())

@@ -22,7 +22,7 @@ class Clients:
     """A combined view of the clients of this process and of its worker processes.
 
     Counts include each worker's last report. A worker's individual connections and watches are included only while a
-    four-letter word is being answered, when they have been fetched into `lists`.
+    four-letter word or an admin command is being answered, when they have been fetched into `lists`.
     """
 
     def __init__(

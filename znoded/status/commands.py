@@ -39,7 +39,7 @@ class Command:
         return not self.shows_paths or words.is_allowed(self.word.encode())
 
     def run(self, words: Words) -> Answer:
-        """Return the command's JSON response. If the server is not serving, it has `error` and any available data."""
+        """Return the JSON response. If the command needs a quorum and has none, it has `error` and any known data."""
         server = words.server
         answer: Answer = {"error": None}
         if self.needs_server and not reports.serves_requests(server):

@@ -33,7 +33,7 @@ class Directory:
         survey.on(TOPIC, lambda _query: None if server.backend.is_proxy else self._own_entry())
 
     def identity(self) -> Entry:
-        """Return this server's cluster id ("" before joining), member number, `has_leader` and `is_migrating`."""
+        """Return this server's cluster id ("" before joining) and other facts that may be shown without a login."""
         server = self._server
         return {
             "cluster_id": self._cluster_id(),

@@ -196,7 +196,7 @@ def _backpressure(servers: Sequence[ServerMetrics]) -> Iterator[str]:
             ("log_backlog_bytes", "log_backlog_limit_bytes"),
             ("unstored_bytes", "unstored_limit_bytes"),
         )
-        if 2 * each.share(size, limit) >= 1
+        if 2 * each.share(size, limit) >= 1  # throttling starts at half of a limit
     )
     if any(each.number("backpressure") for each in servers):
         yield "writes are slowed down because a checkpoint is behind" + (behind and f" at {behind}")

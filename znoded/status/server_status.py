@@ -46,7 +46,7 @@ class ServerStatus:
         self._sources += sources
 
     def register_in_mntr(self, source: MetricSource) -> None:
-        """Add a metric source to `mntr` only. Use this if `/metrics` gets the same values from elsewhere."""
+        """Add a metric source to `mntr` only. `/metrics` gets it separately, to show it during startup too."""
         self.register(lambda: (replace(metric, has_znoded_name=False) for metric in source()))
 
     def metrics(self) -> Iterator[Metric]:

@@ -50,7 +50,7 @@ class LiveView(Protocol):
 
 
 class ConnectionView(Protocol):
-    """A read-only view of a client connection. `live` is its session, or None until the handshake is complete."""
+    """A read-only view of a client connection. `live` is None before the handshake and in read-only mode."""
 
     @property
     def host(self) -> str: ...
@@ -165,7 +165,7 @@ class BackendView(Protocol):
 
     @property
     def proposal_sizes(self) -> tuple[int, int, int] | None:
-        """The (last, smallest, largest) size in bytes of the commands applied as leader; None on a non-leader."""
+        """The (last, smallest, largest) size in bytes of the applied commands; None if standalone or not leader."""
 
     @property
     def last_checkpoint(self) -> tuple[int, int] | None:
@@ -191,4 +191,4 @@ class BackendView(Protocol):
         """Return the latency histograms that the web page draws, by name. Call this only while serving."""
 
     def metrics(self) -> Iterable[Metric]:
-        """Return the metrics of the Raft replica or a proxy's upstream link. Call this only after startup."""
+        """Return the metrics of the Raft replica or a proxy's upstream link. Call this only while serving."""

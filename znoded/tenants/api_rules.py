@@ -67,7 +67,7 @@ class ApiRules:
             request["timeout_ms"] = max(0, request["timeout_ms"] - int(waited_s * 1000))
 
     def charge_root_range(self, call: Call, items: list[Fields], identities: Identities) -> Deferred[float]:
-        """Charge a range read of / to the rate limit of each tenant in `items`. Fires with the seconds waited."""
+        """Charge a range read of / as one read per tenant in `items`. Fires with seconds waited, or rate_limited."""
         by_top = {item["key"].split("/")[1]: item["key"].encode() for item in items}
         costs = self._tenancy.costs(READ, Counter(by_top.values()), identities)
         return Deferred.fromCoroutine(self._take_tokens(call, costs, identities))

@@ -402,12 +402,12 @@ def _read_views(name: str, source: Cluster, target: Cluster) -> tuple[View, View
 
 
 def _is_pair(source: View, target: View) -> bool:
-    """Given two clusters' states of a tenant, return whether `target` is the destination of `source`'s last move."""
+    """Return whether the tenant's last move from `source` goes to `target`, even if a restore changed target's id."""
     return target.placement.move_id == source.placement.move_id or target.cell == source.placement.peer_cell
 
 
 def _has_arrived(source: View, target: View) -> bool:
-    """Return whether the tenant's last move from `source` reached `target`, even if the tenant has since moved on."""
+    """Return whether the tenant's last move from `source` made it writable at `target`, even if it has since left."""
     here, there = source.placement, target.placement
     if there.move_id == here.move_id:
         return there.phase is Phase.SETTLED and not there.is_aborted

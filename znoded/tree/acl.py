@@ -312,7 +312,7 @@ class SharedAcls:
         self._options: TreeOptions | None = None
 
     def resolve(self, acl: Acls | None, identities: Identities, options: TreeOptions, level: int) -> Acls | None:
-        """Validate a requested ACL, with caching, and return the ACL to store; None if it is open. Raises Refused."""
+        """Validate a requested ACL, with caching. Return the ACL to store, None if open. Raises like `fix_acl`."""
         key = id(acl), identities  # without `level`: a new level always comes with a new options object
         known = self._requested.get(key) if options is self._options else None
         if known is None:

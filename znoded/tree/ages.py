@@ -17,7 +17,7 @@ SAMPLES_LIMIT = 4096
 
 
 class Ages:
-    """Records when this process applied each zxid, to tell how old a change is at least. `now_ms` is monotonic.
+    """Samples when this process applied which zxid, to tell how old a change is at least. `now_ms` is monotonic.
 
     For a change from before this process started, its wall clock timestamp is trusted too, with `skew_ms` of margin.
     Otherwise, a member that restarts more often than a znode's TTL would never expire that znode.
@@ -43,13 +43,13 @@ class Ages:
         return self._zxids[count - 1] if count else -1
 
     def is_older(self, now_ms: int, wall_ms: int, zxid: int, time_ms: int, age_ms: int) -> bool:
-        """Return whether the change at `zxid`, stamped `time_ms`, is surely over `age_ms` old, even if clocks err."""
+        """Return whether the change at `zxid`, stamped `time_ms`, is known to be over `age_ms` old."""
         if zxid <= self.newest_older_than(age_ms, now_ms):
             return True
         return zxid <= self.recovered_zxid and wall_ms - time_ms > age_ms + self._skew_ms
 
     def _thin_out(self, now_ms: int) -> None:
-        """Drop old (zxid, time) samples to save memory. Ages may then be too low by the fraction `PRECISION`."""
+        """Drop old (zxid, time) samples to save memory. Ages may then be too low by up to the fraction `PRECISION`."""
         times_ms, kept = self._times_ms, [0]
         for index in range(1, len(times_ms) - 1):
             next_ms = times_ms[index + 1]

@@ -104,7 +104,7 @@ class CommandCosts:
         return True
 
     def of(self, command: bytes) -> int:
-        """Estimate the bytes that applying a command copies. Note its large values, which later commands may copy."""
+        """Estimate a command's cost in bytes, and note its large values. Call this in the order that commands apply."""
         _, session_id, attach, sequence, op, identities_bytes = HEAD.unpack_from(command)
         at, has_pending = HEAD_BYTES + identities_bytes, self._has_pending()
         if op == _MULTI and len(command) <= SMALL_BYTES and self._tree.largest_bytes <= LARGE_BYTES and not has_pending:
@@ -126,7 +126,7 @@ class CommandCosts:
         return cost_bytes
 
     def of_txn(self, request: TxnRequest) -> int:
-        """Estimate the work to apply an HTTP API transaction, in bytes of existing znodes that it reads or copies."""
+        """Estimate the work to apply an HTTP API transaction, in bytes. The request's own size is not included."""
         operations = list(self._txn_operations(request))
         return max(OPERATION_BYTES * len(operations), self._touched_together(operations))
 

@@ -26,7 +26,7 @@ class State(NamedTuple):
 
 
 def differences(first: State, second: State) -> Iterator[str]:
-    """Yield a line for each difference between two copies of the state, except in znodes written since the older."""
+    """Yield a line for each difference between two copies of the state, unless later writes may explain it."""
     older, newer = (first, second) if first.zxid <= second.zxid else (second, first)
     for table, what in _BY_PATH.items():
         one, other = first.tables[table], second.tables[table]

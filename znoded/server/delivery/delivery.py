@@ -191,7 +191,8 @@ class Delivery:
     def _notify(self, zxid: int, ends_batch: bool) -> None:
         """Queue the notifications of one change: one per event and watcher, if the watcher may read the node.
 
-        If `ends_batch` says that no more commands follow, a last event with many watchers is sent without queueing.
+        If `ends_batch` says that no more commands follow, a last event with many watchers is sent without queueing:
+        no later event could share its packet.
         """
         state = self._state
         if len(state.tree.events) > FEW_EVENTS:

@@ -90,7 +90,7 @@ class Listener:
         """Record a ping, and return the zxid up to which the client has now surely received its watch events, or 0.
 
         A client disconnects if it reads nothing for 2/3 of the session's `timeout_ms`, so a later ping proves receipt.
-        `frames` counts all frames queued so far. `sent_zxid` is the zxid up to which events were sent; None if unknown.
+        `frames` counts all frames queued so far. `sent_zxid` is the zxid sent so far; None while frames are unsent.
         """
         self._pings += 1
         frames += self.extra_frames

@@ -37,7 +37,7 @@ class ClientTreeView:
         self._identities = identities
 
     def zxids(self, path: bytes) -> NodeZxids | None:
-        """Return a znode's czxid, mzxid and pzxid; None if it is missing or in a tenant that is moving in or out."""
+        """Return a znode's czxid, mzxid and pzxid; None if it is missing, or hidden by a move of its tenant."""
         self._tree.pulse()
         node = self._tree.nodes.get(path or b"/")  # ZooKeeper treats the empty path as the root
         if node is None or _is_hidden(self._tree, path):

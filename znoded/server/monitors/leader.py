@@ -1,4 +1,4 @@
-"""Disconnects the clients of a member that has no leader or lags far behind, so that they try another member.
+"""Disconnects the clients of a member that has no leader, or a stale or wrong tree, so that they try another one.
 
 Without a leader, clients that use serializable (local) reads may stay for half their session timeout; see `Leases`.
 """

@@ -1,4 +1,4 @@
-"""Tracks the memory limit of a process, and warns when the znodes that it holds approach that limit."""
+"""Tracks the memory limit of a process, and warns when the znodes that it holds nearly fill their part of it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ WARNING_SHARE, REARM_SHARE = 0.8, 0.7
 
 
 class MemoryMonitor:
-    """Polls the process's memory limit, and warns when the znode trees (one per cluster served) come close to it.
+    """Polls the process's memory limit, and warns when the znode trees (one per cluster) near their part of it.
 
     `read_limit()` returns the limit, or None if the check is disabled. It may raise OSError.
     """

@@ -57,7 +57,7 @@ class TreeMonitor:
         self._exceeded = 0
 
     def check(self) -> None:
-        """Warn of exceeded quotas and of sequence counters that will soon wrap. Each call checks only a portion."""
+        """Warn of exceeded quotas, checking some per call, and now and then of sequence counters about to wrap."""
         now_ms = self._monotonic_ms()
         if now_ms >= self._repeat_at_ms:
             self._warned, self._repeat_at_ms = {}, now_ms + REPEAT_MS

@@ -171,7 +171,7 @@ class Pipeline:
 
         The other arguments are for input that was put aside earlier. Such input does not keep its session alive.
         `confirmed`: every command committed before the input arrived is applied here, so reads need not wait.
-        `held_s`: how long the input has waited, for the latency metrics.
+        `held_s`: how long the input has waited for the leader's confirmation and in scheduler queues.
         `from_lane`: the scheduler queue in which it waited because the server was busy.
         `was_held`: it waited for something else, such as a rate limit.
         """

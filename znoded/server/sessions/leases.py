@@ -156,7 +156,7 @@ class Leases:
             self._send_report(self._take_unreported())
 
     def report_last(self) -> None:
-        """At shutdown, report the active sessions once more, so that their timeouts restart before they reconnect."""
+        """At shutdown, send the last report, which restarts the active sessions' timeouts. Answer nothing after it."""
         self.report()
         self._backend.send_to_leader(report_of((), self._id, END_OF_TIME_MS))
 
@@ -257,7 +257,7 @@ class Leases:
     def lapse_ms(self, connection: ClientConnection, timeout_ms: int) -> int:
         """Return when to close a connection unless the leader confirms again that its session is alive.
 
-        That is half a session timeout after the last confirmation. The committed handshake counts as one.
+        That is half a session timeout after the last confirmed report was sent. A committed handshake counts as one.
         """
         return max(self.confirmed_ms, connection.accepted_ms) + lease_ms(timeout_ms)
 

@@ -27,7 +27,7 @@ class Reporter:
     """The leader's record of a process that reports active sessions: when its last report arrived and was sent."""
 
     arrived_ms: int
-    sent_ms: int = 0
+    sent_ms: int = 0  # by the sender's clock
 
 
 class LiveSession:
@@ -234,8 +234,9 @@ class SessionTracker:
         """Return when a session may expire: one timeout after the last request that any server may have answered.
 
         That is normally the last request that the leader knows of. But a server that loses the leader can go on
-        answering the client for up to half a timeout. So if the client's server stopped reporting to the leader, count
-        from when it must have disconnected the client. Proxies relay reports at once, so they add no time.
+        answering the client for up to half a timeout. So if its reports stopped within half a timeout of that request,
+        count from when it must have disconnected the client. After a longer silence of the client, a server reports
+        before it answers. Proxies relay reports at once, so they add no time.
         """
         since_ms, reporter, half_ms = live.silent_since_ms, live.reporter, live.timeout_ms // 2
         if reporter and reporter.sent_ms + live.reporter_offset_ms <= live.contact_ms + half_ms:

@@ -55,7 +55,8 @@ class Resumes:
 
         It may not if this server has been out of touch with the leader for half the session timeout, except in a
         reconnect storm. If the log `is_writable`, a client's first attempt restarts its session's timeout at the
-        leader. Retries do not: a client whose attempts all fail must not keep its session alive.
+        leader at once, or an expiry could overtake the resume. Retries do not: a client whose attempts all fail must
+        not keep its session alive.
         """
         has_lease = self._leases.covers(timeout_ms)
         if not has_lease and not self._storm_covers(live, self._state.monotonic_ms()):

@@ -25,7 +25,7 @@ IDLE_S = 3600
 
 @dataclass(slots=True)
 class Usage:
-    """The count and size of reads and writes under one top-level znode. `recent` is a decaying count of both."""
+    """The count and size of reads and writes under one top-level znode. `recent` is a decaying sample count."""
 
     reads: Summary = field(default_factory=Summary)
     writes: Summary = field(default_factory=Summary)
@@ -47,7 +47,7 @@ class Namespaces:
         self._age_s = 0.0
 
     def of(self, path: bytes) -> Usage | None:
-        """Count a request that the caller sampled, and return the `Usage` of its top-level znode; None for "/"."""
+        """Count a sampled, successful request, and return the `Usage` of its top-level znode; None for "/"."""
         name = path[1:].partition(b"/")[0]
         return self._count_samples(name, 1) if name else None
 
@@ -100,7 +100,7 @@ class Namespaces:
     # ---- between a worker and its parent, which alone decides on the series
 
     def take_reads(self) -> dict[bytes, Usage]:
-        """Return the usage of each top-level znode that clients have read under since the last call, and reset it."""
+        """Return the usage of each top-level znode with reads since the last call, and reset all counts."""
         taken = {name: usage for name, usage in {**self._by_name, OTHER: self._other}.items() if usage.reads.count}
         self._by_name, self._other = {}, Usage()
         return taken

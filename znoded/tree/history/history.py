@@ -164,6 +164,7 @@ class History:
 
         `kind` is a `ChangeKind`. `before` and `after` are the encoded znode, or empty if it is missing. `acl` is its
         old (or first) ACL. For a creation or deletion, `end` is the part of the parent's old Stat that this changes.
+        The most common writes skip this method and call `log.add` directly.
         """
         tree = self._tree
         lifetime = tree.kinds.get(path) if before else None
@@ -295,7 +296,7 @@ class History:
     def _candidates(
         self, prefix: bytes, revision: int, start_after: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]
     ) -> Iterator[Touch]:
-        """Yield, in order, the paths under `prefix` after `start_after` that exist or changed after `revision`."""
+        """Yield, in order, the subtree `prefix`'s paths after `start_after` that exist or changed after `revision`."""
         low = start_after + b"\0" if start_after else b""
         exact = self.log.touches(max(low, prefix), prefix + b"\0", revision)
         below = prefix.rstrip(b"/")
