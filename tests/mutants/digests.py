@@ -42,4 +42,5 @@ MUTANTS = [
     Mutant("old-proxy-is-sent-digests", "proxy/feed/feed.py", "if self.state.tree.level >= Level.SAFETY:", "if True:"),
     Mutant("alarm-is-sent-to-old-members", "server/monitors/alarms.py", "self._tree.level >= Level.SAFETY and ", ""),
     Mutant("alarm-is-not-proposed-again", "server/monitors/alarms.py", "RETRY_S, self._store", "RETRY_S, lambda: None"),
+    Mutant("cleared-alarm-comes-back", "daemon/front_end.py", "self.alarms.forget_stored()", "pass"),
 ]

@@ -305,6 +305,8 @@ class FrontEnd(Generic[BackendT]):
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply committed commands to the tree, and send the resulting replies and watch events to clients."""
+        if self.tree.alarms:
+            self.alarms.forget_stored()
         self.delivery.apply_batch(first_index, commands)
 
     def load(self, read_table: ReadTable) -> None:

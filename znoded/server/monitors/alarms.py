@@ -46,6 +46,10 @@ class Alarms:
             self._unstored.pop(alarm.subject, None)
         return True
 
+    def forget_stored(self) -> None:
+        """Stop proposing the alarms that the tree has, so that they do not come back after an operator clears them."""
+        self._unstored = {key: alarm for key, alarm in self._unstored.items() if alarms.is_new(self._tree, key)}
+
     def stop(self) -> None:
         if self._retry is not None and self._retry.active():
             self._retry.cancel()
@@ -53,7 +57,7 @@ class Alarms:
     def _store(self) -> None:
         """Propose the alarms that only this process knows of. Repeat until they are applied: proposals get lost."""
         self.stop()
-        self._unstored = {key: alarm for key, alarm in self._unstored.items() if alarms.is_new(self._tree, key)}
+        self.forget_stored()
         if not self._unstored:
             return
         self._retry = self._reactor.callLater(RETRY_S, self._store)
