@@ -55,6 +55,7 @@ HISTORIES = {
     "write check": "refused",
     "read check rollback write check": "refused",
     "check other-table": "refused",
+    "check read in-place": "refused",
     "read": "missed",
     "read write": "missed",
     "read check write check": "missed",
@@ -109,9 +110,9 @@ def assert_only_own_writes_may_be_missed(first, late, columns, name, sql_mode):
 def in_python(late, refusal):
     """The `late` of `assert_verdicts` for a connection, on which an old snapshot raises `refusal`."""
 
-    def check(table, strict, name, token):
+    def check(table, rule, name, token):
         try:
-            FencingGuard(table=table, strict=strict).check(late, name, token)
+            FencingGuard(table=table, strict=rule == "strict", in_place=rule == "in_place").check(late, name, token)
         except StaleToken:
             return "stale"
         except refusal:
@@ -125,13 +126,13 @@ def every_setting(test):
     for names, values in {
         "key": ["VARBINARY(255)"] + ([] if MYSQLD else ["SMALLINT"]),  # with and without a counter
         "snapshot_isolation": [False] + ([] if MYSQLD else [True]),
-        "token, strict": [(7, False), (7, True), (8, False)],
+        "token, rule": [(7, "default"), (7, "strict"), (7, "in_place"), (8, "default"), (8, "in_place")],
     }.items():
         test = pytest.mark.parametrize(names, values)(test)
     return test
 
 
-def assert_verdicts(rival, late, key, snapshot_isolation, token, strict):
+def assert_verdicts(rival, late, key, snapshot_isolation, token, rule):
     """`rival` is a connection. `late` has `run`, `value`, and `check`, which returns "ok", "stale" or "refused"."""
 
     def rival_writes(name):
@@ -149,14 +150,17 @@ def assert_verdicts(rival, late, key, snapshot_isolation, token, strict):
             if step in STEPS:
                 late.run(STEPS[step])
             elif step == "same-token":
-                assert late.check("fencing_tokens", False, 2, 7) == "ok"
+                assert late.check("fencing_tokens", "default", 2, 7) == "ok"
+            elif step == "in-place":
+                rival_writes(2)
+                assert late.check("fencing_tokens", "in_place", 2, 7) == "ok"
             elif step == "stale":
-                assert late.check("fencing_tokens", False, 2, 1) == "stale"
+                assert late.check("fencing_tokens", "default", 2, 1) == "stale"
             else:
                 table = {"check": "fencing_tokens", "other-table": "other_tokens"}[step]
-                assert late.check(table, False, number, number) == "ok"
+                assert late.check(table, "default", number, number) == "ok"
         rival_writes(1)
-        if (result := late.check("fencing_tokens", strict, 1, token)) != "ok":
+        if (result := late.check("fencing_tokens", rule, 1, token)) != "ok":
             return result
         return "seen" if late.value("SELECT balance FROM account") == 3 else "missed"
 
@@ -166,11 +170,12 @@ def assert_verdicts(rival, late, key, snapshot_isolation, token, strict):
     expected = dict(HISTORIES)
     if snapshot_isolation:
         late.run("SET innodb_snapshot_isolation = ON")
-    if strict or token > 7:
-        expected |= {history: "refused" for history in HISTORIES if HISTORIES[history] == "missed"}
+    if rule != "default" or token > 7:
+        unseen = "missed" if rule == "in_place" and token == 7 else "refused"
+        expected |= {history: unseen for history in HISTORIES if HISTORIES[history] != "seen"}
     wrong = {history: found for history in HISTORIES if (found := verdict(history)) != expected[history]}
     assert not wrong, wrong
     late.run("ROLLBACK")
     reads = "SELECT COUNT(*) INTO @jobs FROM jobs"
     execute(rival, f"CREATE TRIGGER audit BEFORE INSERT ON fencing_tokens FOR EACH ROW {reads}")
-    assert [verdict(""), verdict("check")] == ["seen", "refused"]
+    assert [verdict(""), verdict("check")] == ["seen", expected["check read"]]

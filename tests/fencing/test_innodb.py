@@ -57,18 +57,20 @@ def test_a_snapshot_may_lack_only_the_holders_own_writes(first, late, columns):
 
 
 @pytest.mark.parametrize(
-    ("server_type", "key", "snapshot_isolation", "token", "strict"),
+    ("server_type", "key", "snapshot_isolation", "token", "rule"),
     [
-        (MySQL, "VARBINARY(255)", False, 7, False),
-        (MariaDB, "VARBINARY(255)", True, 7, True),
-        (MariaDB, "VARBINARY(255)", False, 8, False),
-        (MariaDB, "SMALLINT", True, 7, False),
-        (MariaDB, "SMALLINT", False, 7, True),
+        (MySQL, "VARBINARY(255)", False, 7, "default"),
+        (MySQL, "VARBINARY(255)", False, 7, "in_place"),
+        (MariaDB, "VARBINARY(255)", True, 7, "strict"),
+        (MariaDB, "VARBINARY(255)", False, 8, "default"),
+        (MariaDB, "VARBINARY(255)", False, 8, "in_place"),
+        (MariaDB, "SMALLINT", True, 7, "default"),
+        (MariaDB, "SMALLINT", False, 7, "strict"),
     ],
 )
-def test_only_a_transaction_that_read_first_may_miss_a_write(first, late, key, snapshot_isolation, token, strict):
+def test_only_a_transaction_that_read_first_may_miss_a_write(first, late, key, snapshot_isolation, token, rule):
     python = in_python(late, DatabaseError if snapshot_isolation else StaleSnapshot)
-    assert_verdicts(first, python, key, snapshot_isolation, token, strict)
+    assert_verdicts(first, python, key, snapshot_isolation, token, rule)
 
 
 def test_the_counter_has_the_key_that_other_releases_and_the_java_guard_use(first):

@@ -47,9 +47,9 @@ def test_a_snapshot_may_lack_only_the_holders_own_writes(first, late, columns, n
 
 
 @every_setting
-def test_only_a_transaction_that_read_first_may_miss_a_write(first, late, key, snapshot_isolation, token, strict):
+def test_only_a_transaction_that_read_first_may_miss_a_write(first, late, key, snapshot_isolation, token, rule):
     refusal = late.OperationalError if snapshot_isolation else StaleSnapshot
-    assert_verdicts(first, in_python(late, refusal), key, snapshot_isolation, token, strict)
+    assert_verdicts(first, in_python(late, refusal), key, snapshot_isolation, token, rule)
 
 
 @pytest.mark.skipif(not MYSQLD, reason="MariaDB needs no counter")

@@ -15,11 +15,12 @@ import math
 import re
 import sys
 from contextlib import suppress
+from enum import Enum, auto
 from typing import NamedTuple, NoReturn, Protocol
 from uuid import UUID
 
 from znoded.fencing.connections import Statements, text_of
-from znoded.fencing.errors import SNAPSHOT_ADVICE, OutsideTransaction, StaleSnapshot
+from znoded.fencing.errors import INNODB_ADVICE, OutsideTransaction, StaleSnapshot
 from znoded.fencing.transaction_state import NOTE_VARIABLE, Counts, Note
 
 #: Detects the database: '1' = 1 is false only in SQLite, and only MariaDB and MySQL execute the comment.
@@ -33,7 +34,7 @@ _NO_TRANSACTION = "begin a transaction first: the token check and the write must
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_./-]*")
 _Binary = bytes | bytearray | memoryview
 
-_OLD_SNAPSHOT = f"the transaction's snapshot is older than the last accepted write: {SNAPSHOT_ADVICE}"
+_OLD_SNAPSHOT = f"the transaction's snapshot is older than the last accepted write: {INNODB_ADVICE}"
 #: Error numbers of MariaDB and MySQL: a row is newer than the snapshot; a partition, trigger or CHECK refuses a row.
 _RECORD_CHANGED = 1020
 _ROW_REFUSED = (1526, 1644, 3819, 4025)
@@ -42,6 +43,14 @@ _COUNTER_KEY_WIDTH, _MIN_COUNTER_KEY_WIDTH = 10, 8
 _NO_KEY, _NUMERIC_KEY = 0, -1
 #: A counter's start value is recognized for this many checks. A wrong start value matches with odds of 2 ** -40.
 _RECENT_CHECKS = 1 << 20
+
+
+class OwnWrites(Enum):
+    """When a transaction of MariaDB or MySQL must see the earlier writes that were made with its own token."""
+
+    ALWAYS = auto()
+    UNLESS_READ_FIRST = auto()
+    NEVER = auto()
 
 
 class Dialect(Protocol):
@@ -64,13 +73,13 @@ class Dialect(Protocol):
         """Return the highest fencing token stored for the protected object `name`, or None if it has no row."""
 
 
-async def dialect_of(sql: Statements, table: str, strict: bool) -> Dialect:
+async def dialect_of(sql: Statements, table: str, own_writes: OwnWrites) -> Dialect:
     """Detect which database the connection is to, and return its dialect for the fencing tokens in `table`."""
     ((dialect, *session),) = await sql.rows(_WHICH_DIALECT)
     if not session:
         return _PostgreSQL(sql, table) if int(dialect) else _SQLite(sql, table)
     follows_read, note = session
-    return _MariaDB(sql, table, strict, bool(int(follows_read)), Note.parse(note))
+    return _MariaDB(sql, table, own_writes, bool(int(follows_read)), Note.parse(note))
 
 
 class _SQLite:
@@ -202,16 +211,16 @@ class _MariaDB:
     table cannot hold such a row, each check rewrites the token's row, and asks MariaDB whether the snapshot has that
     row's latest version.
 
-    A transaction must also see what earlier transactions wrote with the same token. One that read data before its first
-    check is exempt, unless `strict` is set. If a transaction has no snapshot yet, the check avoids taking one, so that
-    the transaction sees those writes without a retry.
+    `own_writes` says whether a transaction must also see what earlier transactions wrote with the same token. If it has
+    no snapshot yet, the check avoids taking one, so that the transaction sees those writes without a retry.
     """
 
-    def __init__(self, sql: Statements, table: str, strict: bool, follows_read: bool, note: Note) -> None:
+    def __init__(self, sql: Statements, table: str, own_writes: OwnWrites, follows_read: bool, note: Note) -> None:
         self._sql = sql
         self._table = table
         self._note = note
-        self._must_see_own_writes = strict
+        self._is_in_place = own_writes is OwnWrites.NEVER
+        self._must_see_own_writes = own_writes is OwnWrites.ALWAYS
         self._read_first = follows_read
         self._may_have_snapshot = True
         schema, _, name = table.rpartition(".")
@@ -294,7 +303,7 @@ class _MariaDB:
             return layout
         if note.boundaries == counts.boundaries:  # not the transaction's first check
             self._read_first = bool(note.read_first)
-            self._must_see_own_writes |= not note.read_first
+            self._must_see_own_writes |= not note.read_first and not self._is_in_place
         return None
 
     async def _advance_with_counter(self, name: str, token: int, highest: int, counter: _Counter) -> None:
@@ -304,7 +313,7 @@ class _MariaDB:
         if (seen, seen_count) != latest:
             if highest < token or self._must_see_own_writes:
                 await self._refuse_snapshot(name, counter.key)
-            self._read_first = True
+            self._read_first |= not self._is_in_place  # the option must not exempt another guard's later check
         if highest < token:
             await self._run(self._update_sql(name, token))
             start = counter.start(highest, counter.value, token)

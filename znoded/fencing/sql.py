@@ -11,15 +11,19 @@ from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 from znoded.fencing.connections import Resolve, awaited, immediate, statements_on
-from znoded.fencing.dialects import dialect_of
-from znoded.fencing.errors import SNAPSHOT_ADVICE, StaleToken
+from znoded.fencing.dialects import OwnWrites, dialect_of
+from znoded.fencing.errors import INNODB_ADVICE, SNAPSHOT_ADVICE, StaleToken
 from znoded.fencing.tokens import Token, token_number
 
 T = TypeVar("T")
 
 _PARAMSTYLES = ("qmark", "numeric", "named", "format", "pyformat")
 #: The messages with which PostgreSQL, SQLite and MariaDB (with innodb_snapshot_isolation) reject a stale snapshot.
-_CONFLICT = re.compile("could not serialize access|database is locked|Record has changed since last read")
+_ADVICE_BY_CONFLICT = {
+    "could not serialize access": SNAPSHOT_ADVICE,
+    "database is locked": SNAPSHOT_ADVICE,
+    "Record has changed since last read": INNODB_ADVICE,
+}
 _TABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(\.[A-Za-z_][A-Za-z0-9_]*)?")
 
 
@@ -30,13 +34,21 @@ class FencingGuard:
     exceptions propagate. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
 
     A transaction that read data before its first `check` may not see an earlier write that was made with the same
-    token. With `strict`, missing such a write also fails the check.
+    token. With `strict`, missing such a write also fails the check. With `in_place`, any transaction may miss one,
+    which suits a program that writes nothing computed from a plain read. Both matter only in MariaDB and MySQL.
     """
 
-    def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens", *, strict: bool = False) -> None:
+    def __init__(
+        self,
+        paramstyle: str | None = None,
+        table: str = "fencing_tokens",
+        *,
+        strict: bool = False,
+        in_place: bool = False,
+    ) -> None:
         if paramstyle is not None and paramstyle not in _PARAMSTYLES:
             raise ValueError(f"paramstyle must be one of {', '.join(_PARAMSTYLES)}, not {paramstyle!r}")
-        self._table = _Table(table, strict, immediate)
+        self._table = _Table(table, strict, in_place, immediate)
 
     def create_table(self, connection: Any) -> None:
         """Create the token table unless it exists. The caller commits, but MariaDB and MySQL commit implicitly."""
@@ -60,8 +72,8 @@ class FencingGuard:
 class AsyncFencingGuard:
     """FencingGuard for asynchronous drivers, and for SQLAlchemy's AsyncConnection and AsyncSession."""
 
-    def __init__(self, *, table: str = "fencing_tokens", strict: bool = False) -> None:
-        self._table = _Table(table, strict, awaited)
+    def __init__(self, *, table: str = "fencing_tokens", strict: bool = False, in_place: bool = False) -> None:
+        self._table = _Table(table, strict, in_place, awaited)
 
     async def create_table(self, connection: Any) -> None:
         """Create the token table unless it exists. See `FencingGuard.create_table`."""
@@ -79,27 +91,30 @@ class AsyncFencingGuard:
 class _Table:
     """The operations on the SQL table of fencing tokens, shared by `FencingGuard` and its asynchronous version."""
 
-    def __init__(self, name: str, strict: bool, resolve: Resolve) -> None:
+    def __init__(self, name: str, strict: bool, in_place: bool, resolve: Resolve) -> None:
         if not _TABLE.fullmatch(name):
             raise ValueError(f"table must be a plain name, with or without a schema, not {name!r}")
+        if strict and in_place:
+            raise ValueError("give either strict or in_place: one refuses the snapshots that the other accepts")
         self._name = name
-        self._strict = strict
+        self._own_writes = OwnWrites.ALWAYS if strict else OwnWrites.NEVER if in_place else OwnWrites.UNLESS_READ_FIRST
         self._resolve = resolve
 
     async def create(self, connection: Any) -> None:
         async with statements_on(connection, self._resolve) as sql:
-            dialect = await dialect_of(sql, self._name, self._strict)
+            dialect = await dialect_of(sql, self._name, self._own_writes)
             await dialect.create_table()
 
     async def check(self, connection: Any, object_name: str, token: Token) -> None:
         token = token_number(token)
         async with statements_on(connection, self._resolve) as sql:
-            dialect = await dialect_of(sql, self._name, self._strict)
+            dialect = await dialect_of(sql, self._name, self._own_writes)
             try:
                 highest = await dialect.advance(await dialect.literal(object_name), token)
             except Exception as error:
-                if _CONFLICT.search(str(error)):  # keep the error's type, which applications' retry loops catch
-                    error.add_note(SNAPSHOT_ADVICE)
+                for conflict, advice in _ADVICE_BY_CONFLICT.items():
+                    if conflict in str(error):  # keep the error's type, which applications' retry loops catch
+                        error.add_note(advice)
                 raise
         if highest is None or highest < token:
             raise ValueError(
@@ -111,7 +126,7 @@ class _Table:
 
     async def highest(self, connection: Any, object_name: str) -> int | None:
         async with statements_on(connection, self._resolve) as sql:
-            dialect = await dialect_of(sql, self._name, self._strict)
+            dialect = await dialect_of(sql, self._name, self._own_writes)
             return await dialect.read(await dialect.literal(object_name))
 
 

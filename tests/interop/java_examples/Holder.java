@@ -116,7 +116,9 @@ final class Holder {
                 guard.check(database, words[1], Long.parseLong(words[2]));
                 break;
             case "check-with":
-                new FencingGuard(words[1], Boolean.parseBoolean(words[2]))
+                (words[2].equals("in_place")
+                                ? FencingGuard.inPlace(words[1])
+                                : new FencingGuard(words[1], words[2].equals("strict")))
                         .check(database, words[3], Long.parseLong(words[4]));
                 break;
             case "value":

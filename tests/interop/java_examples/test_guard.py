@@ -181,13 +181,13 @@ def test_a_snapshot_may_lack_only_writes_with_its_own_token(holder, python):
 
 @only("mariadb")
 @every_setting
-def test_only_a_transaction_that_read_first_may_miss_a_write(holder, python, key, snapshot_isolation, token, strict):
+def test_only_a_transaction_that_read_first_may_miss_a_write(holder, python, key, snapshot_isolation, token, rule):
     def check(*arguments):
         result = holder.ask("check-with", *arguments)
         return "stale" if result.startswith("StaleToken") else "refused" if " 40001 " in result else result
 
     java = SimpleNamespace(run=partial(holder.do, "sql"), value=lambda sql: int(holder.ask("value", sql)), check=check)
-    assert_verdicts(python, java, key, snapshot_isolation, token, strict)
+    assert_verdicts(python, java, key, snapshot_isolation, token, rule)
 
 
 @BOTH
