@@ -66,6 +66,8 @@ def test_without_auto_replace_it_waits_for_the_command(tmp_path):
         )
         machines.replace_by_command(4)
         assert machines.await_third_at(4) == 4
+        wait_until(lambda: machines.third_seen_by(1)["connected"])
+        assert "is running with its data" in Znoded(machines.servers[1].address).fails(*machines.replace_command(4))
 
 
 @pytest.mark.parametrize("is_pinned", [True, False])

@@ -51,13 +51,18 @@ class Machines(ExitStack):
         server = self.servers[machine]
         server.wait_until_it_serves()
         assert Znoded(server.address).ok("get", "/kept") == "value"
-        with urllib.request.urlopen(f"{server.admin_url}/members") as answer:
-            third = json.load(answer)["members"][2]
+        third = self.third_seen_by(machine)
         assert (third["peer"], third["client"], third["phase"]) == (self.peers[machine], server.address, self._role)
         return third["raft_id"]
 
-    def replace_by_command(self, machine):
+    def third_seen_by(self, machine):
+        with urllib.request.urlopen(f"{self.servers[machine].admin_url}/members") as answer:
+            return json.load(answer)["members"][2]
+
+    def replace_command(self, machine):
         first, line = self.servers[1], f"server.3={self.peers[machine]};127.0.0.1:{self._ports[machine]}"
-        words = "members", "replace", "3", line, "--admin", first.admin_url, "--data-dir", str(first.data_dir)
-        wait_until(first.serves)
-        Znoded(first.address).ok(*words)
+        return "members", "replace", "3", line, "--admin", first.admin_url, "--data-dir", str(first.data_dir)
+
+    def replace_by_command(self, machine):
+        wait_until(self.servers[1].serves)
+        Znoded(self.servers[1].address).ok(*self.replace_command(machine))

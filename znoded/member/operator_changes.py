@@ -74,8 +74,8 @@ class OperatorChanges:
         """Change the membership for an authenticated operator, and return the resulting server lines.
 
         `add` has new or changed server lines. A member in `replace` rejoins as a new member with an empty data
-        directory, using its line in `add` or else its current line. If it has already rejoined from the new address,
-        this only updates its line.
+        directory, using its line in `add` or else its current line. If `cluster.auto_replace` is on and it has already
+        rejoined from the new address, this only updates its line.
         """
         replica = self._replica
         if not self._availability.serving or not replica.reaches_leader:
@@ -88,7 +88,8 @@ class OperatorChanges:
         try:
             lines = _parse_lines(add)
             for number in sorted(running):
-                if number not in lines or not was_replaced_by(lines[number], membership):
+                is_done = number in lines and was_replaced_by(lines[number], membership)
+                if not (is_done and self._state.config.cell.auto_replace):
                     raise ChangeFailed(Cause.CONFLICT, f"member {number} is running with its data; stop it first")
             leaving = sorted({*remove, *replace} - running)
             joining = {number: members[number] for number in replace} | lines
