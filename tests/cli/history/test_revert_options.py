@@ -216,14 +216,14 @@ def test_an_undo_that_stops_is_repeated_as_it_was(scene):
     assert commands(message)[-1] == undo
 
 
-def test_a_stop_saves_only_what_was_to_be_written(scene):
+def test_a_stop_saves_only_what_was_to_be_written_for_a_load_at_the_reverted_path(scene):
     then = scene.put(dict.fromkeys(("/a/acl", "/a/gone", "/a/same", "/a/value"), "old"))
     scene.put({"/a/acl": ("old", "all bob"), "/a/value": "new"})
     scene.delete("/a/gone")
     scene.server.before(Op.MULTI, KeyboardInterrupt)
     root, name = scene.run("revert", "/", "--to", then, "-y").err[-1].split()
     saved = {each.path: (each.value, len(each.acl)) for each in parse_dump(Path(name).read_bytes()).entries}
-    assert (root, saved) == ("/a", {"/acl": (b"old", 1), "/gone": (b"old", 1), "/value": (b"old", 0)})
+    assert (root, saved) == ("/", {"/a/acl": (b"old", 1), "/a/gone": (b"old", 1), "/a/value": (b"old", 0)})
 
 
 def test_a_revert_needs_no_temporary_directory(scene, monkeypatch):

@@ -174,13 +174,14 @@ def revert(
                 return revert_command(connection, history.url, path, options)
 
             # The history also holds the change that is reverted, which is about as large.
-            saved = _save(difference) if backup is None and not limit.can_hold(2 * change_bytes) else None
+            saved = _save(difference, path) if backup is None and not limit.can_hold(2 * change_bytes) else None
             with notice.checked_afterwards():
                 _write(
                     live,
                     plan,
                     difference,
                     notice,
+                    path=path,
                     resume_command=resume_command,
                     has_copy=bool(saved) or backup not in (None, "-"),
                 )
@@ -430,6 +431,7 @@ def _write(
     difference: Difference,
     notice: UndoNotice,
     *,
+    path: str,
     resume_command: Callable[[], str | None],
     has_copy: bool,
 ) -> None:
@@ -438,7 +440,7 @@ def _write(
     If it stops partway, save the old state unless `has_copy`, and print `resume_command()` if a retry is possible.
     """
     sys.stdout.flush()
-    writer = Writer(live, {path: stat_of(difference.now[path]) for path in difference.guarded})
+    writer = Writer(live, {each: stat_of(difference.now[each]) for each in difference.guarded})
     is_atomic = difference.is_move and fits_one_multi(live, writer, plan)
     plan.deletes_last = difference.is_move and not is_atomic
     try:
@@ -448,7 +450,7 @@ def _write(
         warn_of_stop(plan, writer.done)
         notice.correct(writer.written)
         if writer.done and not has_copy:
-            _save(difference)
+            _save(difference, path)
         if command := resume_command():
             print_command(live.connection, "to do the rest", command)
         else:
@@ -456,13 +458,13 @@ def _write(
         raise
 
 
-def _save(difference: Difference) -> str | None:
+def _save(difference: Difference, root: str) -> str | None:
     """Save the old state to a file, as the revert may push it out of the history. Return the file's name, or None."""
     with_acl = {*difference.created, *difference.acls}
     paths = with_acl.union(difference.values)
     if not paths:
         return None
-    root = posixpath.commonpath(list(paths))
+    root = posixpath.commonpath([root, *paths])  # it moves up to a missing parent
     old = ((each, path in with_acl) for path, each in difference.then.items() if path in paths)
     try:
         name = temporary_dump("revert", root, old)
