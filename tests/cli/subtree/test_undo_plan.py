@@ -3,6 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from click import BadParameter
@@ -170,9 +171,11 @@ def test_the_checksums_of_a_printed_command_stay_valid():
     assert acl_checksum(acl("all:w ann:r")) == value_checksum(b'[[1, "digest", "ann"], [2, "world", "anyone"]]')
 
 
-def test_a_long_footprint_goes_into_a_file(tmp_path, monkeypatch):
+@pytest.mark.parametrize(("is_terminal", "inline_bytes", "file_bytes"), [(True, 1500, 2500), (False, 24_000, 30_000)])
+def test_a_long_footprint_goes_into_a_file(tmp_path, monkeypatch, is_terminal, inline_bytes, file_bytes):
+    monkeypatch.setattr("sys.stderr", Mock(isatty=lambda: is_terminal))
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    for size_bytes, is_file in (1500, False), (2500, True):
+    for size_bytes, is_file in (inline_bytes, False), (file_bytes, True):
         footprint = Footprint(revision=5, deleted=[Random(0).randbytes(size_bytes).hex()])
         option, text = only_arguments(footprint)
         assert (option, text.startswith(str(tmp_path)), parse_footprint(text)) == ("--only", is_file, footprint)

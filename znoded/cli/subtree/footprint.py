@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import sys
 import tempfile
 import zlib
 from collections.abc import Collection, Mapping, Sequence
@@ -19,11 +20,14 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import Rights, intersection, without_hashes
 from znoded.cli.subtree.plan import Difference, Refusal
+from znoded.common.platforms import IS_POSIX
 
 #: The version of the encoding, which is compressed JSON in base64.
 PREFIX = "1."
-#: A longer footprint goes into a file, since terminals cut a line at 4,096 characters.
-MAX_INLINE_CHARACTERS = 3000
+#: A longer footprint goes into a file, since terminals cut a line at 4,096 characters, and cmd.exe at 8,191.
+MAX_TERMINAL_CHARACTERS = 3000
+#: The same for a log, which may outlive a job's temporary files. journald cuts a line at 48 KiB.
+MAX_LOG_CHARACTERS = 40_000
 MAX_DECODED_BYTES = 1 << 30
 
 
@@ -88,12 +92,13 @@ class Footprint:
 
     def require_same_tree(self, connection: Connection) -> None:
         """Raise Refusal unless the connection has the same cluster and chroot as the command that is being undone."""
+        advice = "give --hosts as it had them; without --only, the old znodes are written in any case"
         if self.cluster_id not in ("", connection.cluster.cluster_id):
-            raise Refusal(f"that command ran on another cluster, {self.cluster_id}", "give --hosts as it had them")
+            raise Refusal(f"that command ran on another cluster, {self.cluster_id}", advice)
         if self.hosts and set(self.hosts).isdisjoint(map(str, connection.addresses)):
-            raise Refusal(f"that command ran at {','.join(self.hosts)}", "give --hosts as it had them")
+            raise Refusal(f"that command ran at {','.join(self.hosts)}", advice)
         if self.chroot != connection.chroot:
-            raise Refusal(f"that command ran in the chroot {self.chroot or '/'}", "give --hosts as it had them")
+            raise Refusal(f"that command ran in the chroot {self.chroot or '/'}", advice)
 
     def limited_to(self, paths: Collection[str]) -> Footprint:
         """Return a copy that lists only the changes at `paths`."""
@@ -125,7 +130,8 @@ def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str
     """
     fields = {name: value for name, value in vars(footprint).items() if value}
     text = PREFIX + base64.urlsafe_b64encode(zlib.compress(json.dumps(fields, separators=(",", ":")).encode())).decode()
-    if is_secret or len(text) > MAX_INLINE_CHARACTERS:
+    is_logged = IS_POSIX and not (sys.stderr and sys.stderr.isatty())
+    if is_secret or len(text) > (MAX_LOG_CHARACTERS if is_logged else MAX_TERMINAL_CHARACTERS):
         with suppress(OSError), tempfile.NamedTemporaryFile("w", prefix="znoded-undo-", delete=False) as file:
             file.write(text)
             return ["--only", file.name]
