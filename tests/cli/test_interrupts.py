@@ -55,8 +55,8 @@ def test_the_search_of_a_long_value_needs_no_handler_to_end(hosts):
     signalled = """
 import signal, types
 from znoded.cli.znodes import find
-real, pattern = find._has_match, types.SimpleNamespace(search=lambda _: signal.raise_signal(signal.SIGTERM))
-find._has_match = lambda _, value: real(pattern, value)
+real, search = find._has_match, lambda _: signal.raise_signal(signal.SIGTERM)
+find._has_match = lambda regex, value: real(types.SimpleNamespace(pattern=regex.pattern, search=search), value)
 """
     command = [sys.executable, "-c", signalled + MAIN, "find", "/long", "--value", ".*x", "--hosts", hosts]
     assert subprocess.run(command, cwd=ROOT, check=False).returncode == -signal.SIGTERM

@@ -93,9 +93,13 @@ def test_large_values_and_long_paths_are_read_in_small_requests(scene, monkeypat
     assert (max(map(len, scene.server.sent(Op.MULTI_READ))) <= 100, len(scene.server.sent(Op.GET_DATA))) == (True, 1)
 
 
-def test_a_search_by_name_reads_no_values_and_a_large_value_lets_a_signal_kill(scene, monkeypatch):
+def test_a_search_by_name_reads_no_values_and_a_long_search_lets_a_signal_kill(scene, monkeypatch):
     scene.put({"/a": "v" * 512, "/b": "v" * 513})
     scene.server.before(Op.MULTI_READ, UnimplementedError)
     assert (scene.run("find", "--name", "a").out["paths"], scene.server.sent(Op.GET_DATA)) == (["/a"], [])
     monkeypatch.setattr(find, "killed_by_signals", killable := MagicMock())
-    assert (scene.run("find", "--value", "v").out["paths"], killable.call_count) == (["/a", "/b"], 1)
+    scene.put({"/c": "v" * 12_000})
+    for pattern, killable_count in ("v", 0), ("v.*v", 1), ("v+v{1,}", 2), ("v+v*v*", 2):
+        killable.reset_mock()
+        paths = scene.run("find", "--value", pattern).out["paths"]
+        assert (paths, killable.call_count) == (["/a", "/b", "/c"], killable_count), pattern

@@ -30,8 +30,10 @@ from znoded.jute.stat import Stat
 
 Test = Callable[[GetDataReply], object]
 INCLUDE = "--include-unproved"
-#: Above this value size, a pattern such as `.*.*x` can run for minutes without letting Python handle a signal.
+#: A pattern with N repeats takes up to size^(N+1) steps, during which Python may handle no signal. A search that
+#: exceeds both of these can take minutes.
 LONG_VALUE_BYTES = 512
+LONG_SEARCH_STEPS = LONG_VALUE_BYTES**3
 
 
 def _regex(text: str) -> re.Pattern[str]:
@@ -123,7 +125,9 @@ def find(
 
 
 def _has_match(pattern: re.Pattern[str], value: bytes) -> bool:
-    with killed_by_signals() if len(value) > LONG_VALUE_BYTES else nullcontext():
+    repeats = sum(map(pattern.pattern.count, "*+{"))
+    is_long = len(value) > LONG_VALUE_BYTES and len(value) ** (repeats + 1) > LONG_SEARCH_STEPS
+    with killed_by_signals() if is_long else nullcontext():
         return bool(pattern.search(value.decode(errors="surrogateescape")))
 
 
