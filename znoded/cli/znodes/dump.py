@@ -35,12 +35,11 @@ def dump(
 ) -> None:
     """Write a subtree as JSON, for `znoded load`. With --at it is a consistent snapshot."""
     with _open_output(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
-        znodes = _znodes_to_dump(tree, path, no_acl, skip_denied or omit_denied, advance)
-        write_dump(file, path, ((each, with_acl) for each, with_acl in znodes if each.stat or not omit_denied))
+        write_dump(file, path, _znodes_to_dump(tree, path, no_acl, skip_denied, omit_denied, advance))
 
 
 def _znodes_to_dump(
-    tree: TreeReader, root: str, no_acl: bool, skip_denied: bool, advance: Callable[[int], None]
+    tree: TreeReader, root: str, no_acl: bool, skip_denied: bool, omit_denied: bool, advance: Callable[[int], None]
 ) -> Iterator[tuple[Znode, bool]]:
     for znode, _ in Walk(tree, root, full=True, system=False):
         if znode.stat is not None:
@@ -49,8 +48,11 @@ def _znodes_to_dump(
                 raise click.ClickException(f"{printable(znode.path)}: the ACL's password hashes are hidden; {advice}")
             yield znode, not no_acl
             advance(1)
-        elif skip_denied and znode.path != root:
+        elif omit_denied and znode.path != root:
             warn(f"{znode.path}: permission denied; left out with its children")
+        elif skip_denied and znode.path != root:
+            marker = "the dump has a marker in its place, unless you give --omit-denied"
+            warn(f"{znode.path}: permission denied; left out with its children; {marker}")
             yield znode, False
         else:
             advice = "--auth gives an identity, --skip-denied leaves it out"
