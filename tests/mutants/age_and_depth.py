@@ -10,8 +10,8 @@ MUTANTS = [
     Mutant("foreign-zxid-is-a-witness", "subtree/age.py", "if zxid < self._moved_at(tenant)", "if False"),
     Mutant("moves-are-not-read", "znodes/older_than.py", "zxids.get(name, 0)", "0"),
     Mutant("short-history-proves-age", "znodes/older_than.py", "Bounds(recent=", 'Bounds(then["oldest_revision"], '),
-    Mutant("target-of-any-depth", "subtree/limits.py", "> SHALLOW_DEPTH", "< 0"),
-    Mutant("target-of-any-length", "subtree/limits.py", "require_length(root, depth + len(below))", "pass"),
+    Mutant("target-of-any-depth", "subtree/limits.py", 'root.count("/") + below', "below"),
+    Mutant("target-of-any-length", "subtree/limits.py", "len(root) > (limit", "0 > (limit"),
     Mutant("kazoo-swallows-an-interrupt", "connection/kazoo_handler.py", "raise KeyboardInterrupt", "pass"),
     Mutant("finalizer-swallows-an-interrupt", "signals.py", "sys.setprofile(raise_at_next_call)", "pass"),
 ]

@@ -18,7 +18,7 @@ MUTANTS = [
     Mutant("apply-follows-a-link-to-an-untracked-file", DIRECTORY, "not self._checkout.is_listed(real)", "False"),
     Mutant("apply-copies-a-mounted-secret", DIRECTORY, "if MOUNT_LINK in files", "if False"),
     Mutant("apply-misses-the-update-of-a-mount", DIRECTORY, "os.path.realpath(link) == target", "True"),
-    Mutant("links-repeat-without-a-limit", DIRECTORY, "self._expansion.add(child)", "pass"),
+    Mutant("links-repeat-without-a-limit", DIRECTORY, "self._expansion.add(child, length_only=links < 2)", "pass"),
     Mutant("dump-implies-parents-without-a-limit", "subtree/dump_format.py", "expansion.add(parent)", "pass"),
 ]
 TESTS = ["tests/cli/znodes/test_apply_source.py"]

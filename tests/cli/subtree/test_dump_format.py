@@ -101,14 +101,13 @@ def test_each_entry_allows_some_more_implied_parents(monkeypatch):
 
 
 def test_the_limits_of_a_target_and_their_numbers(monkeypatch):
-    below = ["/" + "n" * 3000, "/d" * 970]
-    limits.require_target("/d" * 32, below)
+    limits.require_target("/d" * 1024, 10**6)
     limits.require_length("/" * 16_000_000, 0)
     monkeypatch.setattr(limits, "MAX_IMPLIED_CHARACTERS", 9000)
     (expansion := limits.Expansion("links", 5, 3)).add("/" * 9003)
     for check, numbers in [
-        (lambda: limits.require_target("/d" * 33, below), "1003 1000"),
-        (lambda: limits.require_target(below[0], below), "3001 3 3000"),
+        (lambda: limits.require_depth("/d" * 1003), "1003 1000"),
+        (lambda: limits.require_target("/" + "n" * 3000, 2), "3001 3 3000"),
         (lambda: expansion.add("/"), "5 9003"),
     ]:
         monkeypatch.setenv("ZNODED_NO_PATH_LIMIT", "0")

@@ -165,6 +165,7 @@ class UndoCommands(Undos):
         client.create("/a", b"1")
         done = znoded("mv", "/a", "/shop/x/y/a", *BOB)
         assert (done.status, "admits only" in done.err) == (0, rights != "all")
+        assert "--open-parents" in done.err
         assert "permission denied" in znoded.fails("rm", "/shop/x/y/a")
         assert "permission denied" in znoded.fails("create", "/shop/x/other")
         assert znoded.ok("ls", "/shop/x/y", *BOB) == "a\n"
@@ -172,6 +173,14 @@ class UndoCommands(Undos):
             assert client.get_acls("/shop/x")[0] == client.get_acls("/shop")[0]
         undo(znoded, last_undo(done), *BOB)
         assert client.get("/a")[0] == b"1"
+
+    @pytest.mark.parametrize("command", ["cp", "mv"])
+    def test_a_new_parent_is_open_on_request_or_below_an_open_znode(self, znoded, client, command):
+        client.create("/shop", acl=ONLY_ANN)
+        for top, *options in ("/shop", "--open-parents"), ("",):
+            done = znoded(command, client.create(f"/a{len(top)}"), f"{top}/x/y/a", *options, *ANN)
+            assert (done.status, "new parent" in done.err) == (0, False)
+            assert client.get_acls(f"{top}/x")[0] == client.get_acls(f"{top}/x/y")[0] == OPEN_ACL_UNSAFE
 
     def test_create_and_load_keep_the_open_acl_and_warn(self, znoded, client):
         client.create("/shop", acl=ONLY_ANN)
@@ -216,4 +225,8 @@ class UndoCommands(Undos):
         assert znoded("rm", "-n", "/a") == (0, b"", "/a: the znode has children\n")
         assert "another version" in znoded("rm", "-n", "/a/b", "--version", 3).err
         assert "/a: its ACL does not let" in znoded("rm", "-rn", "/a").err
-        assert "/a: permission denied" in znoded.fails("mv", "-n", "/a/b", "/c")
+        client.create("/c")
+        for source, target, verb in ("/a/b", "/d", "delete"), ("/c", "/a/c", "create"):
+            done = znoded("mv", "-n", source, target)
+            assert (done.status, done.err) == (0, f"/a: its ACL does not let this identity {verb} its children\n")
+            assert znoded("mv", source, target).status == 1

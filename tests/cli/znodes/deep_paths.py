@@ -25,11 +25,12 @@ class DeepPaths(Chrooted):
         assert client.get_children("/") == ["a"]
 
     def test_a_deep_tree_can_go_to_a_shallow_place_only(self, znoded, client, monkeypatch):
-        monkeypatch.setattr(limits, "MAX_DEPTH", 40)
+        monkeypatch.setattr(limits, "SHORT_CHARACTERS", len(client.chroot) + 2)
+        monkeypatch.setattr(limits, "MAX_IMPLIED_CHARACTERS", (len(client.chroot) + 78) * 60)
         client.create("/a" * 50, makepath=True)
         dump, deep = znoded("dump", "/a").raw, "/d" * 39
         for command in ("cp", "-r", "/a", deep), ("mv", "/a", deep), ("load", deep), ("apply", deep, "-"):
-            assert "89 levels" in znoded.fails(*command, stdin=dump)
+            assert "characters, and the limit for" in znoded.fails(*command, stdin=dump)
         znoded.ok("create", "-p", deep)
         znoded.ok("mv", "/a", "/b")
         znoded.ok("rm", "-r", "/b")

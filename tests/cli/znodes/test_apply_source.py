@@ -14,7 +14,6 @@ from tests.cli.znodes.subtree_commands import meanwhile, state, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from znoded.cli.subtree.dump_format import parse_dump
 from znoded.cli.subtree.dump_writer import temporary_dump
-from znoded.cli.subtree.limits import MAX_DEPTH
 from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.znodes import source_directory
@@ -275,10 +274,10 @@ def test_nested_directories_have_a_limit(tmp_path, monkeypatch):
 
 
 def test_only_the_implied_parents_of_a_dump_are_limited():
-    assert len(parse_dump(dump_of(["/d" * MAX_DEPTH])).implied) == MAX_DEPTH
+    assert len(parse_dump(dump_of(["/d" * 4000])).implied) == 4000
     assert len(parse_dump(dump_of("/d" * depth or "/" for depth in range(1500))).entries) == 1500
     assert len(parse_dump(dump_of(f"/{number}/a/b/c/leaf" for number in range(5000))).implied) == 20_001
-    for paths in ["/d" * (MAX_DEPTH + 1)], [f"/{number}" + "/d" * 99 for number in range(500)], [f"/{0:099}" * 999]:
+    for paths in ["/d" * 4100], [f"/{number}" + "/d" * 99 for number in range(500)], [f"/{0:099}" * 999]:
         with pytest.raises(Refusal, match="the limit"):
             parse_dump(dump_of(paths))
 

@@ -4,6 +4,7 @@ from unittest.mock import ANY
 
 import pytest
 
+from tests.cli.running import Znoded
 from tests.cli.scene import ANN, BOB, facts
 from znoded.cli.znodes import copying
 from znoded.jute.ops import Op
@@ -55,10 +56,19 @@ def test_a_refusal_names_its_znodes(scene, command):
         ("/lock/b", "/to", ["/lock/b"]),
         ("/a", "/lock", ["/lock/b"]),
         ("/a", "/lock/b/x/y", ["/lock/b"]),
-        ("/a", "/closed/x", ["/closed"]),
     ]:
         assert scene.run(*command, source, target, "--overwrite", "-n") == (1, None, expected)
+    done = scene.run(*command, "/a", "/closed/x", "-n")
+    assert (done.status, done.err) == (command[0] == "cp", ["/closed"])
     assert scene.refusal(command[0], "/a", "/a", "--overwrite") == ["/a /a"]
+
+
+def test_a_dry_run_of_mv_succeeds_where_the_server_ignores_acls(memory_network):
+    znoded = Znoded(memory_network.start(**{"auth.skip_acl": True}).address)
+    znoded.ok("create", "/closed", "--acl", "world:anyone:r")
+    znoded.ok("create", "/closed/a")
+    for flags in ["-n"], []:
+        assert znoded.json("mv", "/closed/a", "/closed/b", *flags)["deleted"] == 1
 
 
 def test_counters_are_kept_up_to_a_limit_or_given_up_when_asked(scene, monkeypatch):

@@ -5,19 +5,19 @@ import pytest
 from tests.cli.scene import dump
 from tests.cli.znodes.deep_paths import DeepPaths
 from znoded.cli.subtree import limits
-from znoded.cli.subtree.limits import MAX_DEPTH, require_target
+from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.plan import Refusal
 
 
 @pytest.mark.parametrize(
     ("root", "count"),
-    [("/d" * MAX_DEPTH, 0), ("/" + "n" * 99_999, 159), ("/" + "n" * 2047, 10**5)],
+    [("/d" * 2828, 0), ("/" + "n" * 99_999, 159), ("/" + "n" * 2047, 10**5)],
     ids=["deep", "long", "many"],
 )
 def test_the_largest_targets(root, count):
-    require_target(root, ["/a"] * count)
+    require_target(root, count)
     with pytest.raises(Refusal):
-        require_target(root + "/d", ["/a"] * count)
+        require_target(root + "/d", count)
 
 
 @pytest.fixture
@@ -38,8 +38,9 @@ class TestOnZnoded(DeepPaths):
 def test_the_chroot_the_target_and_the_source_count_together(scene, monkeypatch):
     scene.server.is_zookeeper = True
     scene.put({"/a/b": ""})
-    monkeypatch.setattr(limits, "SHALLOW_DEPTH", 1)
-    for command in "cp -rn /a /x/y/z", "mv -n /a /x/y/z", "load -n /x/y/z", "apply -n /x/y/z -", "create -p /x/y/z/b":
-        for depth, status in (4, 1), (5, 0):
-            monkeypatch.setattr(limits, "MAX_DEPTH", depth)
+    monkeypatch.setattr(limits, "SHORT_CHARACTERS", 0)
+    needed = dict.fromkeys(["cp -rn /a /x/y/z", "mv -n /a /x/y/z", "load -n /x/y/z", "apply -n /x/y/z -"], 13 * 6)
+    for command, characters in (needed | {"create -p /x/y/z/b": 15 * 5}).items():
+        for limit, status in (characters - 1, 1), (characters, 0):
+            monkeypatch.setattr(limits, "MAX_IMPLIED_CHARACTERS", limit)
             assert scene.znoded(*command.split(), stdin=dump({"/b": ""})).status == status, command

@@ -112,3 +112,8 @@ def test_the_undo_names_its_revision_and_a_dry_run_warns_if_there_would_be_none(
     assert [len(scene.run("rm", flags, "/a/large").err) for flags in ("-n", "-rn")] == [0, 1]
     heading, command = scene.znoded("rm", "-r", "/small").err.splitlines()
     assert f" {command.split()[4]};" in heading
+
+
+def test_a_chroot_at_an_ephemeral_has_nothing_to_delete(scene):
+    lock = scene.client.create("/lock", ephemeral=True)
+    assert Znoded(scene.hosts + lock).json("rm", "-r", "/", "--everything") == {"deleted": 0}

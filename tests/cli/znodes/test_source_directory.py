@@ -38,9 +38,7 @@ def test_entries_are_in_the_order_of_a_walk_and_links_are_grouped_by_file(tmp_pa
     assert (source.gaps, source.ignored, source.warnings) == ({}, [], [])
 
 
-@pytest.mark.parametrize(
-    ("limit", "enough"), [("MAX_ZNODES", 7), ("MAX_BYTES", 16), ("MAX_VALUE_BYTES", 5), ("MAX_REPEATED_ZNODES", 2)]
-)
+@pytest.mark.parametrize(("limit", "enough"), [("MAX_ZNODES", 7), ("MAX_BYTES", 16), ("MAX_VALUE_BYTES", 5)])
 def test_each_limit_counts_what_links_repeat(tmp_path, monkeypatch, limit, enough):
     link(write_files(tmp_path, {"d/a": b"123", "d/b": b"12345"}), {"again": "d"})
     monkeypatch.setattr(source_directory, limit, enough)
@@ -48,6 +46,19 @@ def test_each_limit_counts_what_links_repeat(tmp_path, monkeypatch, limit, enoug
     monkeypatch.setattr(source_directory, limit, enough - 1)
     with pytest.raises(Refusal, match=f"{tmp_path}/d/b " if "VALUE" in limit else f" {enough - 1} "):
         read(tmp_path)
+
+
+def test_only_nested_links_count_as_repeats_but_all_paths_have_a_length(tmp_path, monkeypatch):
+    link(write_files(tmp_path, {"d/a": b"", "d/b": b"", "e/c": b""}), {"one": "d", "two": "d"})
+    monkeypatch.setattr(source_directory, "MAX_REPEATED_ZNODES", 1)
+    assert len(read(tmp_path).entries) == 12
+    with pytest.raises(Refusal, match=" 1 "):
+        read(link(tmp_path, {"e/inner": "../d", "outer": "e"}))
+    monkeypatch.setattr(source_directory, "MAX_REPEATED_ZNODES", 2)
+    assert len(read(tmp_path).entries) == 20
+    monkeypatch.setattr(limits, "MAX_IMPLIED_CHARACTERS", 23)
+    with pytest.raises(Refusal, match=" 23 "):
+        read(tmp_path, "e", "outer")
 
 
 def test_a_long_root_takes_fewer_files(tmp_path, monkeypatch):

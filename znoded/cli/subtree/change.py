@@ -71,9 +71,9 @@ def _server_accepts(live: LiveTree, body_bytes: int) -> bool:
 class Change:
     """Plans and sends the writes that bring znodes to a desired state. Raises Refusal if one is denied or too large."""
 
-    def __init__(self, present: Present, difference: Difference, root: str, *above: Znode | None) -> None:
+    def __init__(self, present: Present, difference: Difference, root: str, above: Znode | None) -> None:
         self._live = present.live
-        self.plan = Plan(difference, present.rights, root, *above)
+        self.plan = Plan(difference, present.rights, root, above)
         self.undo = ChangeUndo(present, difference, self.plan)
         if self.plan.temporary and not present.rights.own_entries():  # ZooKeeper before 3.7 has no whoAmI
             raise Refusal(f"{self.plan.temporary[0]} needs a temporary ACL", "give --auth with any digest login")

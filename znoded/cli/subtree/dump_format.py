@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, BinaryIO, NamedTuple
 
 from znoded.cli.subtree.acl_text import lacks_hash, parse_entries
-from znoded.cli.subtree.limits import Expansion, require_depth
+from znoded.cli.subtree.limits import Expansion
 from znoded.cli.subtree.tree_reader import tree_order
 from znoded.common.input_files import decode
 from znoded.tree.paths import check_path
@@ -130,14 +130,13 @@ def _is_denied(entry: Entry) -> bool:
 
 
 def _implied_parents(entries: Mapping[str, Entry]) -> set[str]:
-    """Return the ancestors of persistent entries that have no entry themselves. Raises Refusal if too many or deep."""
+    """Return the ancestors of persistent entries that have no entry themselves. Raises Refusal if too many or long."""
     max_parents = MAX_IMPLIED_PARENTS + PARENTS_PER_ENTRY * len(entries)
     expansion = Expansion("parents that the dump leaves out", max_parents, PARENTS_PER_ENTRY * sum(map(len, entries)))
     implied: set[str] = set()
     for path, entry in entries.items():
         parent = path
         while not entry.is_ephemeral and (parent := parent.rpartition("/")[0]) not in entries and parent not in implied:
-            require_depth(path)
             expansion.add(parent)
             implied.add(parent)
     return implied

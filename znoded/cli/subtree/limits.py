@@ -6,22 +6,19 @@ Every level of a path is a znode with a path of its own, so the work grows with 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
 
+#: For a source directory. Resolving a link there takes a system call for each level.
 MAX_DEPTH = 1_000
 MAX_IMPLIED_CHARACTERS = 16_000_000
-#: A target path within this depth and length is exempt from the limits, so any existing tree can be copied or restored.
-SHALLOW_DEPTH = 32
+#: A target path within this length is exempt from the limits, so any existing tree can be copied or restored.
 SHORT_CHARACTERS = 2_048
 SHOWN_CHARACTERS = 60
 NO_LIMIT_VARIABLE = "ZNODED_NO_PATH_LIMIT"
 
 
-def require_target(root: str, below: Collection[str] = ()) -> None:
-    """Raise Refusal if `root`, which includes the chroot, or the paths `below` it are too deep or long to create."""
-    if (depth := root.count("/")) > SHALLOW_DEPTH:
-        require_depth(root + max(below, key=lambda path: path.count("/"), default=""))
-    require_length(root, depth + len(below))
+def require_target(root: str, below: int = 0) -> None:
+    """Raise Refusal if `root`, which includes the chroot, is too long to create with its parents and `below` znodes."""
+    require_length(root, root.count("/") + below)
 
 
 def require_depth(path: str) -> None:
@@ -54,9 +51,9 @@ class Expansion:
         self._characters_left = MAX_IMPLIED_CHARACTERS + extra_characters
         self._limit = f"{max_znodes} {kind}, with {self._characters_left} characters of paths"
 
-    def add(self, path: str) -> None:
+    def add(self, path: str, *, length_only: bool = False) -> None:
         """Count one implicitly created znode. Raises Refusal at the limit on count or total path length."""
-        self._znodes_left -= 1
+        self._znodes_left -= not length_only
         self._characters_left -= len(path)
         if self._znodes_left < 0 or self._characters_left < 0:
             _refuse_unless_lifted(path, f"is beyond the limit of {self._limit}")

@@ -24,6 +24,7 @@ from znoded.cli.subtree.tree_reader import (
 )
 from znoded.cli.subtree.undo_command import present_revision
 from znoded.common.kazoo_types import KazooLike
+from znoded.jute.ops import Perm
 
 #: The number of paths at which reading the history in pages becomes faster than one request per znode.
 PAGED_PATHS = 100
@@ -95,3 +96,9 @@ def warn_of_denied(state: State) -> list[str]:
     for path in (denied := [path for path, znode in state.items() if not znode.stat]):
         warn(failure(path, NoAuthError()).message)
     return denied
+
+
+def warn_if_forbidden(rights: Rights, parent: Znode | None, needed: Perm) -> None:
+    """Warn if the ACL of `parent` denies CREATE or DELETE. A dry run still succeeds: the server may ignore ACLs."""
+    if parent and rights.missing(parent.acl, needed):
+        warn(f"{parent.path}: its ACL does not let this identity {str(needed.name).lower()} its children")

@@ -91,7 +91,7 @@ def apply(
         raise click.UsageError("--only cannot be used with --prune, --delete, --exclude or --acl")
     exclusions = Exclusions(path, globs, source)
     content = _read_source(source, path, exclusions, tracked, assume_complete)
-    require_target(connection.chroot + prefix, [each.removeprefix(prefix) for each in content.entries])
+    require_target(connection.chroot + prefix, len(content.entries))
     new_acl, undo = parse_arguments(entries), None
     deleted = set(map(checked_path, unwanted))
     if not all(is_within(each, path) for each in deleted):

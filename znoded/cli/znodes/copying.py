@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import click
 from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
-from znoded.cli.subtree.access_rights import without_hashes
+from znoded.cli.subtree.access_rights import is_open, without_hashes
 from znoded.cli.subtree.change import Change, plan_near_counters
 from znoded.cli.subtree.conditional_writes import MAX_SEQUENCE_STEPS
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
-from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, stat_of
+from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, stat_of
 from znoded.cli.subtree.plan_text import print_difference
-from znoded.cli.subtree.present import Present, warn_of_denied
+from znoded.cli.subtree.present import Present, warn_if_forbidden, warn_of_denied
 from znoded.cli.subtree.tree_reader import Znode, is_within, require_outside_system, typo_hints
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.common.units import counted
+from znoded.jute.ops import Perm
 
 _BY_COPY = "`znoded cp -r` and then `znoded rm -r` move it in several steps"
 
@@ -26,6 +28,7 @@ _shared_options = stacked(
     path_argument(name="source", metavar="FROM"),
     path_argument(name="target", metavar="TO"),
     click.option("--overwrite", is_flag=True, help="Replace the znodes that exist. Other children of TO stay."),
+    click.option("--open-parents", is_flag=True, help="Give missing parents the open ACL, not the one above them."),
     click.option("-n", "--dry-run", is_flag=True, help="Only show the changes."),
     json_option,
     session_options,
@@ -43,6 +46,7 @@ def cp(
     recursive: bool,
     max_sequence_steps: int,
     overwrite: bool,
+    open_parents: bool,
     dry_run: bool,
     as_json: bool,
 ) -> None:
@@ -57,7 +61,7 @@ def cp(
             raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
         existing = present.read(target, depth)
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
-        parents, above = _parents(present, target)
+        parents, above = _parents(present, target, open_parents)
         difference = _whole_difference(parents | copies, replaced)
         if recursive or not stat_of(originals[source]).num_children:
             plan_near_counters(difference, max_sequence_steps)
@@ -82,6 +86,7 @@ def mv(
     target: str,
     allow_sequence_reuse: bool,
     overwrite: bool,
+    open_parents: bool,
     dry_run: bool,
     as_json: bool,
 ) -> None:
@@ -99,18 +104,20 @@ def mv(
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
         # Clear `kind`, so that a container that vanishes meanwhile is a conflict like any other znode.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
-        parents, above = _parents(present, target)
+        parents, above = _parents(present, target, open_parents)
         difference = _whole_difference(parents | copies, now)
-        outside = [above, present.parents(source)[1]] if dry_run else []  # in a real run, the server checks ACLs
         if not allow_sequence_reuse:
             difference.plan_counters({}, MAX_SEQUENCE_STEPS)
         steps = sum(wanted - reached for reached, wanted in difference.counters.values())
-        if steps > MAX_SEQUENCE_STEPS or not (change := Change(present, difference, target, *outside)).fits:
+        if steps > MAX_SEQUENCE_STEPS or not (change := Change(present, difference, target, None)).fits:
             counters = f"; --allow-sequence-reuse saves {counted(steps, 'step')} of sequence counters" if steps else ""
             raise Refusal(f"{source} is too large for one multi", _BY_COPY + counters)
         for path in (*difference.acls, *change.plan.temporary):
             raise Refusal(f"the ACL of {path} would have to be set, which a multi cannot do", _BY_COPY)
-        if not dry_run:
+        if dry_run:
+            warn_if_forbidden(present.rights, present.parents(source)[1], Perm.DELETE)
+            warn_if_forbidden(present.rights, None if target in replaced else above, Perm.CREATE)
+        else:
             try:
                 undo = change.undo.announce(moved=(source, target))
             except OSError as error:
@@ -129,15 +136,20 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
     return found
 
 
-def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | None]:
+def _parents(present: Present, target: str, are_open: bool) -> tuple[dict[str, Znode], Znode | None]:
     """Return the missing parents of `target` as znodes to create, and its nearest existing ancestor, None if denied."""
     missing, above = present.parents(target)
+    if are_open or not missing:
+        return {path: Znode(path, EMPTY_STAT, b"", OPEN_ACL_UNSAFE) for path in missing}, above
     parents = {path: new_parent(path, above, present.rights) for path in missing}
-    if missing and (above is None or above.acl != parents[missing[0]].acl):
-        users = (f"{scheme}:{name}" for perms, scheme, name in without_hashes(parents[missing[0]].acl) if perms)
+    acl, advice = parents[missing[0]].acl, "--open-parents gives it the open ACL"
+    if above is None or above.acl != acl:
+        users = (f"{scheme}:{name}" for perms, scheme, name in without_hashes(acl) if perms)
         entries = ",".join(sorted(users)) or "the superuser"
         reason = "this identity cannot read the ACL above it whole, or could not use it"
-        warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; `znoded acl` sets another")
+        warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; {advice}")
+    elif not is_open(acl):
+        warn(f"the new parent {missing[0]} gets the ACL of {above.path}; {advice}")
     return parents, above
 
 
@@ -154,7 +166,7 @@ def _copies(
 ) -> tuple[dict[str, Znode], dict[str, Znode]]:
     """Return (copies to write under `target`, `existing` znodes that they replace), by path. Ephemerals are skipped."""
     require_outside_system(connection, target, "write to")
-    require_target(connection.chroot + target, [path[len(source) :] for path in originals])
+    require_target(connection.chroot + target, len(originals))
     if existing and not existing[target].stat:
         raise failure(target, NoAuthError())
     if existing and not overwrite:

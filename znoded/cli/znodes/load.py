@@ -74,7 +74,7 @@ def load(
     except BadDump as error:
         raise click.ClickException(printable(f"{getattr(file, 'name', '-')}: {error}")) from error
     prefix = path.rstrip("/")
-    require_target(connection.chroot + prefix, [*dump.implied, *(each.path for each in dump.entries)])
+    require_target(connection.chroot + prefix, len(dump.implied) + len(dump.entries))
     for denied in dump.denied:
         warn(f"warning: {prefix}{denied} and its children are not loaded: `dump --skip-denied` left them out")
     entries = [each._replace(path=prefix + each.path or "/") for each in dump.entries if not each.is_ephemeral]

@@ -16,6 +16,7 @@ from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights, is_open
 from znoded.cli.subtree.deletion_notice import deletion_notice
+from znoded.cli.subtree.present import warn_if_forbidden
 from znoded.cli.subtree.tree_reader import (
     SYSTEM,
     LiveTree,
@@ -28,7 +29,7 @@ from znoded.cli.subtree.tree_reader import (
 )
 from znoded.cli.znodes.writing import version_option, write_each
 from znoded.common.units import counted
-from znoded.tree.acl import DELETE
+from znoded.jute.ops import Perm
 
 #: The limits on one transaction of `rm -r`.
 BATCH_CHILDREN = 250
@@ -107,8 +108,7 @@ def _would_delete(tree: LiveTree, root: str, recursive: bool, version: int) -> l
     ]:
         rights = Rights.of(tree.connection, tree.client)
         for parent in guarded:
-            if rights.missing(parent.acl, DELETE):
-                warn(f"{parent.path}: its ACL does not let this identity delete its children")
+            warn_if_forbidden(rights, parent, Perm.DELETE)
     return list(reversed(stats))
 
 
@@ -127,7 +127,7 @@ def _delete_subtree(tree: LiveTree, root: str) -> tuple[int, int]:
                 paths.append(path)
                 expected.add(path)
             if stat and stat.ephemeral_owner:  # an undo never restores ephemerals
-                expected.remove(path)
+                expected.discard(path)
             has_other_writers |= bool(stat and deletion.revision and stat.pzxid > deletion.revision)
             if len(names) >= BATCH_CHILDREN:
                 expected.update(child_path(path, name) for name in names)

@@ -50,6 +50,8 @@ class _Visit(NamedTuple):
     path: str
     file: str
     ancestors: tuple[str, ...]
+    #: The number of links to directories on the way here. Only nested ones multiply the tree at each level.
+    links: int = 0
 
 
 class _Reader:
@@ -65,7 +67,7 @@ class _Reader:
         self._assume_complete = assume_complete
         self._top = os.path.realpath(directory)
         self._checkout = Checkout(self._top, tracked_only=tracked_only)
-        self._expansion = Expansion("znodes that links to directories repeat", MAX_REPEATED_ZNODES)
+        self._expansion = Expansion("znodes that nested links to directories repeat", MAX_REPEATED_ZNODES)
         self._waiting = deque([_Visit("", self._top, ())])
         self._total_bytes = 0
         #: Symlink -> target when read, for the links that a volume update replaces.
@@ -155,13 +157,14 @@ class _Reader:
             self._listings[real] = self._list(real)
         if real in self._checkout.incomplete:
             self._gaps[path] = self._checkout.incomplete[real]
-        ancestors = (*visit.ancestors, real)
+        ancestors, links = (*visit.ancestors, real), visit.links + (real != visit.file)
         for name, file in self._listings[real].items():
             require_depth(child := f"{visit.path}/{name}")
             if is_repeated:
-                self._expansion.add(child)
+                self._expansion.add(child, length_only=links < 2)
             # Links come last: resolving one is slow in a deep directory, which may be refused anyway.
-            (self._waiting.appendleft if file in self._links else self._waiting.append)(_Visit(child, file, ancestors))
+            enqueue = self._waiting.appendleft if file in self._links else self._waiting.append
+            enqueue(_Visit(child, file, ancestors, links))
 
     def _list(self, directory: str) -> dict[str, str]:
         """Map the names in `directory` to their paths, including the names that git tracks but has not checked out."""
