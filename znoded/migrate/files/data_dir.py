@@ -199,7 +199,8 @@ class ZooKeeperDirectory:
                 if skipping:
                     raise MigrationError(
                         f"{log.path} has zxid {logged_zxid:#x} at offset {offset}, which follows changes of "
-                        f"{quote_path(skipping)} that are in no file: a log is missing or cut short; {_OTHER_SERVER}"
+                        f"{quote_path(skipping)} that are in no file: a log is missing or cut short; {_OTHER_SERVER}, "
+                        "or import with --ignore-digest"
                     )
                 loaded.transactions += 1
                 if not txn.has_failed:
