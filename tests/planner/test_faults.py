@@ -89,6 +89,49 @@ def test_new_names_and_ports_take_two_rounds(edit):
     assert len(operator.refusals) == 1
 
 
+def test_a_step_of_a_new_ca_may_go_to_one_of_two_voters_unless_the_other_missed_one():
+    operator = deployed(members=2, proxies=0)
+    for _ in "trust", "sign":
+        edits.advance_ca(operator)
+        operator.flags.without = ["member-2"]
+        assert servers_of(Action.KEYS, operator) == ["member-1"]
+        if operator.directory.keys.issuer == operator.committed.keys.issuer:
+            operator.finish()
+    operator.committed = operator.directory.copy()
+    edits.advance_ca(operator)
+    assert_refused(operator, "might refuse each other.*force=true")
+
+
+def test_a_rebuilt_member_joins_those_that_the_limit_leaves_out():
+    operator = deployed(proxies=0)
+    operator.world.rebuild(operator.directory.members["member-3"].peer)
+    operator.flags.without = ["member-1", "member-2"]
+    assert servers_of(Action.START, operator) == ["member-3"]
+    assert len(operator.cluster.connected) == 3
+
+
+def test_a_new_cluster_may_start_under_a_limit_if_the_other_voters_run():
+    operator = Operator.init(World(), Random(0), members=2)
+    operator.flags.without = ["member-1"]
+    assert_refused(operator, "needs every voter")
+    operator.flags.without = ()
+    kill_after(Action.START, operator)
+    operator.flags.without = [name for name in operator.directory.members if operator.host(name).process]
+    assert len(servers_of(Action.START, operator)) == 1
+    assert len(operator.cluster.connected) == 2
+
+
+def test_without_a_leader_a_member_moves_only_if_the_others_can_elect_one():
+    operator = deployed(proxies=0)
+    for name in "member-2", "member-3":
+        operator.host(name).stop()
+        operator.directory.edit(name, peer_port=2889)
+    assert_refused(operator, "No leader answers")
+    operator.directory.edit("member-2", peer_port=2888)
+    operator.finish()
+    assert operator.refusals == []
+
+
 def test_a_rollback_overwrites_no_backup():
     operator = deployed()
     for program in "second", "first", "second":

@@ -60,7 +60,8 @@ def start_options(state: State, cluster_id: str) -> Options:
     has_run = state.deployment is not None or any(
         each.machine.shows_earlier_run for each in state.servers if each.machine and each.is_member
     )
-    if machines and (has_run or cluster_id) and not (with_tree or has_old_tree or state.restore or state.bootstrap):
+    has_source = with_tree or has_old_tree or cluster_id in state.clusters or state.restore or state.bootstrap
+    if machines and (has_run or cluster_id) and not has_source:
         raise InstallError(
             "This cluster was deployed before, and none of these members has data. Give -e restore=BACKUP, or "
             "-e bootstrap=true to start it empty. If the cluster still runs, keep one of its members in cluster.toml "
@@ -70,7 +71,9 @@ def start_options(state: State, cluster_id: str) -> Options:
         raise InstallError("The cluster still has its data, so nothing was restored. Leave out -e restore and --limit.")
     if cluster_id or not machines or (with_tree and not state.restore):
         return Options(force=state.force, join=True)
-    if unknown := [each.name for each in state.members if each.is_voter and not each.machine]:
+    running = {peer for each in machines for peer in each.running_peers}
+    left_out = [each for each in state.members if each.is_voter and not each.machine]
+    if unknown := [each.name for each in left_out if each.line and each.line.peer not in running]:
         raise InstallError(f"A new cluster needs every voter, and {unknown[0]} may have data. Leave out --limit.")
     return Options(force=state.force, restore=state.restore, bootstrap=state.bootstrap and not state.restore)
 

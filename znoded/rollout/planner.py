@@ -150,7 +150,7 @@ class _Planner:
         rounds.check_ports(members)
         rounds.check_joins(state.members, members)
         if members and not state.force:
-            rounds.check_trust(with_data, self._live)
+            rounds.check_trust(with_data, [each for each in state.servers if each.is_member], self._live)
 
     def _operator(self, steps: list[Step]) -> str:
         """Return the account for admin commands: the first listed operator, skipping those not yet made superusers."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from znoded.common.addresses import host_of
+from znoded.installer.changes import FORCE
 from znoded.installer.facts import SECRET_IN_FILE, InstallError
 from znoded.rollout.state import Membership, Server, is_quorum, voters_of
 
@@ -28,10 +29,14 @@ def can_reload_keys(server: Server) -> bool:
 def check_without_leader(running: Sequence[Server], with_data: Sequence[Server], live: Membership) -> None:
     """Raise InstallError if the cluster has no leader, and a member's new address or secret would prevent an election.
 
-    The `running` members keep their old configuration, and would refuse the changed member.
+    The `running` members keep their old configuration, and would refuse the changed member. That does no harm if the
+    other voters are a quorum.
     """
     known = {line for each in running for line in each.installed.members}
     voters = voters_of(live)
+    steady = {each.number for each in with_data if each in running or each.installed.peer == each.wanted.peer}
+    if running and is_quorum(len(steady & voters), len(voters)):
+        return
     needs_unlisted = not is_quorum(sum(each.number in voters for each in with_data), len(voters))
     for server in with_data:
         old, new = server.installed, server.wanted
@@ -105,14 +110,14 @@ def check_secret(serving: Sequence[Server], new: str) -> None:
             raise InstallError(f"Members with different cluster secrets refuse each other. To change it, {OFFLINE}.")
 
 
-def check_trust(with_data: Sequence[Server], live: Membership) -> None:
+def check_trust(with_data: Sequence[Server], members: Sequence[Server], live: Membership) -> None:
     """Raise InstallError if a change of the CA could keep the voters from forming a quorum.
 
-    Voters that this roll-out leaves out have unknown certificates, so they and the updated voters may refuse each
-    other. The change is rejected if neither group is a quorum by itself.
+    A voter that this roll-out leaves out accepts the new certificates if it serves the operator, who has the same CAs.
+    Otherwise it and the updated voters may refuse each other. The change is rejected if neither group is a quorum.
     """
     voters = voters_of(live)
-    known = voters & {each.number for each in with_data}
+    known = voters & {each.number for each in members if each in with_data or each.serves}
     unknown = {number for number in voters - known if live[number].is_up}
     if not unknown or is_quorum(len(known), len(voters)) or is_quorum(len(unknown), len(voters)):
         return
@@ -122,5 +127,5 @@ def check_trust(with_data: Sequence[Server], live: Membership) -> None:
             if not keeps_trust or installed.issuers != machine.bundle.issuers:
                 raise InstallError(
                     f"With this step of a new CA, {server.name} and member-{min(unknown)} might refuse each other, and "
-                    "the quorum needs both. Keep both in cluster.toml and in --limit for this step."
+                    f"the quorum needs both. Keep both in cluster.toml and in --limit for this step. {FORCE}"
                 )
