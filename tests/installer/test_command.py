@@ -44,6 +44,7 @@ def test_an_unfit_machine_or_option_changes_nothing(empty):
     before = contents(empty.root)
     for options in "--build", "--program bundle/member-1.key", "--update --program bundle", "--restore missing":
         assert empty.install(options) == REFUSED, options
+    assert empty.install("--dry-run --restore bundle/ca.crt --identity missing") == REFUSED
     for empty.failing in {"systemctl"}, {"check-config"}, {"--file-only"}:
         assert empty.install() == REFUSED, empty.failing
     empty.failing, empty.uid = set(), "1000"
@@ -189,6 +190,17 @@ def test_a_report_has_the_machines_facts(machine, capsys):
     assert machine.install("--report") == UNDISTURBED
     report = json.loads(capsys.readouterr().out)
     assert (report["name"], report["is_running"], report["data"]["cluster_id"]) == ("member-1", True, "1234")
+
+
+@pytest.mark.parametrize("data", ["unreadable", "of another member"])
+def test_a_removal_needs_no_force_for_wrong_data(machine, data):
+    meta = machine.data / "meta"
+    meta.write_text("cell 1234\nmember 2\nincarnation 1\n")
+    if data == "unreadable":
+        meta.unlink()
+        meta.mkdir()
+    assert machine.install("--update") == REFUSED
+    assert (machine.install("--remove")[0], machine.is_running, machine.etc.exists()) == (0, False, False)
 
 
 def test_a_removal_keeps_the_files_and_spares_another_cluster(machine):

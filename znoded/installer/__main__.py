@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from typing import NoReturn
 
 from znoded.installer import actions
-from znoded.installer.changes import Mode, Options, check_identity, plan_changes
+from znoded.installer.changes import Mode, Options, check_cluster, plan_changes
 from znoded.installer.claims import Claims
 from znoded.installer.facts import Claim, Deployment, InstallError, Machine, Program
 from znoded.installer.inspection import inspect
@@ -43,7 +43,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         group.add_argument(f"--{task}", dest="task", action="store_const", const=task, default=Mode.KEYS, help=text)
     parser.add_argument("--program", type=_path, metavar="TAR", help="with --update: znoded.tar, a wheel or a folder")
     parser.add_argument("--restore", type=_backup, metavar="BACKUP", help="restore before the first start")
-    parser.add_argument("--identity", metavar="FILE", help="the key that decrypts the backup")
+    parser.add_argument("--identity", type=_identity, metavar="FILE", help="the key that decrypts the backup")
     parser.add_argument("--bootstrap", action="store_true", help="start empty, although the cluster has run before")
     parser.add_argument("--dry-run", action="store_true", help="only check, and say what would change")
     parser.add_argument("--force", action="store_true", help="install over a newer bundle, other members or an edit")
@@ -60,6 +60,12 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
 
 def _path(text: str) -> Path:
     return Path(text).resolve(strict=True)
+
+
+def _identity(text: str) -> Path:
+    """Return the absolute path of an existing file. It is not resolved, since /dev/stdin may lead to a pipe."""
+    os.stat(text)
+    return Path(text).absolute()
 
 
 def _backup(text: str) -> str:
@@ -125,8 +131,10 @@ class _Command:
     def _remove(self) -> None:
         try:
             if not self._args.force:
-                check_identity(self._facts())
-        except (InstallError, OSError) as error:
+                check_cluster(self._facts())
+        except OSError as error:  # a failed disk is a common reason to remove a server
+            print(f"warning: the server's cluster is not checked: {error}", file=sys.stderr)
+        except InstallError as error:
             raise InstallError(f"{error}\nNothing was changed; --force removes the server all the same.") from error
         actions.remove(self._name, self._paths)
 
@@ -139,7 +147,7 @@ class _Command:
         sys.stderr.writelines(f"{each}\n" for each in changes.warnings)
         identity = self._scratch / "identity" if args.identity else None
         if identity:
-            identity.write_bytes(Path(args.identity).read_bytes())  # it may be a pipe, which is read once
+            identity.write_bytes(args.identity.read_bytes())  # it may be a pipe, which is read once
         if changes.program:
             if not machine.program.is_built:
                 build(paths, args.program, self._wheels)
@@ -162,7 +170,6 @@ def main(name: str, *arguments: str) -> int:
             raise InstallError(f"run this as root: sudo sh {paths.bundle}/install.sh")
         if not succeeds("systemctl", "show", "--property=Version"):
             raise InstallError("this machine does not run systemd; nothing was installed")
-        args.identity = args.identity and os.path.abspath(args.identity)
         os.chdir(paths.bundle)
         os.umask(0o022)
         with TemporaryDirectory() as scratch:

@@ -95,8 +95,14 @@ def check_identity(machine: Machine) -> None:
     own = [each.number for each in wanted.members if each.peer == wanted.peer]
     if own and data.cluster_id and not data.is_seed and data.number not in (None, *own):
         raise InstallError(
-            f"{wanted.data_dir} has the data of member {data.number}. Correct the host, or move it away."
+            f"{wanted.data_dir} has the data of member {data.number}. Correct the host, or move it away; --replace "
+            "installs beside it."
         )
+    check_cluster(machine)
+
+
+def check_cluster(machine: Machine) -> None:
+    """Raise InstallError if the installed server is in another cluster than the one that the bundle was deployed on."""
     if machine.deployment and machine.installed:
         peers = [each.peer for each in machine.installed.configuration.members]
         machine.deployment.check(machine.name, machine.cluster_id, peers)
