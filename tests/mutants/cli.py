@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.mutants.mutant import Mutant
 
 MUTANTS = [
-    Mutant("clone-makes-a-new-ca", "server/init.py", "cluster_directory.check_is_not_a_clone(directory)", "pass"),
+    Mutant("clone-makes-a-new-ca", "server/init.py", "cluster_directory.warn_if_clone(directory)", "pass"),
     Mutant("clone-replaces-the-ca", "server/pki.py", "not any(map(Path.exists, keys))", "False"),
     Mutant("used-ca-counts-as-the-next", "server/pki.py", "self._trusted(ca)[1:]", "self._trusted(ca)"),
     Mutant("old-checkout-gains-a-newer-history", "server/git_repository.py", '"HEAD"', '"--all"'),

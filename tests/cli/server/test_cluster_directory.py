@@ -121,10 +121,9 @@ def test_a_description_or_an_installer_without_the_key_of_the_ca_is_a_clone(quic
     for number, name in enumerate(("cluster.toml", "member-7/install.sh")):
         directory = quick_path / str(number)
         write_file(directory / "cluster.toml", b"# operators = []\nmember = 1")
-        cluster_directory.check_is_not_a_clone(directory)
+        assert not cluster_directory.is_clone(directory)
         write_file(directory / name, b"# A cluster.\n operators = []")
-        with pytest.raises(click.ClickException, match=str(directory)):
-            cluster_directory.check_is_not_a_clone(directory)
+        assert cluster_directory.is_clone(directory)
 
 
 def test_warnings_name_the_keys_that_are_missing_expired_or_not_listed(capsys, monkeypatch):

@@ -47,18 +47,27 @@ def test_git_takes_all_but_secrets_and_data(capsys):
     assert (update(), git("status --short"), capsys.readouterr().err) == (0, [], "")
 
 
-@pytest.mark.parametrize("removed", ["*.key", "*.crt", "*"])
-def test_a_clone_without_keys_makes_none(capsys, removed):
+def test_a_clone_without_keys_makes_none(capsys):
+    git("clean -fX")
+    edit("cluster.toml", '"b"', '"c"')
+    before = contents(HERE)
+    of_certs = "--clients new", "--renew", "--revoke app"
+    for command in "init . --hosts a,d", "init . --update", *(f"certs . {each}" for each in of_certs):
+        assert (run(command), contents(HERE)) == (1, before), command
+        assert "copy them from a colleague" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("removed", "command"),
+    [("*.key", "certs . --new-ca trust"), ("*.crt", "init . --hosts a,b"), ("*", "init ."), ("*", "certs . --hosts a")],
+)
+def test_a_new_ca_in_a_clone_gets_a_warning(capsys, removed, command):
     git("clean -fX")
     for path in contents(HERE):
         if path.match(removed) and path.name != "cluster.toml":
             path.unlink()
-    edit("cluster.toml", '"b"', '"c"')
-    before = contents(HERE)
-    of_certs = "--hosts a", "--clients new", "--renew", "--revoke app", "--new-ca trust"
-    for command in "init .", "init . --hosts a,d", "init . --update", *(f"certs . {each}" for each in of_certs):
-        assert (run(command), contents(HERE)) == (1, before), command
-        assert "copy them from a colleague" in capsys.readouterr().err
+    assert run(command) == 0
+    assert "copy them from a colleague" in capsys.readouterr().err
 
 
 def test_a_clone_generates_settings_and_names_its_missing_keys(capsys):

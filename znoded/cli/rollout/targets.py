@@ -67,7 +67,7 @@ def packed_bundle(directory: Path, server: Target) -> str:
     files = {each.name: each.read_bytes() for each in (directory / server.name).iterdir() if each.is_file()}
     if server.is_deleted:
         files[INSTALLER] = bundles.installer(server.name, bundles.read_template).encode()
-    elif b"znoded.installer" not in files[INSTALLER]:
+    elif not bundles.can_report(files[INSTALLER].decode(errors="replace")):
         path = f"{server.name}/{INSTALLER}"
         raise click.ClickException(f"{path} is an edited one of an earlier release; delete it, or merge {path}.new")
     packed = io.BytesIO()

@@ -9,7 +9,7 @@ import click
 
 from znoded.cli.output import stacked
 from znoded.cli.seconds import Days
-from znoded.cli.server.cluster_directory import check_is_not_a_clone, read_cluster
+from znoded.cli.server.cluster_directory import read_cluster, warn_if_clone
 from znoded.cli.server.cluster_file import CLUSTER_FILE, with_added
 from znoded.cli.server.generated_files import GeneratedFiles, update_installer
 from znoded.cli.server.pki import ANY_PROXY, CA, CA_DAYS, DEFAULT_DAYS, Pki, client_names, server_names
@@ -71,8 +71,6 @@ def certs(
         raise click.UsageError("--revoke takes no other option; it prints the command that makes a new key")
     if new_ca and (hosts or proxies or clients or renew or revoke or legacy_pkcs12 is not None):
         raise click.UsageError("--new-ca applies to all certificates, and takes only --days")
-    if not pki.has(CA):
-        check_is_not_a_clone(directory)
     if (renew or not hosts) and not pki.has(CA):
         raise click.UsageError(f"{directory} has no {CA}.crt: give the directory of the CA, or --hosts to make one")
     if revoke:
@@ -92,6 +90,7 @@ def certs(
         if clients and pki.has_bundles and (directory / CLUSTER_FILE).exists():
             _list_clients(directory, clients)
     if not pki.has(CA):
+        warn_if_clone(directory)
         pki.add_ca(CA)
         click.echo(f"{pki.path(CA)}: the CA; keep {CA}.key away from the members")
     pki.sync_crls()

@@ -17,7 +17,7 @@ import click
 from znoded.cli.output import printable, warn
 from znoded.cli.server import bundles
 from znoded.cli.server.adoption import derive_cluster_file
-from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, PROMETHEUS
+from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, PLAYBOOK, PROMETHEUS
 from znoded.cli.server.cluster_file import CLUSTER_FILE, Cluster, Server, parse_cluster
 from znoded.cli.server.generated_files import GeneratedFiles, checksum
 from znoded.cli.server.git_repository import IGNORE_FILE, committed_lines, warn_of_exposed_secrets, with_ignore_rules
@@ -74,21 +74,30 @@ def _is_toml(text: str) -> bool:
     return True
 
 
-def check_is_not_a_clone(directory: Path) -> None:
-    """Raise ClickException if the directory has files of `znoded init` but no CA key, as a fresh git clone does."""
+def is_clone(directory: Path) -> bool:
+    """Return whether the directory has files of `znoded init` but no CA key, as a fresh git clone does."""
     is_described = re.search(r"^\s*operators\s*=", GeneratedFiles(directory).text(CLUSTER_FILE), re.MULTILINE)
-    if (is_described or any(directory.glob(f"member-*/{INSTALLER}"))) and not Pki(directory).path(CA, "key").exists():
-        raise click.ClickException(
-            f"{directory} has a cluster's files without its certificates and keys. {HOW_TO_GET_KEYS}. For a new "
-            f"cluster, run `znoded init --hosts` in an empty directory, and then copy {CLUSTER_FILE} there"
+    has_files = bool(is_described) or any(directory.glob(f"member-*/{INSTALLER}"))
+    return has_files and not Pki(directory).path(CA, "key").exists()
+
+
+def warn_if_clone(directory: Path) -> None:
+    """Warn that a running cluster would refuse the CA that is about to be created, if the directory may be a clone."""
+    if is_clone(directory):
+        warn(
+            f"warning: {directory} has a cluster's files, and gets a new CA. If that cluster runs, it refuses the new "
+            f"certificates. {HOW_TO_GET_KEYS}"
         )
 
 
 def plan_update(directory: Path) -> Update:
     """Return the changes that would make the directory match its `cluster.toml`. Nothing is written."""
     pki, files = Pki(directory), GeneratedFiles(directory)
-    if not (pki.has_bundles and pki.has(CA)):
-        check_is_not_a_clone(directory)
+    if not (pki.has_bundles and pki.has(CA)) and is_clone(directory):
+        raise click.ClickException(
+            f"{directory} has a cluster's files without its certificates and keys. {HOW_TO_GET_KEYS}. For a new "
+            "cluster, first run `znoded init` without --update"
+        )
     if not pki.has_bundles:
         raise click.ClickException(f"{directory} is not a directory of `znoded init`; make one with --hosts")
     if not (directory / CLUSTER_FILE).exists():
@@ -102,12 +111,23 @@ def plan_update(directory: Path) -> Update:
     new = {name: wanted[name] for name in own if pki.needs_key(name) or wanted[name] != pki.hosts_of(name)}
     hosts = [*wanted.values(), *map(pki.hosts_of, holders)]
     for name, text in generate(directory, cluster).items():
+        if name == PLAYBOOK and _keeps_playbook(cluster, files):
+            continue
         listed = [each for each in hosts if name.startswith(f"{PROMETHEUS}/") or ANY_PROXY not in each]
         files.update(name, text, {host for each in listed for host in each})
     files.changes[IGNORE_FILE] = with_ignore_rules(files.text(IGNORE_FILE))
     for name in cluster.servers:
         _restore_history(directory, f"{name}/{HISTORY}", files)
     return Update(cluster, files, wanted, new)
+
+
+def _keeps_playbook(cluster: Cluster, files: GeneratedFiles) -> bool:
+    """Return whether the present playbook must stay, since only it can run a hand-edited installer of 0.7."""
+    old = [name for name in cluster.servers if not bundles.can_report(files.text(f"{name}/{INSTALLER}"))]
+    if not old or not files.text(PLAYBOOK):
+        return False
+    warn(f"warning: {PLAYBOOK} is not updated while {old[0]}/{INSTALLER} is an edited one of an earlier release")
+    return True
 
 
 def _restore_history(directory: Path, name: str, files: GeneratedFiles) -> None:

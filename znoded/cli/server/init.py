@@ -89,8 +89,6 @@ def _add(
         raise click.ClickException(
             f"{directory} has the members' certificates of `znoded certs`; use another directory"
         )
-    if not (pki.has_bundles and pki.has(CA)):
-        cluster_directory.check_is_not_a_clone(directory)
     text = files.text(CLUSTER_FILE)
     old = cluster_directory.read_cluster(directory).servers if text else {}
     edited = [each for each in pki.bundles if not text or files.is_edited(f"{each.name}/{CONFIG_FILE}")]
@@ -113,6 +111,8 @@ def _add(
     if text or not old:  # only --update adds a cluster.toml to existing bundles
         files.changes[CLUSTER_FILE] = described
 
+    if not pki.has(CA):
+        cluster_directory.warn_if_clone(directory)
     directory.mkdir(0o700, parents=True, exist_ok=True)
     files.write_now(IGNORE_FILE, with_ignore_rules(files.text(IGNORE_FILE)))  # before there is any key
     for ca in (CA, METRICS_CA):

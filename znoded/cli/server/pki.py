@@ -24,6 +24,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from znoded.cli.output import warn
 from znoded.cli.server.list_file import lists_pem, with_revoked
 from znoded.common.addresses import is_ip_address
 from znoded.common.atomic_file import atomic_file
@@ -233,8 +234,8 @@ class Pki:
             raise click.ClickException("the last change of the CA is not complete; roll out, then use --new-ca finish")
         keys = [self.path(name, "key") for name in (CA, *(each.name for each in self.bundles))]
         if self.has_bundles and not any(map(Path.exists, keys)):
-            if_lost = "If all are lost, copy each server's key from its /etc/znoded into its bundle"
-            raise click.ClickException(f"{self._directory} has no key of a CA or server. {HOW_TO_GET_KEYS}. {if_lost}")
+            if_lost = "If all are lost, copy each server's key from its /etc/znoded into its bundle before you roll out"
+            warn(f"warning: {self._directory} has no key of a CA or server. {HOW_TO_GET_KEYS}. {if_lost}")
         for ca in filter(self.has, (METRICS_CA, CA)):
             if not self._has_next(ca):
                 pair = _new_ca(ca)
