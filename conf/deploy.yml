@@ -19,12 +19,25 @@
   run_once: true
   tasks:
     - name: List the servers
-      ansible.builtin.command: znoded rollout begin {{ playbook_dir | quote }} {{ inventory_dir | quote }} {{ profile | quote }}
+      ansible.builtin.command: >-
+        znoded rollout begin {{ playbook_dir | quote }} {{ inventory_dir | quote }} {{ profile | quote }}
+        {{ '--check' if ansible_check_mode else '' }}
       delegate_to: localhost
       become: false
       check_mode: false
       changed_when: false
       register: begun
+    - name: Compare the directory with cluster.toml
+      ansible.builtin.command: znoded init {{ playbook_dir | quote }} --update --dry-run
+      when: ansible_check_mode
+      delegate_to: localhost
+      become: false
+      check_mode: false
+      register: compared
+      changed_when: not compared.stdout.endswith('is up to date')
+    - name: Show the difference
+      ansible.builtin.debug: {msg: "{{ compared.stdout_lines + begun.stderr_lines }}"}
+      when: ansible_check_mode
     - name: Add them to the inventory
       ansible.builtin.add_host:
         name: "{{ item.name }}"

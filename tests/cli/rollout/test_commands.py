@@ -12,6 +12,7 @@ import pytest
 
 from tests.cli.server.directory import add, contents, edit, run, update
 from znoded.cli.rollout import local_steps
+from znoded.cli.server.generated_files import checksum
 
 HERE = Path()
 
@@ -66,6 +67,39 @@ def test_the_inventory_of_another_cluster_is_refused(capsys):
     run("init ../staging --hosts s")
     assert run("rollout begin . ../staging admin.toml") == 1
     assert output("begin . .. oncall.toml", capsys)["profile"] == "oncall.toml"
+
+
+def test_an_edited_inventory_counts_until_the_host_changes(capsys):
+    edit("inventory.yml", '"ansible_host": "a"', '"ansible_host": "10.0.0.1"')
+    edit("inventory.yml", '"ansible_host": "b"', '"ansible_host": "10.0.0.2"')
+    edit("inventory.yml", "admin.toml", "oncall.toml")
+    edit("cluster.toml", '"b"', '"spare"')
+    for _ in "before the update", "after it":
+        begun = output("begin . . oncall.toml", capsys)
+        assert ([each.get("host") for each in begun["servers"]], begun["profile"]) == ([None, "spare"], "oncall.toml")
+        assert update() == 0
+
+
+def test_a_check_needs_no_key_of_the_ca(capsys):
+    Path("ca.key").rename("../ca.key")
+    assert len(output("begin . . admin.toml --check", capsys)["servers"]) == 2
+    edit("cluster.toml", '"app"', '"app", "billing"')
+    assert output("begin . . admin.toml --check", capsys)["servers"] == []
+    assert run(f"rollout pack . {output('begin . . admin.toml', capsys)['version']}") == 1
+    Path("../ca.key").rename("ca.key")
+    assert len(output("begin . . admin.toml --check", capsys)["servers"]) == 2
+
+
+def test_an_edited_installer_of_0_7_keeps_its_playbook(capsys):
+    playbook, record = Path("deploy.yml"), json.loads(Path("generated.json").read_text())
+    new = playbook.read_text()
+    playbook.write_text("of 0.7")
+    Path("generated.json").write_text(json.dumps(record | {"deploy.yml": checksum("of 0.7")}))
+    Path("member-2/install.sh").write_text("an edited script")
+    assert (update(), playbook.read_text()) == (0, "of 0.7")
+    assert "member-2/install.sh" in capsys.readouterr().err
+    Path("member-2/install.sh").unlink()
+    assert (update(), playbook.read_text()) == (0, new)
 
 
 @pytest.mark.parametrize(("host", "is_removed"), [("a", True), ("spare", False)])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 from dataclasses import asdict
 from pathlib import Path
@@ -11,13 +12,16 @@ from typing import TypeVar
 
 import click
 
-from znoded.cli.output import print_json
+from znoded.cli.output import print_json, warn
 from znoded.cli.rollout.decoding import decode
 from znoded.cli.rollout.local_steps import LocalStep, run_step
 from znoded.cli.rollout.playbook_plan import Request, playbook_plan
 from znoded.cli.rollout.targets import packed_bundle, read_targets
-from znoded.cli.server.cluster_directory import PROGRAM, deleted_servers, read_cluster
+from znoded.cli.server.bundles import INVENTORY
+from znoded.cli.server.cluster_directory import PROGRAM, deleted_servers, plan_update, read_cluster
 from znoded.cli.server.cluster_file import CLUSTER_FILE, GROUPS
+from znoded.cli.server.generated_files import GeneratedFiles
+from znoded.cli.server.pki import Pki
 from znoded.cli.server.preview import preview
 from znoded.installer.system import checksum, read
 
@@ -39,16 +43,18 @@ def rollout() -> None:
 @_directory
 @click.argument("inventory_directory", type=Path)
 @click.argument("profile")
-def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
+@click.option("--check", is_flag=True, help="List no servers if the edit needs a CA key that is missing.")
+def begin(directory: Path, inventory_directory: Path, profile: str, check: bool) -> None:
     """Start a roll-out: print a new run id and the servers to deploy or remove, as JSON.
 
-    The output also has each server's host, and PROFILE, the operator's connection profile. Values that are already in
-    the generated inventory.yml are omitted, so that Ansible takes them from its inventories, which may override them.
+    The output also has each server's host, and PROFILE, the operator's connection profile. A host is omitted if
+    inventory.yml is up to date for it, so that Ansible's inventories may override it. So is the generated profile.
     """
     if (inventory_directory / CLUSTER_FILE).exists() and not inventory_directory.samefile(directory):
         raise click.ClickException(f"the inventory is that of {inventory_directory}; run the playbook in {directory}")
     version, cluster = _version(directory), read_cluster(directory)
-    inventory = read(directory / "inventory.yml").decode(errors="replace")
+    files = GeneratedFiles(directory)
+    inventory = files.text(INVENTORY)
     servers = [
         {"name": name, "host": each.names[0], "group": GROUPS[each.kind]} for name, each in cluster.servers.items()
     ]
@@ -56,10 +62,12 @@ def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
         {"name": name, "host": host, "group": "removed"} for name, host in deleted_servers(directory, cluster).items()
     ]
     for server in servers:
-        if f'{server["name"]}: {{"ansible_host": "{server["host"]}"' in inventory:
-            del server["host"]  # another inventory may override the host's address
+        if _mentions_host(inventory, server["name"], server["host"]):
+            del server["host"]
+    if check and not _can_sign(directory):
+        servers = []
     program = PROGRAM if (directory / PROGRAM).exists() else ""
-    chosen = "" if f'profile: "{profile}"' in inventory else profile
+    chosen = "" if f'profile: "{profile}"' in inventory and not files.is_edited(INVENTORY) else profile
     print_json(
         {"id": os.urandom(8).hex(), "version": version, "servers": servers, "program": program, "profile": chosen}
     )
@@ -96,6 +104,24 @@ def plan(directory: Path) -> None:
 def step(directory: Path) -> None:
     """Run one roll-out step on this machine. It is read from standard input, as JSON that `plan` printed."""
     run_step(directory, _read_input(LocalStep))
+
+
+def _mentions_host(inventory: str, name: str, host: str) -> bool:
+    """Return whether a server's entry in the inventory has `host` in any variable; `ansible_host` may be edited."""
+    entries = re.split(r"\s(?=(?:member|proxy)-[0-9]+:)", inventory)
+    word = re.compile(rf"(?<![\w.-]){re.escape(host)}(?![\w.-])")
+    return any(each.startswith(f"{name}:") and word.search(each.partition(":")[2]) for each in entries)
+
+
+def _can_sign(directory: Path) -> bool:
+    """Return whether the directory has the CA keys that the edit of cluster.toml needs, and warn if not."""
+    new = plan_update(directory).new
+    try:
+        Pki(directory).check_can_sign(new)
+    except click.ClickException as error:
+        warn(f"warning: the servers are not checked, since this edit needs a new certificate. {error.message}")
+        return False
+    return True
 
 
 def _version(directory: Path) -> str:
