@@ -26,6 +26,7 @@ ROUNDS ?= 100
 LOGS ?= 200
 MINUTES ?= 20
 MEMORY_MB ?= 700
+RETENTIONS ?= 700
 CONSUMERS ?= solr clickhouse spark zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
 NEWEST := .cache/python-3.14
@@ -38,7 +39,8 @@ PYTEST = $(BIN)/python -m pytest $(PARALLEL) --durations=15 --durations-min=5
 BY_TEST := --numprocesses=logical --dist=worksteal
 # The parts of `make full`, and the sizes at which its campaigns take at most 30 minutes each on two cores.
 PARTS := units servers crash scenarios fixed-seeds planted rare-bugs planted-migration sim replay fencing mutants model \
-	drill zones partitions soak interop migration releases oldest bench-tests kubernetes containers rollout consumers
+	drill zones partitions soak endurance interop migration releases oldest bench-tests kubernetes containers rollout \
+	consumers
 FULL_SIZES := SEEDS=100 LOGS=60 ROUNDS=30 KILLS=20 PAUSES=4 CUTS=4 PROXY_FAULTS=10 WIPES=4 SLOW_DISKS=2 DISK_PAUSES=2
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
@@ -165,6 +167,9 @@ endif
 
 soak: $(VENV)/installed-test ## overload three members and a proxy for MINUTES=20 with MEMORY_MB=700 each, then fill and empty the tree
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --memory-mb $(MEMORY_MB) $(ARGS)
+
+endurance: $(VENV)/installed-test ## look for leaks in RETENTIONS=700 short retentions of the history, with backups, elections and restarts
+	$(BIN)/python -m tests.endurance --retentions $(RETENTIONS) $(ARGS)
 
 partitions: $(VENV)/installed-test ## test packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
 	$(BIN)/python -m tests.partitions $(SCENARIOS)

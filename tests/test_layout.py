@@ -31,7 +31,7 @@ MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 OTHER_TEST_FOLDERS = {
     "support", "tiers",  # shared helpers, and which command runs which test
     "budgets", "simulation", "model", "mutants", "planner", "replay",  # methods that cover several packages
-    "contract", "crash", "damaged", "drill", "hostile", "partitions", "soak",  # faults and bad input
+    "contract", "crash", "damaged", "drill", "endurance", "hostile", "partitions", "soak",  # faults and bad input
     "consumers", "interop", "kubernetes", "platforms", "rollout",  # other programs and systems
     "released", "upgrade",  # other releases
     "bench", "docs", "examples",  # the repository's other folders

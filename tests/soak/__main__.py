@@ -31,8 +31,10 @@ from bench.tier import Proxy, large_members
 from tests.soak import load
 from tests.soak.bystander import Bystander
 from tests.soak.filler import Filler
-from tests.soak.usage import MB, SLACK, growth, usage_of
+from tests.soak.usage import MB, growth, usage_of
 
+#: By resource, the growth that is noise whatever the level. A log grows and shrinks by whole segments.
+SLACK = {"resident MB": 8, "data MB": 8, "descriptors": 4, "log MB": 34, "state MB": 8}
 #: So small that the history reaches its limit early in the run.
 HISTORY = "[history]\nbytes = 33554432\n"
 #: As shares of the steady phase: when the follower is frozen, killed and started, and where the compared windows begin.
@@ -95,8 +97,9 @@ class Soak:
             if not server.launched:
                 continue
             with suppress(ServerError, OSError):  # it has just died
-                for resource, value in usage_of(server).items():
-                    self._samples[name, resource].append((share, value))
+                usage = usage_of(server)
+                for resource in SLACK:
+                    self._samples[name, resource].append((share, usage[resource]))
 
     def _window(self, name, resource, begin, end=math.inf):
         return [value for share, value in self._samples[name, resource] if begin <= share < end]

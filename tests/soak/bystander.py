@@ -14,17 +14,18 @@ TIMEOUT_S = 60
 
 
 class Bystander:
-    """`latencies_s` include the requests that failed."""
+    """Connects to `port`, or while that is down to a spare one. `latencies_s` include the requests that failed."""
 
-    def __init__(self, port):
+    def __init__(self, port, *spare_ports):
         self._path = f"/bystander-{port}"
-        self._client = KazooClient(f"127.0.0.1:{port}", SESSION_TIMEOUT_S)
+        hosts = [f"127.0.0.1:{each}" for each in (port, *spare_ports)]
+        self._client = KazooClient(hosts, SESSION_TIMEOUT_S, randomize_hosts=False)
         self._client.start(TIMEOUT_S)
         self._client.create_async(self._path, ephemeral=True).get(timeout=TIMEOUT_S)
         self._session_id = self._client.client_id[0]
         self._states = []
         self._client.add_listener(self._states.append)
-        self.latencies_s = {"read": [], "write": []}
+        self.latencies_s = {kind: [] for kind in self._calls()}
         self._is_done = threading.Event()
         threading.Thread(target=self._run, daemon=True).start()
 
@@ -46,11 +47,14 @@ class Bystander:
         self._client.stop()
         self._client.close()
 
-    def _run(self):
+    def _calls(self):
+        """By kind, a function that sends a request and returns its future result."""
         client, path = self._client, self._path
-        calls = {"read": lambda: client.get_async(path), "write": lambda: client.set_async(path, b"here")}
+        return {"read": lambda: client.get_async(path), "write": lambda: client.set_async(path, b"here")}
+
+    def _run(self):
         while not self._is_done.wait(PACE_S):
-            for kind, call in calls.items():
+            for kind, call in self._calls().items():
                 began_s = time.monotonic()
                 with suppress(KazooException, KazooTimeoutError):
                     call().get(timeout=TIMEOUT_S)

@@ -1,0 +1,1 @@
+"""A month in the life of a cluster, compressed: `make endurance`."""
