@@ -36,7 +36,7 @@ class HandReplica:
     stall = disk_fault = unfit_cause = ""
     grade = 0
     disk_slack_ms = backlog_bytes = backlog_limit_bytes = unstored_bytes = unstored_limit_bytes = 0
-    has_backpressure = False
+    has_backpressure = is_overloaded = False
     standalone = True
     leads = True
     pulses = 0

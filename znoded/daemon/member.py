@@ -117,6 +117,7 @@ def assemble_member(
         has_unapplied=lambda: replica.has_unapplied,
         disk_slack_ms=lambda: replica.disk_slack_ms,
         left_behind=lambda: replica.placement.left_behind,
+        is_overloaded=lambda: replica.is_overloaded,
     )
     feed = Feed(state, availability, replica, reactor, uplink, hosting.publish_index)
     activity = SessionReportReceiver(state, replica)

@@ -69,10 +69,12 @@ class Link(PeerConnection):
         self.welcomed_s = 0.0
         #: When the handshake was done.
         self.opened_s: float | None = None
+        #: How long the handshake's last round trip took.
+        self.round_trip_s = 0.0
         self.on_frame: Callable[[int, Reader], None] = _unexpected
         self._route = route
         self._events = events
-        self._has_proof = False
+        self._proof_sent_s: float | None = None
         self._why = ""
         self._framed_bytes = self._checked_bytes = 0
 
@@ -93,9 +95,10 @@ class Link(PeerConnection):
         self.send_handshake(self._handshake.hello)
 
     def handshake_received(self, payload: bytes) -> None:
-        if self._has_proof:
+        if self._proof_sent_s is not None:
             self._handshake.receive_verdict(payload)
             self.opened_s = self._reactor.seconds()
+            self.round_trip_s = self.opened_s - self._proof_sent_s
             self.open(QUEUE_BYTES, wire.FRAME_BYTES_LIMIT, self._received)
             return
         try:
@@ -104,7 +107,7 @@ class Link(PeerConnection):
             raise Mistrusted(WRONG_SECRET) from error
         if why := self._route.pinning.why_not_upstream(host_of(self.address), self.transport):
             raise Mistrusted(why)
-        self._has_proof = True
+        self._proof_sent_s = self._reactor.seconds()
         self.send_handshake(self._handshake.proof)
 
     def refused(self, reason: str) -> None:

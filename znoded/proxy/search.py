@@ -141,12 +141,15 @@ class Search:
                 del self._retry[link.address]  # no backoff, so that the end of an election is noticed at once
         for address in self._dial_order:
             if address not in self._links and self._retry.get(address, (0.0,))[0] <= now_s:
-                self._dial_order.remove(address)
-                self._dial_order.append(address)
+                self.dial_last(address)
                 link = self._links[address] = Link(self._reactor, self._route, address, self)
                 self._dialling[link] = dialling = maybeDeferred(self._route.connect, address, LinkFactory(link))
                 dialling.addBoth(self._dialled, link)
                 return
+
+    def dial_last(self, address: str) -> None:
+        """Move `address` to the end of the order in which addresses are dialled."""
+        self._dial_order.sort(key=lambda each: each == address)
 
     def set_addresses(self, addresses: Sequence[str]) -> None:
         """Replace the addresses to search. New addresses are tried last, in the given order."""

@@ -2,7 +2,7 @@
 
 An upstream that answers no read-index request for an election timeout is "late". It is replaced once another server
 proves to have a leader. The new upstream resumes the stream and is resent all pending proposals and reads, so clients
-notice nothing. In the same way a proxy moves to a member that is healthier, or in its own zone.
+notice nothing. In the same way a proxy moves to a member that is healthier or in its own zone, or else to the leader.
 """
 
 from __future__ import annotations
@@ -24,11 +24,13 @@ from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.proxy.copy import Copy, CopyListener, StoredHistory
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, ProxyStatus, Welcome
+from znoded.proxy.leader_search import LeaderSearch
 from znoded.proxy.link import Link, Route
 from znoded.proxy.proposals import Proposals
 from znoded.proxy.reads import ReadCallback, Reads
 from znoded.proxy.report_link import ReportLink, first_success
 from znoded.proxy.search import SPARE_S, Addresses, Search
+from znoded.server.limiter import MIN_WINDOW_WRITES
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
 from znoded.tree.cost import CommandCosts
@@ -100,6 +102,14 @@ class Upstream:
         self._state = state
         self._shuffle = shuffle
         self._search = Search(reactor, route, self._shuffled_addresses(), self._choose, self._lost)
+        self._leader_search = LeaderSearch(
+            reactor,
+            route,
+            self.addresses.configured,
+            is_suitable=self._is_no_worse,
+            move=self._follow,
+            on_lost=self._lost,
+        )
         self._copy = Copy(state.tree, history)
         self._proposals = Proposals(CommandCosts(state.tree).of)
         self._reads = Reads(reactor.seconds())
@@ -367,13 +377,17 @@ class Upstream:
             self._frame_advanced(self._link)
         if any(self._drawbacks) and len(self.addresses.all) > 1 and self._search_backoff.is_due(now_s):
             self._search_until_s = now_s + WINDOW_S
-        if self._should_switch or now_s < self._search_until_s:
+        if self._should_switch or self._leader_is_silent or now_s < self._search_until_s:
             self._search.dial_next()
             self._choose()
         else:
             self._search.stop()
             if reads.fresh_s > self._grace_until_s:
                 self._failed_switches = 0
+        if self._is_calm and not was_busy:
+            self._leader_search.tick(self.term, self._election_s)
+        else:
+            self._leader_search.interrupt()
         if now_s - self._status_s >= STATUS_S:
             self._status_s = now_s
             self._send(wire.encode_statuses(self._listener.statuses()))
@@ -420,6 +434,23 @@ class Upstream:
         return is_poor and self._reactor.seconds() > self._grace_until_s
 
     @property
+    def _leader_is_silent(self) -> bool:
+        """Whether the upstream is the leader, and has sent no answer and no command for half an election timeout.
+
+        The proxy then dials the others already, so that it can switch as soon as one of them reports a later term.
+        """
+        since_s = self._reads.unanswered_since_s
+        if since_s is None or self._leader_search.leading_term != self.term or len(self.addresses.all) == 1:
+            return False
+        return self._reactor.seconds() - max(since_s, self._committed_s) > self._election_s / 2
+
+    @property
+    def _is_calm(self) -> bool:
+        """Whether the upstream accepts writes and answers promptly, and this proxy is not overloaded."""
+        is_prompt = not self._is_late and self.lag_ms < 1000 * self._probe_s
+        return is_prompt and self.writable and self.outstanding < MIN_WINDOW_WRITES and not self._listener.has_storm
+
+    @property
     def _drawbacks(self) -> tuple[bool, ...]:
         """Whether the current upstream is (unhealthy, in another zone, far from a quorum); empty if it is silent."""
         welcome = None if self._is_late or self._link is None else self._link.welcome
@@ -454,16 +485,17 @@ class Upstream:
 
     def _choose(self) -> None:
         """Switch to the first dialled server that is a suitable upstream, preferring one that needs no snapshot."""
-        now_s, index = self._reactor.seconds(), self._copy.position.log_index
+        now_s = self._reactor.seconds()
         is_alone = len(self.addresses.all) == 1
         for link in self._search.candidates:
             assert link.welcome is not None
-            is_seamless = link.welcome.cluster == self._copy.cluster and link.welcome.oldest_index <= index
+            is_seamless = self._is_seamless(link.welcome)
             is_last_resort = not self._copy.cluster or is_alone or now_s - link.welcomed_s > SPARE_S / 2
             if why := self._why_not_cluster(link.welcome):
                 self._search.reject(link, why)
             elif not self._should_switch:
                 is_better = self._drawbacks_of(link.welcome.grade, link.welcome.zone) < self._drawbacks
+                is_better |= self._leader_is_silent and link.welcome.term > self.term
                 may_be_below = link.welcome.proxy_id and self.config.proxy.listen
                 if is_better and is_seamless and link.welcome.writable and not may_be_below:
                     self._subscribe(link, link.welcome)
@@ -473,6 +505,21 @@ class Upstream:
             elif (is_seamless or is_last_resort) if self._is_late else (is_seamless and link.welcome.writable):
                 self._subscribe(link, link.welcome)
                 return
+
+    def _is_seamless(self, welcome: Welcome) -> bool:
+        """Return whether a server can resume this proxy's stream of commands without a snapshot."""
+        return welcome.cluster == self._copy.cluster and welcome.oldest_index <= self._copy.position.log_index
+
+    def _is_no_worse(self, welcome: Welcome) -> bool:
+        """Return whether a server ranks at least as well as the upstream, and clients would not notice a move to it."""
+        current = self._link.welcome if self._link and self._is_calm else None
+        return (
+            current is not None
+            and self._drawbacks_of(welcome.grade, welcome.zone) <= self._drawbacks
+            and self._is_seamless(welcome)
+            and welcome.writable
+            and welcome.settings == current.settings
+        )
 
     def _is_as_busy(self, candidate: Link, now_s: float) -> bool:
         """Return whether `candidate` answered about as slowly as the current upstream, so failover would not help."""
@@ -502,6 +549,14 @@ class Upstream:
             self._search.reject(link, " ".join(str(error).split()))
             return
         self._search.take(link)
+        self._follow(link)
+
+    def _follow(self, link: Link) -> None:
+        """Leave the current upstream, and ask the server at `link` for the commands that this proxy lacks."""
+        welcome = link.welcome
+        assert welcome is not None
+        self._search.dial_last(link.address)
+        self._leader_search.followed(link)
         if welcome.members:
             self.addresses.met_member()
         self.addresses.avoid(welcome.left_behind)
@@ -519,6 +574,7 @@ class Upstream:
     def _leave(self) -> Link | None:
         link, self._link = self._link, None
         self._is_started = False
+        self._leader_search.interrupt()
         self._become_late()
         self._out.clear()
         self._reads.withdraw()

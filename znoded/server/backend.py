@@ -41,6 +41,8 @@ class Uplink:
     disk_slack_ms: Callable[[], int] = lambda: 0
     #: The membership's addresses that a proxy must not dial by itself: a copied cluster's original may run there.
     left_behind: Callable[[], frozenset[str]] = frozenset
+    #: At a member: whether it is short of CPU time, or writes are being slowed down.
+    is_overloaded: Callable[[], bool] = lambda: False
 
 
 class Backend(Protocol):

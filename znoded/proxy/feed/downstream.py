@@ -77,6 +77,9 @@ class Downstream:
         self.only_reports = False
         self._got_subscribe = False
         self._reported_writable = True
+        #: The step of the subscription that waits for a confirmed read.
+        self._next_step: Callable[[], None] | None = None
+        self._retry_is_due = False
         self._rows: Iterator[Row] | None = None
         #: Proposals that the back end has not accepted yet, in order.
         self._held: deque[tuple[Kind, list[bytes]]] = deque()
@@ -94,6 +97,10 @@ class Downstream:
     @property
     def is_loading_snapshot(self) -> bool:
         return self._rows is not None
+
+    @property
+    def is_worker(self) -> bool:
+        return self._connection.host.startswith(wire.WORKER)
 
     @property
     def name(self) -> str:
@@ -119,7 +126,7 @@ class Downstream:
         connection = self._connection
         fault = TOO_OLD if connection.hello.versions.supported < wire.SURVEY_LEVEL else ""
         fault = fault or ("is loading a snapshot" if self.is_loading_snapshot else "")
-        place = Place.WORKER if connection.host.startswith(wire.WORKER) else Place.PROXY
+        place = Place.WORKER if self.is_worker else Place.PROXY
         name = self._statuses[0].name if self._statuses else connection.where
         return Neighbour(self, place, name, lambda message: self.send(wire.encode(Kind.SURVEY, message)), fault)
 
@@ -158,17 +165,34 @@ class Downstream:
 
     # ---- subscribing
 
-    def _when_confirmed(self, then: Callable[[], None], is_confirmed: bool | None = None) -> None:
+    def _when_confirmed(self, then: Callable[[], None]) -> None:
         """Call `then` once everything committed so far is applied here. Retry for as long as there is no leader."""
-        backend = self._feed.backend
-        if self._connection.closing:
+        self._next_step = then
+        self.confirm_next_step()
+
+    def confirm_next_step(self) -> None:
+        """Request the read that the welcome or the subscription waits for, if any. An earlier one may be in flight."""
+        step, backend = self._next_step, self._feed.backend
+        if step is None or self._connection.closing:
+            return
+        if self._feed.availability.serving and not backend.stall:
+            backend.confirm_reads(partial(self._step_confirmed, step))
+        else:
+            self._step_confirmed(step, False)
+
+    def _step_confirmed(self, step: Callable[[], None], is_confirmed: bool) -> None:
+        if step is not self._next_step or self._connection.closing:
             return
         if is_confirmed:
-            then()
-        elif is_confirmed is None and self._feed.availability.serving and not backend.stall:
-            backend.confirm_reads(partial(self._when_confirmed, then))
-        else:
-            self._feed.reactor.callLater(RETRY_S, self._when_confirmed, then)
+            self._next_step = None
+            step()
+        elif not self._retry_is_due:
+            self._retry_is_due = True
+            self._feed.reactor.callLater(RETRY_S, self._retry_step)
+
+    def _retry_step(self) -> None:
+        self._retry_is_due = False
+        self.confirm_next_step()
 
     def _welcome(self) -> None:
         feed, backend, settings = self._feed, self._feed.backend, settings_of(self._state.config)
@@ -190,6 +214,10 @@ class Downstream:
             backend.grade,
             config.zone,
             sorted(feed.left_behind()),
+            term=self._state.tree.term,
+            leads=backend.leads,
+            proxies=feed.welcomed_count,
+            invites=feed.invites,
         )
         self.is_welcomed = True
         self.send_now(wire.encode_welcome(welcome))
@@ -243,7 +271,7 @@ class Downstream:
         kind, reader = wire.decode(payload)
         self._frame_began_ms = None
         backend = self._feed.backend
-        if kind == Kind.SUBSCRIBE and not self._got_subscribe:
+        if kind == Kind.SUBSCRIBE and self.is_welcomed and not self._got_subscribe:
             self._handle_subscribe(reader)
         elif kind in (Kind.TELL, Kind.READ) and not self._got_subscribe:
             self._handle_report(kind, reader)

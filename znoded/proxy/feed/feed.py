@@ -34,6 +34,9 @@ MAX_SNAPSHOTS = 8
 #: A proxy that is silent for this long is dropped. Except during a snapshot, it sends several reads a second.
 MAX_SILENT_MS = 60_000
 CHECK_S = 5.0
+#: With a smaller `proxy.backlog_bytes` the leader invites no proxy. One might need a snapshot by the time that it
+#: subscribes, which would disconnect its clients.
+MIN_INVITING_BACKLOG_BYTES = 8 << 20
 
 
 def takes_proxies(config: Config) -> bool:
@@ -65,6 +68,7 @@ class Feed(TreeObserver):
         self.open_session, self.confirm_reports = uplink.open_session, uplink.confirm_reports
         member = None if state.config.is_proxy else state.config.member
         self.left_behind = uplink.left_behind
+        self._is_overloaded = uplink.is_overloaded
         self.survey = ClusterSurvey(reactor, uplink.name, member, lambda: [*uplink.neighbours(), *self._neighbours()])
         self.reactor = reactor
         self.call_soon = call_soon_of(reactor)
@@ -91,6 +95,23 @@ class Feed(TreeObserver):
     @property
     def has_proxies(self) -> bool:
         return bool(self._subscribed())
+
+    @property
+    def welcomed_count(self) -> int:
+        """The number of proxies that follow this process or may be about to. Its own workers do not count."""
+        return sum(
+            each.is_welcomed and not (each.is_worker or each.only_reports) for each in self._downstreams.values()
+        )
+
+    @property
+    def invites(self) -> bool:
+        """Whether this is the leader, and a proxy that follows another member may move here to save a round trip."""
+        return (
+            self.backend.leads
+            and self.welcomed_count < wire.FEW_PROXIES
+            and self.state.config.proxy.backlog_bytes >= MIN_INVITING_BACKLOG_BYTES
+            and not (self.availability.has_storm or self.availability.is_draining or self._is_overloaded())
+        )
 
     def proxies(self) -> list[ProxyStatus]:
         """Return the status of every proxy that follows this process, directly or through another proxy."""
@@ -191,8 +212,9 @@ class Feed(TreeObserver):
                     downstream.send_now(frame)
 
     def leader_reached(self) -> None:
-        """After reconnecting to a leader, ask the proxies to report their active sessions again, in case of loss."""
+        """After reaching a leader, ask the proxies to report their active sessions again, and welcome waiting ones."""
         for downstream in list(self._downstreams.values()):
+            downstream.confirm_next_step()
             if downstream.is_subscribed or downstream.only_reports:
                 downstream.send_now(wire.encode(Kind.RETELL))
 

@@ -36,6 +36,8 @@ FRAME_BYTES_LIMIT = 2 * MAX_FRAME_BYTES + 16 * MIB
 MAX_TEXT_CHARACTERS = 200
 #: The prefix of `host` on a worker's connection to its parent.
 WORKER = "worker "
+#: The leader invites proxies until it has this many. Each takes a little of its CPU time, which limits all writes.
+FEW_PROXIES = 3
 
 _HEAD = Struct(">iB")
 #: The read's number, whether the upstream accepts writes, and the `summary` of its tree. A byte with its health grade
@@ -145,6 +147,13 @@ class Welcome(NamedTuple):
     zone: str = ""
     #: Member addresses not to dial: this cluster is a copy, and they may still belong to the original.
     left_behind: Sequence[str] = ()
+    #: The last term that the upstream has applied, and whether it is the leader.
+    term: int = 0
+    leads: bool = False
+    #: How many other proxies follow the upstream, or may be about to. Releases before 0.8 do not say.
+    proxies: int = FEW_PROXIES
+    #: Whether the upstream is the leader, and has the capacity for a proxy that works well elsewhere.
+    invites: bool = False
 
 
 class ProxyStatus(NamedTuple):
@@ -229,11 +238,24 @@ def decode_welcome(reader: Reader) -> Welcome:
             takes_reports = fields.get("takes_reports") is True
             members, grade, zone = fields.get("members", []), fields.get("grade", FIT), str(fields.get("zone", ""))
             proxy_id, left_behind = fields.get("proxy_id", 0), fields.get("left_behind", [])
+            term, proxies = fields.get("term", 0), fields.get("proxies", FEW_PROXIES)
             has_lists = isinstance(members, list) and isinstance(left_behind, list)
-            if has_lists and all(isinstance(number, int) for number in (*members, grade)):
-                addresses = tuple(map(str, left_behind))
+            if has_lists and all(isinstance(number, int) for number in (*members, grade, term, proxies)):
                 return Welcome(
-                    cluster, oldest, writable, keys, takes_reports, proxy_id, members, grade, zone, addresses
+                    cluster,
+                    oldest,
+                    writable,
+                    keys,
+                    takes_reports,
+                    proxy_id,
+                    members,
+                    grade,
+                    zone,
+                    left_behind=tuple(map(str, left_behind)),
+                    term=term,
+                    leads=fields.get("leads") is True,
+                    proxies=proxies,
+                    invites=fields.get("invites") is True,
                 )
     raise JuteError("invalid welcome frame")
 

@@ -20,7 +20,7 @@ from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
 from znoded.zab_raft.replica.driver import Driver
-from znoded.zab_raft.replica.fitness.ranking import FAR, FIT
+from znoded.zab_raft.replica.fitness.ranking import FAR, FIT, is_overloaded
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.options import Environment, ReplicaOptions
@@ -224,6 +224,12 @@ class Replica:
             return FIT
         grade = min(running.fitness.verdicts[running.node.id].grade, running.fitness.ranks[running.node.id].grade)
         return FIT if grade == FAR and self.leads else grade
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether this member's last health report shows that it has no capacity for more work."""
+        running = self._running
+        return running is not None and is_overloaded(running.fitness.reports[running.node.id])
 
     @property
     def unfit_cause(self) -> str:
@@ -497,8 +503,8 @@ class Replica:
         return self._joined.node.id
 
     def _recipients(self, kind: FrameKind) -> Iterable[int]:
-        node = self._joined.node
-        return {node.leader} - {NOBODY} if kind in TO_LEADER else self.membership.members.keys() - {node.id}
+        raft = self._joined.node.raft
+        return {raft.leader} - {NOBODY} if kind in TO_LEADER else self.membership.members.keys() - {raft.id}
 
     def _send(self, raft_id: int, kind: FrameKind, payload: bytes) -> None:
         self._startup.peers.send(raft_id, kind, payload)

@@ -41,6 +41,8 @@ FIT, FAR, UNFIT, FAILING = Grade
 FACTOR, MARGIN_MS, DISTANCE_MARGIN_MS = 4, 20, 5
 #: The CPU use, in percent of a core, below which load cannot explain why a process is slow.
 IDLE_PERCENT = 15
+#: The CPU use from which a member counts as overloaded.
+BUSY_PERCENT = 80
 
 
 class Rank(NamedTuple):
@@ -117,6 +119,12 @@ def is_urgent(report: Report, last: Report) -> bool:
         or any((report.cannot_checkpoint, report.lacks_memory))
         or any(now != before and max(now, before) > MARGIN_MS for now, before in latencies_ms)
     )
+
+
+def is_overloaded(report: Report) -> bool:
+    """Return whether a health report shows a member that is short of CPU time, or that slows writes down."""
+    is_throttled = min(report.write_rate, report.quorum_rate) < UNLIMITED
+    return is_throttled or report.cpu_percent >= BUSY_PERCENT or report.high_lag_ms > MARGIN_MS
 
 
 def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[int, Rank]:
