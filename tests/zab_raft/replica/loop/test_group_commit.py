@@ -145,6 +145,33 @@ def test_a_leader_gives_up_on_a_crowd_without_a_tick(quick_path: Path, monkeypat
     assert batches(cell) == [gathered]
 
 
+def waits_after_a_large_batch(cell: Cell, sequence: int, writers_come: bool) -> bool:
+    """Commit a write of each of many clients. Return whether the next write is held back, and end that wait."""
+    replica = cell[1].replica
+    assert replica.propose([command(100 + client, sequence) for client in range(LARGE_BATCH_COMMANDS)])
+    cell.run_until(lambda: not replica.outstanding, MOMENT_S)
+    propose(cell, 1)
+    is_held = replica.outstanding > 0
+    if is_held and writers_come:
+        propose(cell, 1, LARGE_BATCH_COMMANDS)
+    cell.run_until(lambda: not replica.outstanding, LARGE_BATCH_COMMANDS * MOMENT_S)
+    return is_held
+
+
+def test_a_leader_stops_waiting_for_writers_that_do_not_come(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(gathering, "MIN_SUSPENSION_S", 1.0)
+    cell = just_committed(quick_path, monkeypatch, LARGE_BATCH_COMMANDS)
+    sequences = itertools.count(2)
+
+    def waits_in(seconds: float, writers_come: bool = False) -> bool:
+        cell.run(seconds)
+        return waits_after_a_large_batch(cell, next(sequences), writers_come)
+
+    assert [waits_in(0.5), waits_in(1)] == [False, True]
+    assert [waits_in(1.5), waits_in(0.5, writers_come=True)] == [False, True]  # twice as long after the second timeout
+    assert [waits_in(0, writers_come=True), waits_in(0), waits_in(0.5), waits_in(0.5)] == [True, True, False, True]
+
+
 def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

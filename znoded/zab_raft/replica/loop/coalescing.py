@@ -21,16 +21,18 @@ class DelayTimer:
     def __init__(self, monotonic_s: Callable[[], float]) -> None:
         self.total_s = 0.0
         self._monotonic_s = monotonic_s
-        self._since_s: float | None = None
+        self._since_s = 0.0
+        self.is_holding = False
 
     def note(self, is_holding: bool) -> None:
         """Record whether requests are now waiting for their batch to fill. Each finished wait adds to `total_s`."""
-        if self._since_s is None:
-            if is_holding:
-                self._since_s = self._monotonic_s()
-        elif not is_holding:
+        if is_holding == self.is_holding:
+            return
+        self.is_holding = is_holding
+        if is_holding:
+            self._since_s = self._monotonic_s()
+        else:
             self.total_s += self._monotonic_s() - self._since_s
-            self._since_s = None
 
 
 class BatchWindow:
@@ -55,6 +57,11 @@ class BatchWindow:
         self._on_timeout = on_timeout
         self._expected = 0
         self._timer: Any = None
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the next batch is being held back for the expected requests."""
+        return self._expected > 0
 
     def expect(self, count: int) -> None:
         """Hold the next batch back until 7/8 of `count` requests have arrived. A wait in progress is not extended."""

@@ -1,7 +1,9 @@
 """Group commit: decides when the leader proposes a batch. Each batch costs every member an fsync and several messages.
 
-A busy leader collects proposals while many entries are uncommitted (Nagle's rule, RFC 896), and for a moment after the
-commit of a large batch, whose clients will write again. Otherwise it delays nothing.
+A busy leader collects proposals while many entries are uncommitted (Nagle's rule, RFC 896).
+
+After the commit of a large batch, the leader waits a moment for its clients to write again. That suits clients that
+send a write for each reply. Independent clients do not come back in time, so each timeout suspends such waits.
 
 A leader without other members pays one fsync per batch and no message. It never waits for clients: the proposals that
 arrive during one fsync form the next batch.
@@ -10,7 +12,9 @@ arrive during one fsync form the next batch.
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 
+from znoded.common.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
@@ -23,6 +27,8 @@ FULL_BATCH_COMMANDS = 128
 LARGE_BATCH_COMMANDS = 32
 #: Roughly how long a saturated machine takes to apply a write, answer it and receive the next.
 TIMEOUT_PER_WRITE_S = 100e-6
+#: For how long the leader stops waiting for clients after they did not come. It doubles with each timeout in a row.
+MIN_SUSPENSION_S, MAX_SUSPENSION_S = 0.01, 5.0
 
 
 class GroupCommit:
@@ -33,9 +39,15 @@ class GroupCommit:
 
     def __init__(self, reactor: Reactor, node: Node, wake: Callable[[], None], delays: bool, timer: DelayTimer) -> None:
         self._node = node
+        self._seconds = reactor.seconds
+        self._wake = wake
         self._delays = delays
         self._timer = timer
-        self._writers = BatchWindow(reactor, LARGE_BATCH_COMMANDS, FULL_BATCH_COMMANDS, TIMEOUT_PER_WRITE_S, wake)
+        self._writers = BatchWindow(
+            reactor, LARGE_BATCH_COMMANDS, FULL_BATCH_COMMANDS, TIMEOUT_PER_WRITE_S, self._writers_stayed_away
+        )
+        self._suspension = Backoff(MIN_SUSPENSION_S, MAX_SUSPENSION_S)
+        self._suspended_until_s = -inf
         self._committed_index = 0
 
     def should_propose(self, waiting: int, batch_clients: int) -> bool:
@@ -46,8 +58,9 @@ class GroupCommit:
         """
         node = self._node
         if not waiting and batch_clients < LARGE_BATCH_COMMANDS:
-            self._timer.note(False)
-            self._committed_index = node.committed_index
+            if self._timer.is_holding:
+                self._timer.note(False)
+            self._committed_index = node.raft.log.committed
             return False
         if len(node.progress) == 1:
             self._timer.note(False)
@@ -61,8 +74,16 @@ class GroupCommit:
     def _is_batch_ready(self, node: Node, waiting: int, batch_clients: int) -> bool:
         if committed := node.committed_index - self._committed_index:
             self._committed_index += committed
-            if node.leader == node.id:
+            if node.leader == node.id and self._seconds() >= self._suspended_until_s:
                 self._writers.expect(min(committed, batch_clients) + waiting)
-        if not waiting or not self._writers.is_ready(waiting):
+        if not waiting:
             return False
+        if self._writers.is_waiting:
+            if not self._writers.is_ready(waiting):
+                return False
+            self._suspension.reset()
         return waiting >= FULL_BATCH_COMMANDS or node.last_index - self._committed_index < BUSY_ENTRIES
+
+    def _writers_stayed_away(self) -> None:
+        self._suspended_until_s = self._seconds() + self._suspension.next()
+        self._wake()
