@@ -11,8 +11,14 @@ from contextlib import suppress
 
 from twisted.internet.epollreactor import EPollReactor
 from twisted.internet.error import ReactorNotRunning
+from twisted.logger import Logger
 
 assert sys.platform == "linux"
+
+log = Logger()
+
+#: The longest poll. `epoll_wait` takes its timeout in ms, as a 32-bit number.
+MAX_POLL_S = 3600.0
 
 
 class LeanReactor(EPollReactor):
@@ -48,9 +54,26 @@ class LeanReactor(EPollReactor):
     def runUntilCurrent(self) -> None:
         """Run due timers, then the `call_soon` queue. Calls added while the queue runs wait for the next iteration."""
         self._is_woken = False
-        super().runUntilCurrent()
-        for _ in range(len(self._soon)):
-            self._soon.popleft()()
+        timers = self._pendingTimedCalls
+        if (
+            self.threadCallQueue
+            or self._newTimedCalls
+            or self._justStopped
+            or (timers and timers[0].time <= self.seconds())
+        ):
+            super().runUntilCurrent()
+        if soon := self._soon:
+            for _ in range(len(soon)):
+                soon.popleft()()
+
+    def timeout(self) -> float | None:
+        """Return how long the next poll may wait for the first timer, or None if there is no timer."""
+        if self._newTimedCalls:
+            self._insertNewDelayedCalls()
+        if not self._pendingTimedCalls:
+            return None
+        delay_s: float = self._pendingTimedCalls[0].time - self.seconds()
+        return 0.0 if delay_s < 0 else delay_s if delay_s < MAX_POLL_S else MAX_POLL_S
 
     def doIteration(self, timeout_s: float | None) -> None:
         """Wait up to `timeout_s` (forever if None) for socket events, and dispatch them."""
@@ -59,5 +82,16 @@ class LeanReactor(EPollReactor):
         events = self._poller.poll(0 if self._soon or self._is_woken else timeout_s, len(selectables) + 1)
         self._is_polling = False
         for descriptor, event in events:
-            if descriptor in selectables:  # skip the wake-up descriptor, and sockets closed by an earlier event
-                self._doReadOrWrite(selectables[descriptor], descriptor, event)  # type: ignore[no-untyped-call]
+            if descriptor not in selectables:  # the wake-up descriptor, or a socket closed by an earlier event
+                continue
+            selectable = selectables[descriptor]
+            if event != select.EPOLLIN:
+                self._doReadOrWrite(selectable, descriptor, event)  # type: ignore[no-untyped-call]
+                continue
+            try:
+                why = selectable.doRead()
+            except BaseException as error:
+                why = error
+                log.failure("internal error while reading from a connection; closing it")
+            if why:
+                self._disconnectSelectable(selectable, why, True)  # type: ignore[no-untyped-call]

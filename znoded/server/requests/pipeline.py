@@ -301,7 +301,8 @@ class Pipeline:
                 log.failure("internal error while serving a client; closing its connection")
                 connection.abort()
         load.plain_reads.gap = sampled
-        batch.propose()
+        if batch.commands:
+            batch.propose()
         if gate is not None:
             gate.start_round()
         if to_flush:

@@ -171,7 +171,8 @@ class Leases:
         for session_id, (_, reported_ms) in list(self._unconfirmed.items()):
             if (live := self._live_session(session_id)) is None or now_ms - reported_ms > live.timeout_ms:
                 del self._unconfirmed[session_id]
-        self._send_report(self._unconfirmed)
+        if not self._backend.leads:
+            self._send_report(self._unconfirmed)
 
     def renew(self, is_regular: bool = False) -> None:
         """Report the active sessions to the leader, and ask it to confirm that, so that clients may stay connected.
@@ -179,7 +180,9 @@ class Leases:
         The confirmation is a linearizable read. To save messages, the periodic call (`is_regular`) lets it wait for the
         leader's next heartbeat, unless a session timeout is too short for that or an earlier read is unanswered.
         """
-        self._send_report(self._take_unreported())
+        session_ids = self._take_unreported()
+        if not self._backend.leads:
+            self._send_report(session_ids)
         uplink = self._uplink
         is_in_time = self._waiting_since_ms is None and not self._outstanding
         can_wait = is_regular and is_in_time and self._shortest_ms >= uplink.long_lease_ms
@@ -195,8 +198,7 @@ class Leases:
         return taken
 
     def _send_report(self, session_ids: Collection[int]) -> None:
-        if not self._backend.leads:
-            self._backend.send_to_leader(report_of(session_ids, self._id, self._clock_ms()))
+        self._backend.send_to_leader(report_of(session_ids, self._id, self._clock_ms()))
 
     def _confirm(self, confirm: Callable[[Callable[[bool], None]], None]) -> None:
         now_ms = self._clock_ms()

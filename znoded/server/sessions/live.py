@@ -121,7 +121,9 @@ class SessionTracker:
     def receive_report(self, report: bytes, now_ms: int) -> None:
         """At the leader, restart the timeouts of the sessions that another process reports as active."""
         session_ids, sender, sent_ms = read_report(report)
-        reporter, offset_ms = self._reporters.setdefault(sender, Reporter(now_ms)), now_ms - sent_ms
+        if (reporter := self._reporters.get(sender)) is None:
+            reporter = self._reporters[sender] = Reporter(now_ms)
+        offset_ms = now_ms - sent_ms
         reporter.arrived_ms, reporter.sent_ms = now_ms, sent_ms
         for live in filter(None, map(self.get, session_ids)):
             live.contact_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms

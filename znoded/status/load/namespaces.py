@@ -46,12 +46,11 @@ class Namespaces:
         self._needed = 0
         self._age_s = 0.0
 
-    def of(self, path: bytes) -> Usage | None:
-        """Count a sampled, successful request, and return the `Usage` of its top-level znode; None for "/"."""
+    def of(self, path: bytes, samples: int = 1) -> Usage | None:
+        """Count sampled, successful requests, and return the `Usage` of their top-level znode; None for "/"."""
         name = path[1:].partition(b"/")[0]
-        return self._count_samples(name, 1) if name else None
-
-    def _count_samples(self, name: bytes, samples: int) -> Usage:
+        if not name:
+            return None
         usage = self._by_name.get(name) or self._admit(name, samples)
         usage.recent += samples
         usage.idle_s = 0
@@ -108,7 +107,8 @@ class Namespaces:
     def add_reads(self, taken: dict[bytes, Usage]) -> None:
         """Add a worker's reads, by top-level znode, to this process's totals. Writes are counted here anyway."""
         for name, usage in taken.items():
-            self._count_samples(name, usage.recent).reads += usage.reads
+            if own := self.of(b"/" + name, usage.recent):
+                own.reads += usage.reads
 
     def metrics(self, is_public: Callable[[bytes], bool]) -> Iterator[Metric]:
         """Yield read and write sizes by top-level znode. Those that fail `is_public` are summed under `_other`."""

@@ -20,7 +20,7 @@ from znoded.tree.commands import HEAD
 from znoded.tree.reads import EXISTS, GET_DATA, reads_in
 from znoded.tree.request_fields import CHECK, SET_DATA, create_fields, multi_ops, path_and_version
 from znoded.tree.tree import Event, Tree
-from znoded.tree.znode import STAT_BYTES, data_bytes_of
+from znoded.tree.znode import EMPTY_NODE_BYTES, STAT_BYTES
 
 _WRITES = ops_with(Trait.WRITE)
 _CREATES = ops_with(Trait.CREATE)
@@ -103,7 +103,7 @@ class Load:
         if node is not None and (is_open or tree.may_read(path, tree.acls.get(path), client.identities)):
             size_bytes += STAT_BYTES
             if op == GET_DATA:
-                size_bytes += data_bytes_of(node)
+                size_bytes += len(node) - EMPTY_NODE_BYTES
             elif op in _CHILD_READS:
                 size_bytes += tree.children_bytes.get(path, 0)
             if usage := self.namespaces.of(path):
@@ -130,7 +130,7 @@ class Load:
         for event_type, path, _ in events:
             if event_type != _CHILDREN_CHANGED and (usage := self.namespaces.of(path)):
                 node = None if event_type == _DELETED else nodes.get(path)
-                usage.writes.observe(len(path) + (data_bytes_of(node) if node else 0), weight)
+                usage.writes.observe(len(path) + (len(node) - EMPTY_NODE_BYTES if node else 0), weight)
 
     def writes(self, client: Client, operations: Sequence[Operation], weight: int) -> None:
         """If `znoded top` is measuring, count the operations of a sample that stands for `weight` write requests."""

@@ -142,11 +142,12 @@ class PeerConnection(TwistedProtocol):
         self._start_timeout(self.first_payload_timeout_s)
 
     def dataReceived(self, data: bytes) -> None:
-        fit_reads(self.transport, len(data))
-        self.received_bytes += len(data)
+        size_bytes = len(data)
+        fit_reads(self.transport, size_bytes)
+        self.received_bytes += size_bytes
         self.last_received_s = self._reactor.seconds()
         if self.on_bytes:
-            self.on_bytes(len(data))
+            self.on_bytes(size_bytes)
         if not self._is_open:
             self._first_bytes = with_first_bytes(self._first_bytes, data)
             if why := wrong_protocol(self._first_bytes, Spoken.PEER):
@@ -154,9 +155,9 @@ class PeerConnection(TwistedProtocol):
                 return
         start = 0
         try:
-            while start < len(data):
+            while start < size_bytes:
                 # Feed handshake bytes one by one: frames that follow in the same read belong to the next splitter.
-                end = len(data) if self._is_open else start + 1
+                end = size_bytes if self._is_open else start + 1
                 for payload in self._splitter.feed(data[start:end]):
                     self.on_payload(payload)
                     if self.closing:

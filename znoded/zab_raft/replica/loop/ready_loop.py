@@ -96,7 +96,8 @@ class ReadyLoop:
             self._send(message)
         if ready.must_store:
             self._log.queue.add(ready)
-        self._timings.observe_ready(ready)
+        if ready.must_store or ready.committed:
+            self._timings.observe_ready(ready)
         if len(ready.entries) >= LARGE_BATCH_COMMANDS:
             self._driver.call_soon(self._applier.work_ahead)  # deferred, so that the log thread starts writing first
         if ready.committed:
