@@ -7,7 +7,8 @@ Five voters and a proxy (for ZooKeeper, an observer) are a round trip of 2 ms ap
 All connections use mutual TLS. 100 sessions at the proxy write 100 bytes in an open loop. A rate holds if most of its
 rounds do. The search bisects a list of rates, and begins at the goal of 2,000 a second.
 
-The proxy follows a follower, as most proxies do. That is one round trip more than an observer has to the leader.
+znoded is measured twice. First its proxy is given all voters and chooses by itself, so it moves to the leader. Then it
+is given only a follower, where most proxies of a large tier are. That is one round trip more than an observer has.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import argparse
 import json
 import sys
 import tempfile
+import time
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -39,6 +41,10 @@ ROUND_TRIP_MS, FSYNC_MS, P99_LIMIT_MS = 2, 2, 25
 RATES = (100, 250, 500, 750, 1_000, 1_250, 1_500, 2_000, 3_000, 4_000, 6_000, 8_000, 12_000, 16_000, 24_000)
 #: So long that a write which bypasses the relay on one of its hops stands out.
 PROBE_ROUND_TRIP_MS = 50
+#: The modes of the voters whose addresses the proxy is given, by `--upstream`.
+UPSTREAMS = {"any": ("leader", "follower"), "follower": ("follower",), "leader": ("leader",)}
+#: How long a proxy that chooses by itself gets to move to the leader. After that it is measured where it is.
+CHOICE_S = 45
 
 #: The rounds at each rate.
 Steps = dict[int, list[Result]]
@@ -47,7 +53,7 @@ Steps = dict[int, list[Result]]
 class Deployment:
     """The processes of one product. They end with `running`."""
 
-    def __init__(self, name: str, options: argparse.Namespace, running: ExitStack) -> None:
+    def __init__(self, name: str, upstream: str, options: argparse.Namespace, running: ExitStack) -> None:
         self._name, self._options = name, options
         scratch = running.enter_context(tempfile.TemporaryDirectory(dir=options.directory, prefix="run-"))
         directory, ports = Path(scratch).resolve(), count(options.port)
@@ -67,12 +73,14 @@ class Deployment:
             server.environment |= {"LD_PRELOAD": str(library), "BENCH_FSYNC_US": str(1000 * FSYNC_MS)}
             running.callback(server.kill)
         cluster.start()
-        if isinstance(self._proxy, Proxy):
-            leader = cluster.leader()
-            follower = next(voter for voter in cluster if voter is not leader)
-            self._proxy.upstream = (leader if options.upstream == "leader" else follower).peer_address
-        self._proxy.start()
         cluster.relay.delay(ROUND_TRIP_MS)
+        if isinstance(self._proxy, Proxy):
+            given = [voter.peer_address for voter in cluster if voter.mode() in UPSTREAMS[upstream]]
+            self._proxy.upstream = ",".join(given) if upstream == "any" else given[0]
+        self._proxy.start()
+        until_s = time.monotonic() + CHOICE_S
+        while upstream == "any" and self.upstream() != "leader" and time.monotonic() < until_s:
+            time.sleep(0.2)
         self.closed_loop("fill", connections=10, depth=16)
 
     def closed_loop(self, mode: str, **settings: float | str) -> Result:
@@ -163,10 +171,10 @@ def verdict(steps: Steps) -> str:
     return f"write p99 stays under {P99_LIMIT_MS} ms at {highest:,}/s, {limit}"
 
 
-def measure(name: str, options: argparse.Namespace) -> dict[str, Any]:
+def measure(name: str, upstream: str, options: argparse.Namespace) -> dict[str, Any]:
     with ExitStack() as running:
         say(f"starting {name}")
-        deployment = Deployment(name, options, running)
+        deployment = Deployment(name, upstream, options, running)
         if name == "ZooKeeper" and options.jvm_warm_up:
             say(f"warming {name}")
             deployment.closed_loop("set", connections=SESSIONS, seconds=options.jvm_warm_up)
@@ -189,13 +197,27 @@ def summary(name: str, measured: dict[str, Any]) -> str:
     return f"{table(rows)}\n\n{name}: {setting}\n{name}: {verdict(measured['steps'])}\n"
 
 
+def runs(options: argparse.Namespace) -> list[tuple[str, str, str]]:
+    """Return what to measure: the title of each table, the product, and the upstream of its proxy."""
+    first, *others = options.upstream
+    every = [("znoded", "znoded", first), ("ZooKeeper", "ZooKeeper", "leader")]
+    every += [(f"znoded, upstream {each}", "znoded", each) for each in others]
+    return [run for run in every if not options.server or run[1] == SERVERS[options.server]]
+
+
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="python -m bench.deployment", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
     add("--server", type=str.lower, choices=SERVERS, help="measure this product only")
-    add("--upstream", choices=("follower", "leader"), default="follower", help="of znoded's proxy (default follower)")
+    add(
+        "--upstream",
+        choices=UPSTREAMS,
+        nargs="+",
+        default=["any", "follower"],
+        help="what znoded's proxy may follow; each is measured (default any and follower)",
+    )
     add("--rates", type=int, nargs="+", help="measure each of these rates, instead of the search")
     add("--rounds", type=int, default=5, help="rounds at a rate, at most (default 5)")
     add("--seconds", type=float, default=3.0, help="measured seconds of a round (default 3)")
@@ -224,9 +246,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     report: dict[str, Any] = {"machine": machine()}
     try:
         build("steady", tls=True)  # a missing compiler or header is reported before any server starts
-        for name in [SERVERS[options.server]] if options.server else SERVERS.values():
-            report[name] = measure(name, options)
-            print(summary(name, report[name]), flush=True)
+        for title, name, upstream in runs(options):
+            report[title] = measure(name, upstream, options)
+            print(summary(title, report[title]), flush=True)
             options.json.write_text(json.dumps(report, indent=1) + "\n")
     except (DriverError, ServerError) as error:
         say(str(error))

@@ -38,6 +38,9 @@ def test_writes_pass_through_the_proxy_and_the_delays(tmp_path, capsys):
     results = tmp_path / "results.json"
     options = f"--server znoded --rates 100 --rounds 1 --seconds 0.5 --warm-up 0 --port {free_ports(30)[0]}"
     assert main([*options.split(), "--directory", str(tmp_path), "--json", str(results)]) == 0
-    (measured,) = json.loads(results.read_text())["znoded"]["steps"]["100"]
-    assert measured["write_p50_ms"] >= 2 * ROUND_TRIP_MS + FSYNC_MS
+    report = json.loads(results.read_text())
+    for title, upstream, round_trips in ("znoded", "leader", 2), ("znoded, upstream follower", "follower", 3):
+        (measured,) = report[title]["steps"]["100"]
+        assert measured["write_p50_ms"] >= round_trips * ROUND_TRIP_MS + FSYNC_MS
+        assert report[title]["upstream"] == upstream
     assert "| znoded, writes a second " in capsys.readouterr().out
