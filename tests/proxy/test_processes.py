@@ -65,6 +65,30 @@ def test_a_client_keeps_its_connection_while_upstreams_die_hang_and_stop(tmp_pat
     assert "Traceback" not in proxy.log_path.read_text()
 
 
+def test_a_proxy_moves_to_each_new_leader_while_its_client_writes(tmp_path):
+    with (
+        CellProcesses(tmp_path, lambda _number: "") as cell,
+        ProxyProcess(tmp_path / "proxy", cell.peer_addresses) as proxy,
+        connected(proxy.address) as client,
+    ):
+        states, versions = [], []
+        client.add_listener(states.append)
+        client.create("/counter", ephemeral=True)
+
+        def is_at_the_leader():
+            versions.append(client.set("/counter", b"x", len(versions)).version)
+            return upstream_of(proxy, cell) is cell.leader()
+
+        for _ in range(2):
+            wait_until(is_at_the_leader)
+            leader = cell.leader()
+            leader.kill()
+            leader.start()
+        wait_until(is_at_the_leader)
+        assert (states, client.get("/counter")[1].version) == ([], len(versions))
+    assert "Traceback" not in proxy.log_path.read_text()
+
+
 def test_a_session_and_its_lock_move_from_a_dead_proxy_to_a_member(tmp_path):
     server, upstream = standalone(tmp_path)
     with (
