@@ -11,13 +11,13 @@ BATCH = [set_data(xid, b"/") for xid in range(1000)]
 
 
 class BulkJob(ServerHarness):
-    """Ten clients with 1,000 writes in flight each."""
+    """Clients with 1,000 writes in flight each."""
 
     has_full_window = False
 
-    def __init__(self):
+    def __init__(self, writers=10):
         super().__init__()
-        self.bystander, *self.writers = (self.client(40_000) for _ in range(11))
+        self.bystander, *self.writers = (self.client(40_000) for _ in range(writers + 1))
 
     def send(self):
         for writer in self.writers:
@@ -45,11 +45,17 @@ def test_a_slow_log_never_holds_more_than_a_second_of_writes_and_all_are_answere
     assert job.run(4, writes_per_second) <= writes_per_second
     job.bystander.send(ping(), set_data(1, b"/"))
     assert job.bystander.connection.sequence == 1
-    assert job.member.limiter.hits["outstanding"]
     job.finish()
     for writer in job.writers:
         assert writer.replies() == [(xid % len(BATCH), 0) for xid in range(writer.connection.sequence)]
         assert writer.connection.sequence % len(BATCH) == 0
+
+
+@pytest.mark.parametrize(("writers", "is_hit"), [(19, False), (20, True)])
+def test_a_full_window_is_a_hit_only_if_its_writers_could_reach_the_configured_limit(writers, is_hit):
+    job = BulkJob(writers)
+    job.run(4, 1000)
+    assert bool(job.member.limiter.hits["outstanding"]) == is_hit
 
 
 def test_a_fast_log_gets_all_writes_and_a_burst_after_a_quiet_time_starts_small_again():

@@ -45,7 +45,7 @@ class Limiter:
         #: How often each limit was hit.
         self.hits: Counter[str] = Counter()
         self._throttled: dict[str, str] = {}  # each limit hit since the last report, with one throttled address
-        self._host_at_window = ""  # an address that the write window throttled since the last report
+        self._at_window: set[ClientConnection] = set()  # those that the write window throttled since the last report
         self._was_window_full = False
 
     def is_over_outstanding_limit(self, connection: ClientConnection) -> bool:
@@ -61,7 +61,7 @@ class Limiter:
             limit = "outstanding_bytes_per_connection"
         elif backend.outstanding >= self._max_writes and pending >= self.share_of_writes(connection)[0]:
             if backend.outstanding < limits.outstanding:
-                self._host_at_window = connection.host
+                self._at_window.add(connection)
                 return True
             limit = "outstanding"
         elif (
@@ -144,8 +144,9 @@ class Limiter:
         throttled, self._throttled = self._throttled, {}
         for limit, host in throttled.items():
             self.hit(limit, host, "its requests are read more slowly")
+        at_window, self._at_window = self._at_window, set()
         if "outstanding" not in throttled:
-            self._report_window()
+            self._report_window(at_window)
         tree = self._state.tree
         refusals = tree.refusals + Counter(keyspace_bytes=tree.keyspace_refusals)
         for limit, count in refusals.items():
@@ -158,17 +159,18 @@ class Limiter:
                     )
                 self.hit(limit, "a client", effect, count - self.hits[limit])
 
-    def _report_window(self) -> None:
-        """Log and count a hit of `limits.outstanding` if writes were throttled at this report and the previous one.
+    def _report_window(self, throttled: set[ClientConnection]) -> None:
+        """Log a warning if the write window has throttled connections at this report and the previous one.
 
         Once is not enough: the effective limit starts low and grows with the load, so any burst reaches it briefly.
+        It counts as a hit of `limits.outstanding` only if these connections could reach that limit without the window.
         """
-        host, self._host_at_window = self._host_at_window, ""
-        is_full = bool(host) and self._backend.outstanding >= self._max_writes and not self._availability.has_storm
+        limits = self._state.limits
+        is_full = bool(throttled) and self._backend.outstanding >= self._max_writes and not self._availability.has_storm
         if is_full and self._was_window_full:
-            self.hit(
-                "outstanding", host, f"lowered to {self._max_writes}, since writes come faster than they are applied"
-            )
+            effect = f"lowered to {self._max_writes}, since writes come faster than they are applied"
+            could_reach = len(throttled) * limits.outstanding_per_connection >= limits.outstanding
+            self.hit("outstanding", min(each.host for each in throttled), effect, int(could_reach))
         self._was_window_full = is_full
 
     def cut_off(self, connection: ClientConnection, why: str, limit: str = "") -> None:
