@@ -190,3 +190,16 @@ def test_a_directory_that_is_copied_over_another_keeps_its_log(quick_path: Path)
     shutil.copytree(source[3].directory, trial[3].directory, dirs_exist_ok=True)
     for _ in range(2):
         assert "copied over another" in str(trial[3].start().errors.pop())
+
+
+def test_a_directory_that_is_copied_over_an_earlier_segment_starts(quick_path: Path) -> None:
+    source, trial = Cell(quick_path / "source", 1).start(), Cell(quick_path / "trial", 1).start()
+    source.write(1)
+    trial.write(1, size_bytes=50)
+    source[1].kill()
+    source[1].start()  # its log is now in a later segment than the trial's
+    for cell in (source, trial):
+        cell.run(5)
+        cell[1].kill()
+    shutil.copytree(source[1].directory, trial[1].directory, dirs_exist_ok=True)
+    assert not trial[1].start().errors

@@ -68,6 +68,7 @@ class Recovery:
         """Read and validate all segments. Raises `LogDamaged` if synced data is lost, or `DirectoryError`."""
         previous_path = ""
         noted_commit = 0
+        is_noted = False
         for reader in self._chain():
             if not previous_path:
                 self.first_index = reader.header.first_index
@@ -81,6 +82,7 @@ class Recovery:
             self.segments.append(Sealed(reader.path, self._next_index - 1, reader.size_bytes))
             if self._note:
                 noted_commit = max(noted_commit, self._check_note(self._note, reader))
+                is_noted |= reader.header.salt == self._note.salt
             if reader.torn_offset is not None:
                 _log.warn(
                     "{path} ends at offset {offset} within a torn or damaged record; dropping that record",
@@ -92,7 +94,8 @@ class Recovery:
                 f"{self._path} ends with index {self._next_index - 1}, but entries up to index "
                 f"{self.hard_state.commit} were committed"
             )
-        self._check_leftovers()
+        if not is_noted:  # otherwise the log is the checkpoint's, since a copy overwrites the note too
+            self._check_leftovers()
         self._fit_checkpoint()
         self.learn_commit(noted_commit)
 
