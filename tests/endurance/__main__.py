@@ -5,8 +5,8 @@ there is a verified backup, two handovers, a killed leader and a restarted proxy
 restarted and never load a snapshot, since that would free what they leak.
 
 The run fails if a process dies, a history does not expire, a resident client loses its session, znodes are left over,
-or memory, descriptors, threads or disk use still grow in the last quarter. Caches take some 200 retentions to fill,
-so a run of fewer than 400 may fail for their growth.
+or memory, descriptors, threads or disk use still grow in the last quarter. Caches take some 5,000 visits to fill.
+A short run, or one on a starved machine, fails for their growth unless it has had those by its middle.
 """
 
 import argparse
@@ -224,7 +224,7 @@ def endure(directory, options):
         for name, samples in endurance.samples.items():
             faults += [
                 f"{name} does not level off: {resource} grew by {grown:.2f} from the third quarter to the last"
-                for resource, grown in leaks(samples).items()
+                for resource, grown in leaks(samples, is_restarted=name not in LASTING).items()
             ]
         return faults
 

@@ -21,6 +21,8 @@ PAUSE_S = 0.1
 SESSION_TIMEOUT_MS = 2_000
 TTL_MS = 500
 LOCKS = 5
+#: A process caches the identities after each of its last 4,096 logins. With several a visit, that cache fills early.
+LOGINS = 4
 #: One visitor in so many dies without closing its session.
 DYING = 5
 COMPLETE, REFUSED, CUT_OFF = OUTCOMES = ("complete", "refused", "cut off")
@@ -67,7 +69,7 @@ def _visit(port, number):
     try:
         with closing(Wire(port)) as wire:
             wire.shake(SESSION_TIMEOUT_MS)
-            xids = [codec.AUTH_XID, *range(1, len(steps))]
+            xids = [codec.AUTH_XID if op == Op.AUTH else xid for xid, (op, _) in enumerate(steps, 1)]
             wire.send(b"".join(request(xid, *step) for xid, step in zip(xids, steps, strict=True)))
             errors = []
             while len(errors) < len(steps):
@@ -87,7 +89,8 @@ def _steps(number):
         return string(path) + string(os.urandom(50)) + vector(acl(Perm.ALL, b"digest", user + b":hash")) + i4(mode)
 
     job = b"%s/job-%d" % (PARENT, number)
-    yield Op.AUTH, codec.auth_body(b"digest", b"user-%d:password" % number)
+    for login in range(LOGINS):
+        yield Op.AUTH, codec.auth_body(b"digest", b"user-%d-%d:password" % (number, login))
     yield Op.ADD_WATCH, string(job) + i4(codec.PERSISTENT_RECURSIVE)
     # One multi, since a container that never had a child is not swept.
     container = Op.CREATE_CONTAINER, codec.create_body(job, b"", CreateFlags.CONTAINER)

@@ -9,9 +9,10 @@ from tests.endurance.verdict import leaks
 LEVELS = {"resident MB": 70, "descriptors": 33, "threads": 8, "data.mdb MB": 1.5, "log MB": 1, "other files MB": 0}
 
 
-def verdict(resource, added):
+def verdict(resource, added, is_restarted=False):
     """The resources that leak in 700 retentions, if `added(retention)` is added to one's usual level."""
-    return list(leaks([LEVELS | {resource: LEVELS[resource] + added(retention)} for retention in range(700)]))
+    samples = [LEVELS | {resource: LEVELS[resource] + added(retention)} for retention in range(700)]
+    return list(leaks(samples, is_restarted))
 
 
 @pytest.mark.parametrize(
@@ -42,3 +43,8 @@ def test_what_levels_off_passes(resource, added):
 )
 def test_a_slow_leak_fails(resource, per_retention):
     assert verdict(resource, lambda retention: retention * per_retention) == [resource]
+
+
+def test_a_restarted_member_may_have_a_larger_burst_but_no_leak():
+    assert verdict("data.mdb MB", lambda retention: 0.5 * (retention >= 525), is_restarted=True) == []
+    assert verdict("data.mdb MB", lambda retention: 0.02 * retention, is_restarted=True) == ["data.mdb MB"]

@@ -11,9 +11,11 @@ SLACK = {
     "log MB": 0.25,
     "other files MB": 0.05,
 }
+#: Multiplies the slack of a process that is restarted. It catches up in a burst, and data.mdb keeps the largest's size.
+RESTARTED_FACTOR = 4
 
 
-def leaks(samples):
+def leaks(samples, is_restarted=False):
     """By resource, the growth from the third quarter of `samples` to the last, where that is more than noise.
 
     Each sample is a result of `usage_of`. The first half is left out, since caches fill in it.
@@ -22,5 +24,6 @@ def leaks(samples):
     grown = {}
     for resource, slack in SLACK.items():
         values = [sample[resource] for sample in samples]
-        grown[resource] = growth(values[-2 * quarter : -quarter], values[-quarter:], slack, noise_share=0)
+        earlier, later = values[-2 * quarter : -quarter], values[-quarter:]
+        grown[resource] = growth(earlier, later, slack * (RESTARTED_FACTOR if is_restarted else 1), noise_share=0)
     return {resource: amount for resource, amount in grown.items() if amount}
