@@ -8,6 +8,7 @@ from tests.proxy.harness import A, B, C, set_members
 from tests.server.harness import create, get_data, set_data
 from znoded.config.schema import MemberConfig
 from znoded.proxy.feed import wire
+from znoded.proxy.feed.downstream import Downstream
 from znoded.proxy.feed.wire import FEW_PROXIES
 from znoded.server.limiter import MIN_WINDOW_WRITES
 from znoded.zab_raft.replica.fitness.ranking import UNFIT, is_overloaded
@@ -51,6 +52,28 @@ def test_a_proxy_moves_to_a_stable_leader_and_its_clients_notice_nothing(net):
     leader.ask(leader.client(), set_data(1, b"/b"))
     assert watcher.replies() == [(-1, CHANGED)]
     assert (proxy.member.backend.changes, proxy.member.backend.snapshots) == (1, 1)
+
+
+@pytest.mark.parametrize("end", ["answers", "hangs", "closes"])
+def test_a_move_is_an_outage_only_if_it_fails(net, monkeypatch, end):
+    net.server(LEADER)
+    follower(net)
+    proxy = net.proxy(FOLLOWER, LEADER)
+    backend, subscriptions = proxy.member.backend, []
+    subscribe = Downstream._subscribe
+    monkeypatch.setattr(Downstream, "_subscribe", lambda *arguments: subscriptions.append(arguments))
+    assert upstream_after(net, 5.5, proxy) == LEADER
+    assert (backend.reaches_leader, backend.fault, backend.outage_count) == (True, "", 1)
+    if end == "answers":
+        subscribe(*subscriptions[0])
+    elif end == "closes":
+        net.pipe_of(proxy).lose()
+    net.wait(1 if end == "hangs" else 0.1)
+    is_well = end == "answers"
+    assert (backend.reaches_leader, not backend.fault, backend.outage_count) == (is_well, is_well, 2 - is_well)
+    monkeypatch.undo()
+    net.wait(3)
+    assert (backend.fault, backend.outages.count) == ("", 2 - is_well)
 
 
 def test_a_proxy_at_the_leader_dials_nobody(net):

@@ -14,7 +14,7 @@ from znoded.proxy.feed.wire import FEW_PROXIES, Welcome
 from znoded.proxy.link import Link, Route
 from znoded.proxy.search import Search
 from znoded.zab_raft.replica.fitness.ranking import DISTANCE_MARGIN_MS
-from znoded.zab_raft.replica.fitness.report import LASTING_S, MAX_PAUSE_S, WINDOW_S
+from znoded.zab_raft.replica.fitness.report import LASTING_S, WINDOW_S
 
 #: For how many election timeouts the leader must be unchanged, and the proxy not overloaded, before a move.
 STABLE_ELECTIONS = 5
@@ -42,7 +42,7 @@ class LeaderSearch:
         self._is_suitable = is_suitable
         self._move = move
         self._search = Search(reactor, route, addresses, self._choose, on_lost, is_quiet=True)
-        self._backoff = Backoff(LASTING_S, MAX_PAUSE_S)
+        self._backoff = Backoff(LASTING_S, 4 * LASTING_S)
         self._upstream: Link | None = None
         self._term = 0
         #: The last term whose leader the proxy has followed. If it left that leader, it had a reason not to return.

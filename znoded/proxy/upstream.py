@@ -118,6 +118,7 @@ class Upstream:
         self._link: Link | None = None
         self._is_started = False  # the copy has caught up on this link, so requests may be sent
         self._is_late = True  # no read was confirmed for an election timeout, or none yet by this link
+        self._is_moving = False  # late only because it has just left a working upstream for a better one
         self._was_current = False
         self._is_closed = False
         self._out: list[bytes] = []
@@ -152,7 +153,7 @@ class Upstream:
 
     @property
     def reaches_leader(self) -> bool:
-        return not self._is_late or (self._reports.confirms and not self._is_too_old)
+        return not self._is_late or self._is_moving or (self._reports.confirms and not self._is_too_old)
 
     @property
     def leader_silent_ms(self) -> int:
@@ -188,7 +189,7 @@ class Upstream:
     @property
     def fault(self) -> str:
         """Why there is no usable upstream; empty if there is one."""
-        if self.stall or not self._is_late:
+        if self.stall or not self._is_late or self._is_moving:
             return self.stall
         failures = self._search.failures
         reasons = (f"{address}: {failures.get(address, 'it confirms no read')}" for address in self.addresses.all)
@@ -369,6 +370,8 @@ class Upstream:
         if not was_busy and not self._is_late and since_s is not None and now_s - since_s > self._election_s:
             self._become_late()
             log.warn("upstream {address} has confirmed no read for {ms} ms", address=self.address, ms=self.lag_ms)
+        if self._is_moving and now_s - self._late_since_s > self._election_s:
+            self._become_late()
         if self._is_late and now_s - self._late_since_s > FAIL_READS_ELECTIONS * self._election_s:
             reads.fail_all()
         self._avoid_delays(0.0 if since_s is None else now_s - since_s)
@@ -419,10 +422,12 @@ class Upstream:
             self._proposals.widen_window()
         self._reports.tick(self._link, is_delayed and self._was_current, self._election_s)
 
-    def _become_late(self) -> None:
+    def _become_late(self, *, is_moving: bool = False) -> None:
+        """Hold reads back until an upstream confirms one. That is an outage, unless it is a move that succeeds."""
         if not self._is_late:
-            self._is_late, self._late_since_s = True, self._reactor.seconds()
-            self.outage_count += 1
+            self._late_since_s = self._reactor.seconds()
+        self.outage_count += (self._is_moving or not self._is_late) and not is_moving
+        self._is_late, self._is_moving = True, is_moving
 
     @property
     def _should_switch(self) -> bool:
@@ -555,12 +560,13 @@ class Upstream:
         """Leave the current upstream, and ask the server at `link` for the commands that this proxy lacks."""
         welcome = link.welcome
         assert welcome is not None
+        was_silent = self._leader_is_silent
         self._search.dial_last(link.address)
         self._leader_search.followed(link)
         if welcome.members:
             self.addresses.met_member()
         self.addresses.avoid(welcome.left_behind)
-        if old := self._leave():
+        if old := self._leave(is_moving=not (self._is_late or self._should_switch or was_silent)):
             old.close()
             self._failed_switches += 1
         self._link, self.grade, self._search_until_s = link, FIT, 0.0
@@ -571,11 +577,11 @@ class Upstream:
         record = wire.SUBSCRIBE.pack(cluster, *self._copy.position, self._state.tree.options.history_bytes)
         link.send(wire.encode(Kind.SUBSCRIBE, record))
 
-    def _leave(self) -> Link | None:
+    def _leave(self, *, is_moving: bool = False) -> Link | None:
         link, self._link = self._link, None
         self._is_started = False
         self._leader_search.interrupt()
-        self._become_late()
+        self._become_late(is_moving=is_moving)
         self._out.clear()
         self._reads.withdraw()
         self._copy.abandon_snapshot()
@@ -689,8 +695,9 @@ class Upstream:
         self.writable = writable and not self._is_closed
         self._search.succeeded(link.address)
         if self._is_late:
-            self._is_late, self._was_current = False, True
-            self.outages.observe(self._reactor.seconds() - self._late_since_s)
+            if not self._is_moving:
+                self.outages.observe(self._reactor.seconds() - self._late_since_s)
+            self._is_late, self._is_moving, self._was_current = False, False, True
             log.info("following upstream {address} from zxid {zxid:#x}", address=link.address, zxid=summary[0])
             self._leader_reached()
             self._schedule_flush()
