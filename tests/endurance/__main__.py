@@ -219,7 +219,7 @@ def endure(directory, options):
             wait_until(lambda: not client.children(load.PARENT), "all znodes of the visitors are deleted")
         if "installed the snapshot" in servers["member 1"].log():
             faults.append("member 1 has loaded a snapshot, which may hide a leak")
-        if "znoded_proxy_snapshots_total 1" not in admin_page(servers["proxy 1"], "/metrics").splitlines():
+        if servers["proxy 1"].metric(b"mntr", "zk_proxy_snapshots") != "1":
             faults.append("proxy 1 has loaded a second snapshot, which may hide a leak")
         for name, samples in endurance.samples.items():
             faults += [
