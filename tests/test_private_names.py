@@ -40,8 +40,9 @@ PRIVATE_NAMES = {
     "OpenSSL": {"_util"},
     "OpenSSL.SSL": {"_from_ssl", "_into_ssl", "_raise_ssl_error"},  # and `_ssl`: see the last test
     "twisted.internet.abstract": {"_tempDataBuffer"},
+    "twisted.internet.base": {"_insertNewDelayedCalls", "_justStopped", "_newTimedCalls", "_pendingTimedCalls"},
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
-    "twisted.internet.posixbase": {"_doReadOrWrite"},
+    "twisted.internet.posixbase": {"_disconnectSelectable", "_doReadOrWrite"},
     "twisted.internet.tcp": {"_addressType"},
     "twisted.web.http": {
         "_dataBuffer",
