@@ -398,7 +398,8 @@ def test_a_proxy_of_a_chain_that_differs_loads_a_snapshot_and_raises_the_alarm(c
 
 
 @pytest.mark.parametrize("cell", [2], indirect=True)
-def test_proxies_leave_a_diverged_member_at_once_and_one_with_its_tree_is_repaired(cell: Calm) -> None:
+def test_proxies_leave_a_diverged_member_at_once_and_one_with_its_tree_is_repaired(cell: Calm, monkeypatch) -> None:
+    monkeypatch.setattr("znoded.proxy.feed.wire.FEW_PROXIES", 0)  # the leader is full, so they stay at the follower
     (leader,), (odd,) = cell.in_role("leader"), cell.in_role("follower")
     cell.create(b"/a")
     cell.proxies.chance.shuffle = lambda _upstreams: None
