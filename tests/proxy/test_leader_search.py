@@ -216,6 +216,15 @@ def test_the_configured_addresses_come_first(net):
     assert LEADER in proxy.member.backend.addresses.all
 
 
+def test_without_prefer_leader_a_proxy_stays_and_dials_nobody(net):
+    net.server(LEADER)
+    follower(net)
+    proxy = net.proxy(FOLLOWER, LEADER, **{"proxy.prefer_leader": False})
+    dials = len(net.pipes)
+    assert upstream_after(net, 13, proxy) == FOLLOWER
+    assert len(net.pipes) == dials
+
+
 def test_a_chain_stays_a_chain(net):
     net.server(LEADER)
     net.proxy(LEADER, at=OTHER)

@@ -268,6 +268,8 @@ class ProxyConfig:
     name: str | None = key(values.text, None)
     zone: str = key(values.zone, "")
     max_lag_ms: int = key(values.integer(100, HOUR_MS, "ms"), 5_000)
+    #: Whether a proxy moves from a follower to the leader while that has few proxies.
+    prefer_leader: bool = key(values.boolean, True)
     #: A listener only for downstream proxies. A cluster member also accepts proxies on its peer port.
     listen: str | None = key(values.optional_endpoint, None)
     #: The secret with which proxies authenticate instead of the cluster's, so that they cannot impersonate members.

@@ -387,7 +387,7 @@ class Upstream:
             self._search.stop()
             if reads.fresh_s > self._grace_until_s:
                 self._failed_switches = 0
-        if self._is_calm and not was_busy:
+        if self.config.proxy.prefer_leader and self._is_calm and not was_busy:
             self._leader_search.tick(self.term, self._election_s)
         else:
             self._leader_search.interrupt()
@@ -426,7 +426,9 @@ class Upstream:
         """Hold reads back until an upstream confirms one. That is an outage, unless it is a move that succeeds."""
         if not self._is_late:
             self._late_since_s = self._reactor.seconds()
-        self.outage_count += (self._is_moving or not self._is_late) and not is_moving
+        has_outage = self._is_late and not self._is_moving
+        if not (has_outage or is_moving):
+            self.outage_count += 1
         self._is_late, self._is_moving = True, is_moving
 
     @property
