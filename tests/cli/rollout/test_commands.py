@@ -80,6 +80,23 @@ def test_an_edited_inventory_counts_until_the_host_changes(capsys):
         assert update() == 0
 
 
+@pytest.mark.parametrize(
+    ("entry", "is_current"),
+    [
+        ("{ansible_host: b}  # moves to spare", False),
+        ("{ansible_host: b}\n    # member-2: {ansible_host: spare}", False),
+        ("{ansible_host: b, rack: spare, old_address: spare}", False),
+        ("{ansible_host: spare-1}", False),
+        ("{ansible_host: spare}  # was b", True),
+        ("\n      ansible_host: 10.0.0.2  # the bastion\n      address: 'spare:2281'", True),
+    ],
+)
+def test_only_the_generated_variables_say_which_host_an_entry_is_for(entry, is_current, capsys):
+    Path("inventory.yml").write_text(f"members:\n  hosts:\n    member-2: {entry}\n")
+    edit("cluster.toml", '"b"', '"spare"')
+    assert output("begin . . admin.toml", capsys)["servers"][1].get("host") == (None if is_current else "spare")
+
+
 def test_a_check_needs_no_key_of_the_ca(capsys):
     Path("ca.key").rename("../ca.key")
     assert len(output("begin . . admin.toml --check", capsys)["servers"]) == 2

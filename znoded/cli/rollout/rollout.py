@@ -107,10 +107,10 @@ def step(directory: Path) -> None:
 
 
 def _mentions_host(inventory: str, name: str, host: str) -> bool:
-    """Return whether a server's entry in the inventory has `host` in any variable; `ansible_host` may be edited."""
-    entries = re.split(r"\s(?=(?:member|proxy)-[0-9]+:)", inventory)
-    word = re.compile(rf"(?<![\w.-]){re.escape(host)}(?![\w.-])")
-    return any(each.startswith(f"{name}:") and word.search(each.partition(":")[2]) for each in entries)
+    """Return whether `host` is in a generated variable of a server's inventory entry; `ansible_host` may be edited."""
+    entries = re.split(r"\s(?=(?:member|proxy)-[0-9]+:)", re.sub(r"(?<!\S)#.*", "", inventory))
+    variable = re.compile(rf"""\b(?:ansible_host|address|peer)["']?\s*:\s*["']?\[?{re.escape(host)}(?![\w.-])""")
+    return any(each.startswith(f"{name}:") and variable.search(each) for each in entries)
 
 
 def _can_sign(directory: Path) -> bool:
