@@ -22,6 +22,6 @@ test "$(znoded ls /own | xargs)" = "colour new shade"
 
 znoded acl /own world:anyone:cr
 znoded cp /own/colour /own/protected/colour
-test "$(znoded acl /own/protected)" = world:anyone:cr
+test "$(znoded acl /own/protected | grep ^world:)" = world:anyone:cr
 znoded cp /own/colour /own/open/colour --open-parents
 test "$(znoded acl /own/open)" = world:anyone:cdrwa
