@@ -285,6 +285,9 @@ class Client:
             self._book.notified(zxid, event_type, path, self._line_zxid)
             return
         require(bool(self._pending), "session order", f"client {self.number} asked for nothing and is answered {xid}")
+        if xid == PING_XID and self._is_kept_alive():
+            require(zxid >= self._last_zxid, "zxid order", f"a keep-alive at {zxid}, after {self._last_zxid}")
+            return
         call = self._next_answered(xid)
         require(call.xid == xid, "session order", f"{call}: its answer is {xid}, it was asked as {call.xid}")
         call.zxid, call.error, call.body = zxid, error, payload[reader.position :]
@@ -299,6 +302,11 @@ class Client:
         if error not in NOT_ADMITTED:
             self.simulation.sessions.answered(self.session_id, call.began_s, self.timeout_ms)
         self._answered(call)
+
+    def _is_kept_alive(self) -> bool:
+        """Whether a ping reply may come unasked, as from a server that holds requests and has stopped reading."""
+        may_be_held = is_busy(self.simulation.seed) or any(map(self._tenant.may_delay, self._pending))
+        return may_be_held and all(each.xid != PING_XID for each in self._pending)
 
     def _next_answered(self, xid: int) -> Call:
         """The oldest request; only a ping may overtake, and only what a tenant's rate or a busy server holds back."""
