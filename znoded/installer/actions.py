@@ -105,7 +105,7 @@ class Installation:
         run("sync", "--file-system", paths.etc)
         if not starts:
             print(f"{name} is running, and uses these certificates for new connections.")
-            if changes.restart:
+            if changes.restart or self._mode is Mode.REPLACE:
                 print("To apply the configuration, run this on one machine at a time: systemctl restart znoded")
             return
         if restarts:
