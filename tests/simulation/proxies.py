@@ -26,6 +26,8 @@ SALT = 14504
 #: Members have lower numbers.
 FIRST_PROXY = 21
 WHOLE_BACKLOG_BYTES = 32 << 20
+#: A proxy's window with room for about two writes.
+NARROW_WINDOW_BYTES = 200
 #: A client with this timeout has to keep its connection while its proxy finds that the upstream is cut off.
 PATIENT_MS = 3000
 #: So long a cell has to be calm for a change of upstream to be the only trouble.
@@ -49,7 +51,7 @@ class Proxies:
         #: Of members and proxies.
         self.backlog_bytes = WHOLE_BACKLOG_BYTES
         #: How much a proxy has its upstream propose at a time.
-        self.window_bytes = chance.choice((8 << 20, 8 << 20, 200))
+        self.window_bytes = chance.choice((8 << 20, 8 << 20, NARROW_WINDOW_BYTES))
         self._pause_s = chance.choice((0.25, 0.7))
         kinds = (self._kill, self._stop, self._pause, self._set_clock, self._slow_down, self._cut, self._break_off)
         self._weights: dict[Callable[[ProxyHost], None], int] = {kind: chance.choice((0, 1, 3)) for kind in kinds}

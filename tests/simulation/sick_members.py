@@ -15,6 +15,7 @@ from statistics import median
 
 from tests.simulation import calls
 from tests.simulation.client import REGISTERS, Client
+from tests.simulation.proxies import NARROW_WINDOW_BYTES
 from tests.simulation.windows import has_narrow_window
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import CreateFlags, Op
@@ -188,10 +189,9 @@ class SickMembers:
         if has_narrow_window(simulation.seed) and self._is_preferred_from_afar(machine, sickness):
             # A write takes a long round trip for each client at its member.
             simulation.let_pass(2 * WATCH_S, until=lambda: all(each.has_written_and_read for each in clients.values()))
-        members = [self._member_of(each) for each in clients.values()]
-        for client, member in zip(clients.values(), members, strict=True):
-            turns = members.count(member) if has_narrow_window(simulation.seed) else 1
-            self._check_client(client, machine, sickness, turns)
+        routes = [self._route_of(each) for each in clients.values()]
+        for client, route in zip(clients.values(), routes, strict=True):
+            self._check_client(client, machine, sickness, self._turns(route, routes))
             client.close()
         named, words = self.named(), SICKNESSES[sickness]
         require(not machine.leads or self._is_preferred_from_afar(machine, sickness), NAMED, f"it leads: {sickness}")
@@ -210,15 +210,22 @@ class SickMembers:
         is_chosen = machine.replica._running.fitness.chosen == (machine.voter.id, machine.replica.term)
         return sickness == "far away" and machine.leads and (is_chosen or machine.member.config.priority > min(others))
 
-    def _member_of(self, client):
-        """The number of the member that proposes its writes."""
-        number, proxies = client.line and client.line.machine_number, self._simulation.proxies.hosts
-        while number in proxies and proxies[number].pipe:
-            number = proxies[number].pipe.upstream
-        return number
+    def _route_of(self, client):
+        """The numbers of the servers that its writes pass, up to the member that proposes them."""
+        route, proxies = [client.line and client.line.machine_number], self._simulation.proxies.hosts
+        while route[-1] in proxies and proxies[route[-1]].pipe:
+            route.append(proxies[route[-1]].pipe.upstream)
+        return route
+
+    def _turns(self, route, routes):
+        """How many commits a write may take, where a narrow window admits one write at a member or two at a proxy."""
+        if has_narrow_window(self._simulation.seed):
+            return sum(route[-1] in each for each in routes)
+        if len(route) > 1 and self._simulation.proxies.window_bytes == NARROW_WINDOW_BYTES:
+            return max(1, sum(route[-2] in each for each in routes) / 2)
+        return 1
 
     def _check_client(self, client, machine, sickness, turns):
-        """`turns`: so many clients share a member that has only one write under way at a time."""
         simulation = self._simulation
         who = f"client {client.number} beside member {machine.number} ({sickness})"
         require(client.sessions == 1, NOT_NOTICED, f"{who} lost its session")
