@@ -15,8 +15,8 @@ class BulkJob(ServerHarness):
 
     has_full_window = False
 
-    def __init__(self, writers=10):
-        super().__init__()
+    def __init__(self, writers=10, **keys):
+        super().__init__(**keys)
         self.bystander, *self.writers = (self.client(40_000) for _ in range(writers + 1))
 
     def send(self):
@@ -65,6 +65,11 @@ def test_a_fast_log_gets_all_writes_and_a_burst_after_a_quiet_time_starts_small_
     job.clock.advance(5)
     assert job.run(STEP_S, 1000) < 3 * MIN_WINDOW_WRITES
     assert not job.member.limiter.hits["outstanding"]
+
+
+def test_a_window_that_does_not_adapt_admits_all_writes_at_once():
+    job = BulkJob(**{"limits.adaptive_outstanding": False})
+    assert job.run(STEP_S, 1000) == 10_000
 
 
 def test_slow_round_trips_shrink_the_window_even_if_all_its_writes_are_applied_at_once():

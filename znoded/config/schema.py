@@ -147,6 +147,7 @@ class Limits:
     multi_read_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 32 * MIB, proxy=OnProxy.INHERITED)
     outstanding_per_connection: int = key(values.integer(1, INT32_MAX, "requests"), 1_000)
     outstanding: int = key(values.integer(1, INT32_MAX, "requests"), 20_000)
+    adaptive_outstanding: bool = key(values.boolean, True)
     outstanding_bytes_per_connection: int = key(values.integer(65_536, INT32_MAX, "bytes"), 4 * MIB)
     outstanding_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 64 * MIB)
     queued_bytes_per_connection: int = key(values.integer(65_536, INT32_MAX, "bytes"), 4 * MIB)

@@ -138,6 +138,13 @@ def test_after_a_quiet_time_a_flood_of_multis_starts_with_the_smallest_window():
     assert 0 < weight_of(own.take()) < MIN_WINDOW_COST_BYTES + 10_003
 
 
+def test_a_window_that_does_not_adapt_starts_at_its_maximum():
+    own = OwnProposals(bytes)
+    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, WAITING_BYTES, lambda: 0, is_adaptive=False)
+    throttle.add([b"aWM" + bytes(10_000)] * 1000)
+    assert 0.99 < weight_of(own.take()) / WINDOW_COST_BYTES < 1.01
+
+
 def costly(cost_bytes):
     """Each command with an M costs so much, however short it is."""
     own = OwnProposals(bytes)

@@ -48,7 +48,14 @@ class Proposals:
     ) -> None:
         self.own = OwnProposals(application.planner.original, application.leader.stamp_bytes)
         limits = options.storage.backlog_limit_bytes, options.waiting_bytes
-        self.throttle = Throttle(self.own, application.flow_of, application.costs, *limits, driver.reactor.seconds)
+        self.throttle = Throttle(
+            self.own,
+            application.flow_of,
+            application.costs,
+            *limits,
+            driver.reactor.seconds,
+            is_adaptive=options.has_adaptive_window,
+        )
         self.notices = CommitNotices(node, driver, options.batch_delays)
         self.removal_notice = RemovalNotice(node, driver, peers.connected)
         #: At the leader: the proposals not yet passed to the Raft core, in arrival order.
