@@ -1,6 +1,5 @@
 """Ctrl-C ends a command also where Python, Kazoo or a regular expression would lose it."""
 
-import signal
 import subprocess
 import sys
 import weakref
@@ -50,13 +49,19 @@ def test_only_an_interrupts_runtime_error_is_taken_for_one(hosts):
         assert Znoded(hosts)("ls").status == 130
 
 
-def test_the_search_of_a_long_value_needs_no_handler_to_end(hosts):
-    Znoded(hosts).ok("create", "/long", "a" * 100_000)
+@pytest.mark.parametrize("pattern", ["a.*x", "[ab]*x"])
+def test_in_the_search_of_a_long_value(hosts, pattern):
+    Znoded(hosts).ok("create", f"/long{len(pattern)}", "a" * 1_000_000)
     signalled = """
-import signal, types
+import signal
 from znoded.cli.znodes import find
-real, search = find._has_match, lambda _: signal.raise_signal(signal.SIGTERM)
-find._has_match = lambda regex, value: real(types.SimpleNamespace(pattern=regex.pattern, search=search), value)
+real = find._has_match
+def has_match(*arguments):
+    signal.signal(signal.SIGALRM, signal.getsignal(signal.SIGTERM))
+    signal.setitimer(signal.ITIMER_REAL, 0.2)
+    return real(*arguments)
+find._has_match = has_match
 """
-    command = [sys.executable, "-c", signalled + MAIN, "find", "/long", "--value", ".*x", "--hosts", hosts]
-    assert subprocess.run(command, cwd=ROOT, check=False).returncode == -signal.SIGTERM
+    arguments = ["find", f"/long{len(pattern)}", "--value", pattern, "--hosts", hosts]
+    command = [sys.executable, "-c", signalled + MAIN, *arguments]
+    assert subprocess.run(command, cwd=ROOT, check=False, timeout=120).returncode == 130

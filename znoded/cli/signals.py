@@ -6,7 +6,7 @@ import signal
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 
 #: The timeout for blocking waits. An untimed wait misses a signal that arrives just before it, or in another thread.
 SIGNAL_CHECK_S = 0.2
@@ -55,16 +55,6 @@ def no_lost_interrupts() -> Iterator[None]:
         raise
     finally:
         sys.unraisablehook = before
-
-
-@contextmanager
-def killed_by_signals() -> Iterator[None]:
-    """Within the block, Ctrl-C and SIGTERM kill the process without a clean-up. For C code that ignores signals."""
-    with ExitStack() as handlers:
-        for each in signal.SIGINT, signal.SIGTERM:
-            if threading.current_thread() is threading.main_thread() and signal.getsignal(each) != signal.SIG_IGN:
-                handlers.callback(signal.signal, each, signal.signal(each, signal.SIG_DFL))
-        yield
 
 
 def was_terminated() -> bool:

@@ -1,6 +1,6 @@
 """`znoded find`: its tests, and a search or a deletion that meets refusals, lost connections and other clients."""
 
-from unittest.mock import MagicMock
+import re
 
 import pytest
 from kazoo.exceptions import ConnectionDropped, NoAuthError, QuotaExceededError, UnimplementedError
@@ -93,13 +93,29 @@ def test_large_values_and_long_paths_are_read_in_small_requests(scene, monkeypat
     assert (max(map(len, scene.server.sent(Op.MULTI_READ))) <= 100, len(scene.server.sent(Op.GET_DATA))) == (True, 1)
 
 
-def test_a_search_by_name_reads_no_values_and_a_long_search_lets_a_signal_kill(scene, monkeypatch):
-    scene.put({"/a": "v" * 512, "/b": "v" * 513})
+def test_a_search_by_name_reads_no_values(scene):
+    scene.put({"/a": "v", "/b": "v"})
     scene.server.before(Op.MULTI_READ, UnimplementedError)
     assert (scene.run("find", "--name", "a").out["paths"], scene.server.sent(Op.GET_DATA)) == (["/a"], [])
-    monkeypatch.setattr(find, "killed_by_signals", killable := MagicMock())
-    scene.put({"/c": "v" * 12_000})
-    for pattern, killable_count in ("v", 0), ("v.*v", 1), ("v+v{1,}", 2), ("v+v*v*", 2):
-        killable.reset_mock()
-        paths = scene.run("find", "--value", pattern).out["paths"]
-        assert (paths, killable.call_count) == (["/a", "/b", "/c"], killable_count), pattern
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "^a.*b+$",
+        r"\Aa+b*$",
+        r"(?<=-)a+b*\b",
+        r"(a+)b*\1|z",
+        "(?i)(?s)A+.*B",
+        "(?x) (?i) A+ B+ # note",
+        "(?#note)(?i)A+B+",
+        r"(?<=b)a*-*\Z",
+    ],
+)
+def test_a_long_search_finds_what_a_short_one_does(scene, pattern):
+    endings = ["", "ab", "\nab\n", "a\nb", "aba", "\u00e9ab-"]
+    values = {f"/{size}-{n}": "-" * size + each for size in range(540, 580) for n, each in enumerate(endings)}
+    scene.put(values | {"/a": "a" * 600})
+    matches = [path for path, value in (values | {"/a": "a" * 600}).items() if re.search(pattern, value, re.MULTILINE)]
+    assert 0 < len(matches) < len(values)
+    assert sorted(scene.run("find", "--value", pattern).out["paths"]) == sorted(matches)

@@ -6,7 +6,7 @@ import fnmatch
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import nullcontext
+from contextlib import suppress
 
 import click
 from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
@@ -16,7 +16,6 @@ from znoded.cli.connection.repeats import MAX_REPEATS, wait_for_reconnect
 from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection, failure
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.signals import killed_by_signals
 from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.change_size import record_bytes
 from znoded.cli.subtree.deletion_notice import deletion_notice
@@ -34,6 +33,9 @@ INCLUDE = "--include-unproved"
 #: exceeds both of these can take minutes.
 LONG_VALUE_BYTES = 512
 LONG_SEARCH_STEPS = LONG_VALUE_BYTES**3
+#: Such a search tries so many start positions at a time.
+STRIDE = 32
+_GLOBAL_FLAGS = re.compile(r"\A(\s*\(\?[aimsux]+\))+")
 
 
 def _regex(text: str) -> re.Pattern[str]:
@@ -125,10 +127,14 @@ def find(
 
 
 def _has_match(pattern: re.Pattern[str], value: bytes) -> bool:
-    repeats = sum(map(pattern.pattern.count, "*+{"))
-    is_long = len(value) > LONG_VALUE_BYTES and len(value) ** (repeats + 1) > LONG_SEARCH_STEPS
-    with killed_by_signals() if is_long else nullcontext():
-        return bool(pattern.search(value.decode(errors="surrogateescape")))
+    """Return whether `value` contains a match. A long search goes in strides, so that a signal can end it."""
+    text, repeats = value.decode(errors="surrogateescape"), sum(map(pattern.pattern.count, "*+{"))
+    if len(value) > LONG_VALUE_BYTES and len(value) ** (repeats + 1) > LONG_SEARCH_STEPS:
+        body = _GLOBAL_FLAGS.sub("", pattern.pattern) + ("\n" if pattern.flags & re.VERBOSE else "")
+        with suppress(re.error):  # global flags after a comment
+            in_stride = re.compile(f"(?s:.{{0,{STRIDE - 1}}}?)(?:{body})", pattern.flags)
+            return any(in_stride.match(text, start) for start in range(0, len(text) + 1, STRIDE))
+    return bool(pattern.search(text))
 
 
 def _warn_of_unproved(paths: list[str], are_included: bool) -> None:
