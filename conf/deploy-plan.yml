@@ -7,7 +7,9 @@
   when: targets.is_preview | default(true)
   block:
     - name: Pack the bundles
-      ansible.builtin.command: znoded rollout pack {{ playbook_dir | quote }} {{ run.version }}
+      ansible.builtin.command: >-
+        znoded rollout pack {{ playbook_dir | quote }} {{ run.version }}
+        {{ '--before-edit' if run.is_before_edit else '' }}
       delegate_to: localhost
       become: false
       run_once: true
@@ -24,7 +26,7 @@
         cmd: base64 -d >bundle.tgz && tar -xzmof bundle.tgz
         chdir: "{{ folder }}"
         stdin: "{{ (packed.stdout | from_json).bundles[inventory_hostname] }}"
-      when: machine is reachable
+      when: has_folder
       changed_when: false
       no_log: true
     - name: Keep the list of servers
@@ -37,7 +39,7 @@
       {{ '--program=' ~ run.program if run.program else '' }}
       {{ '--restore=' ~ staged_backup | quote if backup and 'members' in group_names and not is_deleted else '' }}
     chdir: "{{ folder }}"
-  when: machine is reachable
+  when: has_folder
   changed_when: false
   register: report
 

@@ -57,6 +57,7 @@
     patience: 120  # tries of each wait, a second apart
     stage: /var/cache/znoded-rollout
     folder: "{{ stage }}.{{ run.id }}.{{ inventory_hostname }}"
+    has_folder: "{{ machine is reachable and machine is success }}"
     installer: sh {{ inventory_hostname }}/install.sh --run={{ run.id }}
     backup: "{{ restore | default('') }}"
     staged_backup: "{{ backup if backup == '' or '://' in backup else 'restore' }}"
@@ -72,11 +73,12 @@
         - name: Make the folder
           ansible.builtin.file: {path: "{{ folder }}", state: directory, mode: "0700"}
           ignore_unreachable: "{{ is_deleted }}"
+          ignore_errors: "{{ is_deleted }}"  # such as a rebuilt machine without Python
           changed_when: false
           register: machine
         - name: Copy the program
           ansible.builtin.copy: {src: "{{ run.program }}", dest: "{{ folder }}/", mode: "0600"}
-          when: machine is reachable and run.program != ''
+          when: has_folder and run.program != ''
           changed_when: false
           diff: false
         - name: Copy the backup
@@ -92,6 +94,6 @@
       always:
         - name: Release the machine, and delete the folder
           ansible.builtin.shell: cd {{ folder }} && {{ installer }} --release; rm -rf {{ folder }}
-          when: machine is reachable
+          when: has_folder
           ignore_unreachable: true
           changed_when: false

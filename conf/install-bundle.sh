@@ -16,6 +16,7 @@ for python in "${PROGRAM%/*}/python" /usr/bin/python3 python3 ''; do
     if "$python" -ISc 'import tomllib' 2>/dev/null; then break; fi
 done
 if [ -z "$python" ]; then
+    case " $* " in *' --remove '*) [ -e "$ETC/$NAME.crt" ] || exit 0 ;; esac
     echo "znoded needs Python 3.11 or later; make ${PROGRAM%/bin/*} with one" >&2
     exit 1
 fi

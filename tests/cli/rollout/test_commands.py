@@ -101,10 +101,16 @@ def test_a_check_needs_no_key_of_the_ca(capsys):
     Path("ca.key").rename("../ca.key")
     assert len(output("begin . . admin.toml --check", capsys)["servers"]) == 2
     edit("cluster.toml", '"app"', '"app", "billing"')
-    assert output("begin . . admin.toml --check", capsys)["servers"] == []
-    assert run(f"rollout pack . {output('begin . . admin.toml', capsys)['version']}") == 1
+    edit("cluster.toml", '2 = {host = "b"}', '3 = {host = "c"}')
+    begun = output("begin . . admin.toml --check", capsys)
+    assert begun["is_before_edit"]
+    assert begun["servers"] == [{"name": f"member-{number}", "group": "members"} for number in (1, 2)]
+    targets = output(f"pack . {begun['version']} --before-edit", capsys)["targets"]
+    assert [each["line"]["peer"] for each in targets["servers"]] == ["a:2888", "b:2888"]
+    assert run(f"rollout pack . {begun['version']}") == 1
     Path("../ca.key").rename("ca.key")
-    assert len(output("begin . . admin.toml --check", capsys)["servers"]) == 2
+    begun = output("begin . . admin.toml --check", capsys)
+    assert (len(begun["servers"]), begun["is_before_edit"]) == (3, False)
 
 
 def test_an_edited_installer_of_0_7_keeps_its_playbook(capsys):

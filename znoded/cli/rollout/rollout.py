@@ -6,6 +6,7 @@ import json
 import os
 import re
 import sys
+from contextlib import nullcontext
 from dataclasses import asdict
 from pathlib import Path
 from typing import TypeVar
@@ -17,9 +18,10 @@ from znoded.cli.rollout.decoding import decode
 from znoded.cli.rollout.local_steps import LocalStep, run_step
 from znoded.cli.rollout.playbook_plan import Request, playbook_plan
 from znoded.cli.rollout.targets import packed_bundle, read_targets
+from znoded.cli.server.adoption import derive_cluster_file
 from znoded.cli.server.bundles import INVENTORY
 from znoded.cli.server.cluster_directory import PROGRAM, deleted_servers, plan_update, read_cluster
-from znoded.cli.server.cluster_file import CLUSTER_FILE, GROUPS
+from znoded.cli.server.cluster_file import CLUSTER_FILE, GROUPS, Cluster
 from znoded.cli.server.generated_files import GeneratedFiles
 from znoded.cli.server.pki import Pki
 from znoded.cli.server.preview import preview
@@ -43,7 +45,7 @@ def rollout() -> None:
 @_directory
 @click.argument("inventory_directory", type=Path)
 @click.argument("profile")
-@click.option("--check", is_flag=True, help="List no servers if the edit needs a CA key that is missing.")
+@click.option("--check", is_flag=True, help="Ignore the edit of cluster.toml if it needs a CA key that is missing.")
 def begin(directory: Path, inventory_directory: Path, profile: str, check: bool) -> None:
     """Start a roll-out: print a new run id and the servers to deploy or remove, as JSON.
 
@@ -53,6 +55,8 @@ def begin(directory: Path, inventory_directory: Path, profile: str, check: bool)
     if (inventory_directory / CLUSTER_FILE).exists() and not inventory_directory.samefile(directory):
         raise click.ClickException(f"the inventory is that of {inventory_directory}; run the playbook in {directory}")
     version, cluster = _version(directory), read_cluster(directory)
+    if is_before_edit := check and not _can_sign(directory):
+        cluster = _before_edit(directory)
     files = GeneratedFiles(directory)
     inventory = files.text(INVENTORY)
     servers = [
@@ -64,25 +68,24 @@ def begin(directory: Path, inventory_directory: Path, profile: str, check: bool)
     for server in servers:
         if _mentions_host(inventory, server["name"], server["host"]):
             del server["host"]
-    if check and not _can_sign(directory):
-        servers = []
     program = PROGRAM if (directory / PROGRAM).exists() else ""
     chosen = "" if f'profile: "{profile}"' in inventory and not files.is_edited(INVENTORY) else profile
-    print_json(
-        {"id": os.urandom(8).hex(), "version": version, "servers": servers, "program": program, "profile": chosen}
-    )
+    run = {"id": os.urandom(8).hex(), "version": version, "is_before_edit": is_before_edit}
+    print_json(run | {"servers": servers, "program": program, "profile": chosen})
 
 
 @rollout.command()
 @_directory
 @click.argument("version")
-def pack(directory: Path, version: str) -> None:
+@click.option("--before-edit", is_flag=True, help="Take the files as they were last generated.")
+def pack(directory: Path, version: str, before_edit: bool) -> None:
     """Print each server's files, including its keys, as generated from the current cluster.toml.
 
     DIRECTORY is not changed. VERSION is the checksum of cluster.toml and znoded.tar from `begin`; it must still match.
     """
-    with preview(directory) as copy:
-        targets = read_targets(copy or directory, is_preview=copy is not None)
+    cluster = _before_edit(directory) if before_edit else read_cluster(directory)
+    with nullcontext() if before_edit else preview(directory) as copy:
+        targets = read_targets(copy or directory, cluster, is_preview=copy is not None)
         bundles = {each.name: packed_bundle(copy or directory, each) for each in targets.servers}
     if version != _version(directory):
         raise click.ClickException(f"{CLUSTER_FILE} or {PROGRAM} has changed since this roll-out began; run it again")
@@ -119,9 +122,14 @@ def _can_sign(directory: Path) -> bool:
     try:
         Pki(directory).check_can_sign(new)
     except click.ClickException as error:
-        warn(f"warning: the servers are not checked, since this edit needs a new certificate. {error.message}")
+        warn(f"warning: the servers are checked without this edit, which needs a new certificate. {error.message}")
         return False
     return True
+
+
+def _before_edit(directory: Path) -> Cluster:
+    """Return the cluster that the servers' files were last generated for."""
+    return read_cluster(directory, derive_cluster_file(Pki(directory)))
 
 
 def _version(directory: Path) -> str:

@@ -12,7 +12,8 @@ import click
 
 from znoded.cli.server import bundles
 from znoded.cli.server.bundles import ADMIN, CONFIG_FILE, INSTALLER
-from znoded.cli.server.cluster_directory import deleted_servers, read_cluster
+from znoded.cli.server.cluster_directory import deleted_servers
+from znoded.cli.server.cluster_file import Cluster
 from znoded.cli.server.pki import Pki
 from znoded.common.addresses import Address
 from znoded.installer.configuration import parse_configuration
@@ -46,9 +47,9 @@ class Targets:
     is_preview: bool
 
 
-def read_targets(directory: Path, is_preview: bool) -> Targets:
-    """Read the servers and admin users from a `znoded init` directory, whose generated files must be up to date."""
-    cluster, pki, servers = read_cluster(directory), Pki(directory), []
+def read_targets(directory: Path, cluster: Cluster, is_preview: bool) -> Targets:
+    """Read the servers and admin users from a `znoded init` directory whose files were generated for `cluster`."""
+    pki, servers = Pki(directory), []
     deleted = deleted_servers(directory, cluster)
     for name, host in ({name: each.names[0] for name, each in cluster.servers.items()} | deleted).items():
         configuration = parse_configuration(read(directory / name / CONFIG_FILE))
