@@ -198,6 +198,46 @@ def test_a_voter_is_demoted_after_the_others_have_moved():
     assert servers_of(Action.ADD, operator) == ["member-2", "member-1"]
 
 
+def test_a_member_moves_before_a_demotion_leaves_two_voters():
+    operator = deployed()
+    edits.rename_host(operator, "member-2")
+    operator.directory.edit("member-1", role=LEARNER)
+    assert servers_of(Action.ADD, operator) == ["member-2", "member-1"]
+    operator.finish()
+
+
+@pytest.mark.parametrize("move", [edits.rename_all_hosts, edits.move_peer_port])
+def test_a_sole_member_moves_before_another_joins(move):
+    operator = deployed(members=1)
+    move(operator)
+    edits.add_member(operator)
+    assert servers_of(Action.ADD, operator) == list(operator.directory.members)
+    operator.finish()
+
+
+@pytest.mark.parametrize("is_taken_back", [False, True])
+def test_a_half_moved_sole_member_ends_its_move_before_another_joins(is_taken_back):
+    operator = deployed(members=1, proxies=0)
+    edits.rename_host(operator, "member-1")
+    edits.add_member(operator)
+    kill_after(Action.ADD, operator)
+    if is_taken_back:
+        operator.directory.edit("member-1", hosts=operator.committed.lines["member-1"].hosts)
+    operator.finish()
+    assert operator.refusals == []
+
+
+def test_force_tries_a_change_with_operators_that_only_some_members_know():
+    operator = deployed(proxies=0)
+    edits.replace_operators(operator)
+    kill_after(Action.RESTART, operator)
+    edits.add_member(operator)
+    assert_refused(operator, "needs a superuser.*force=true")
+    operator.flags.force = True
+    operator.roll_out()
+    assert len(operator.cluster.voters) == 4
+
+
 def test_a_proxy_restarts_after_its_only_upstream_has_moved():
     operator = deployed(members=1)
     edits.rename_all_hosts(operator)

@@ -1,5 +1,7 @@
 """Two operators share a cluster's directory through git, and follow the manual through mishaps and rare changes."""
 
+import json
+import re
 import sys
 
 from tests.rollout.manual import CHANGES, FIRST_DAY, GIT_USER, blocks
@@ -10,7 +12,8 @@ COMMIT, PACK_KEYS, CLONE = blocks(CHANGES, "Work in a team")
 
 
 def test_a_team_runs_a_cluster_from_git(machines, operator):
-    for step in install_from_wheels, clone, revert_a_bad_setting, rebuild_a_venv, rehearse, rename, move_the_port:
+    mishaps = check_without_the_ca, revert_a_bad_setting, rebuild_a_venv, rehearse
+    for step in install_from_wheels, clone, *mishaps, rename, move_the_port, rename_and_demote:
         step(machines, operator)
         assert operator.voters() == MEMBERS
         assert "blue" in operator.run("znoded get /colour")
@@ -36,6 +39,19 @@ def clone(machines, operator):
     operator.run(f"cd ~/prod-clone; {unpack}; mv ~/prod ~/first; mv ~/prod-clone ~/prod")
     operator.check_second_run()
     assert operator.run("git status --short") == ""
+
+
+def check_without_the_ca(machines, operator):
+    """An edit that needs a certificate, on a machine that may not sign one."""
+    check, config = f"{operator.roll_out.strip()} --check", machines["zk2"].root / "etc/znoded/znoded.toml"
+    operator.run("""mv ca.key ..; sed -i 's/^3 = {host = "zk3/4 = {host = "zk4/' cluster.toml""")
+    installed = config.read_text()
+    with operator.expecting():
+        assert re.search("checked without this edit.*member-3 is up to date", operator.run(check), re.DOTALL)
+        config.write_text(f"batch_delays = false\n{installed}")
+        operator.is_refused(check, "edited by hand")
+    config.write_text(installed)
+    operator.run("mv ../ca.key .; git checkout cluster.toml")
 
 
 def revert_a_bad_setting(machines, operator):
@@ -82,3 +98,25 @@ def move_the_port(machines, operator):
             operator.edit(diff)
             operator.type(operator.roll_out)
         operator.run(f"znoded get /colour --hosts zk2.example:{port}")
+
+
+def rename_and_demote(machines, operator):
+    """Two voters could not move, so the rename comes first."""
+    operator.run("""sed -i 's/"zk2.example"/"zk2.dc1.example"/; /^3 = /s/}/, role = "learner"}/' cluster.toml""")
+    with operator.expecting(restarts="zk2"):
+        operator.run(operator.roll_out)
+    members = json.loads(operator.run("znoded members --json"))["members"]
+    assert [each["phase"] for each in members] == ["voter", "voter", "learner"]
+    assert members[1]["peer"] == "zk2.dc1.example:2888"
+    operator.run(f"""sed -i 's/, role = "learner"//' cluster.toml; {operator.roll_out}""")
+
+
+def test_a_sole_member_is_renamed_while_another_joins(machines, operator):
+    operator.machine.run("znoded init prod --hosts zk1.example --program ~/znoded")
+    operator.run(f"{operator.roll_out}znoded create /colour blue")
+    operator.run("""sed -i 's/^1 = .*/1 = {host = "zk1.dc1.example"}\\n2 = {host = "zk2.example"}/' cluster.toml""")
+    with operator.expecting(starts="zk2", restarts="zk1"):
+        operator.run(operator.roll_out)
+    assert operator.voters() == "zk1 zk2"
+    assert "blue" in operator.run("znoded get /colour --hosts zk2.example:2281")
+    operator.check_second_run()

@@ -13,7 +13,7 @@ from dataclasses import replace
 from znoded.installer.changes import FORCE, Changes, Options, is_older, plan_changes, reverts_settings
 from znoded.installer.facts import VOTER, Deployment, InstallError, Machine
 from znoded.rollout import identity, membership, rounds
-from znoded.rollout.state import Server, State, is_quorum, voters_of
+from znoded.rollout.state import LiveMember, Server, State, is_quorum, voters_of
 from znoded.rollout.steps import Action, Plan, Step, step_for
 
 _NEED_SUPERUSER = (Action.BACKUP, Action.ADD, Action.REPLACE, Action.REMOVE)
@@ -60,16 +60,24 @@ class _Planner:
         if self._has_leader:
             membership.check_manual_changes(state, self._live)
         self._check_rounds()
-        member_steps, voters = membership.change_members(state, self._live, started, moving)
-        if any(each.installed.members != each.wanted.members for each in self._serving_members):
-            rounds.check_names(self._with_data, voters)
+        restarted_first: list[Server] = []
+        try:
+            member_steps = self._change_members(started, moving)
+        except InstallError:
+            if not self._can_move_first(moving):
+                raise
+            rounds.check_names(self._with_data, voters_of(self._live), moving)
+            restarted_first = [each for each in self._to_restart(moving) if each in self._serving_members]
+            moved = {each.number: LiveMember(each.line) for each in state.members if each.line and each.name in moving}
+            member_steps, _ = membership.change_members(state, {**self._live, **moved}, started, ())
         steps = [
             *self._prepare(),
             *self._install_keys_and_start(started),
+            *self._restart(restarted_first, moving, [each.name for each in self._serving_members], []),
             *member_steps,
             *step_for(Action.UNINSTALL, (each.name for each in self._uninstalled)),
             *step_for(Action.RETIRE, (each.name for each in self._deleted)),
-            *self._update_serving(started, moving),
+            *self._update_serving(started, moving, restarted_first),
         ]
         if all(each.machine for each in state.members):
             steps.append(Step(Action.WAIT_HEALTHY, tuple(each.name for each in state.members)))
@@ -133,6 +141,22 @@ class _Planner:
             return False
         return member.line.peer != server.line.peer and not membership.is_other_machine(server, member)
 
+    # ---- the members
+
+    def _change_members(self, started: list[str], moving: list[str]) -> list[Step]:
+        """Return the changes of membership that come before the `moving` members move. Raises InstallError."""
+        rounds.check_joins(self._state.members, self._serving_members)
+        steps, voters = membership.change_members(self._state, self._live, started, moving)
+        if any(each.installed.members != each.wanted.members for each in self._serving_members):
+            rounds.check_names(self._with_data, voters, moving)
+        return steps
+
+    def _can_move_first(self, moving: list[str]) -> bool:
+        """Return whether members can get their new addresses before the other changes, if they cannot afterwards."""
+        movers = [each for each in self._serving_members if each.name in moving or each.has_new_address]
+        are_up = all(each.is_up and each.has_role for each in self._live.values())
+        return bool(movers) and all(each.is_voter for each in movers) and self._has_leader and are_up
+
     # ---- refusals and notes
 
     def _check_deleted(self) -> None:
@@ -143,12 +167,13 @@ class _Planner:
 
     def _check_rounds(self) -> None:
         state, members, with_data = self._state, self._serving_members, self._with_data
-        if with_data and len(state.servers) > 1:
-            rounds.check_secret([*members, *self._leaving], with_data[0].wanted.peer_secret)
+        if with_data:
+            secret = with_data[0].wanted.peer_secret
+            if sum(each.is_member or each.wanted.peer_secret in ("", secret) for each in state.servers) > 1:
+                rounds.check_secret([*members, *self._leaving], secret)
         if not self._has_leader:
             rounds.check_without_leader(members, with_data, self._live)
         rounds.check_ports(members)
-        rounds.check_joins(state.members, members)
         if members and not state.force:
             rounds.check_trust(with_data, [each for each in state.servers if each.is_member], self._live)
 
@@ -160,10 +185,15 @@ class _Planner:
             coming |= wanted - set(server.installed.superusers)
         present = [name for name in self._state.operators if f"x509:CN={name}" not in coming]
         if not present and any(each.action in _NEED_SUPERUSER for each in steps):
-            raise InstallError(
-                "This change needs a superuser, and none of these operators is one yet. Keep a present operator in "
-                "cluster.toml, and delete that name in the next roll-out. Or first roll out the operators alone."
-            )
+            first = f"x509:CN={self._state.operators[0]}"
+            may_work = any(first in each.installed.superusers for each in self._serving_members)
+            if not (may_work and self._state.force):
+                raise InstallError(
+                    "This change needs a superuser, and none of these operators is one yet. Keep a present operator in "
+                    "cluster.toml, and delete that name in the next roll-out. Or first roll out the operators alone."
+                    + " Some members know them already: -e force=true tries it all the same."
+                    * may_work
+                )
         return (present or self._state.operators)[0]
 
     def _notes(self) -> Iterator[str]:
@@ -238,27 +268,38 @@ class _Planner:
         has_port = set(server.wanted.client_ports[:1]) <= set(server.installed.client_ports)
         return 2, has_port, not self._moves(server), not server.is_voter, member.line.role == VOTER
 
-    def _update_serving(self, started: list[str], moving: list[str]) -> Iterator[Step]:
+    def _to_restart(self, moving: list[str]) -> list[Server]:
+        """Return the running servers that need a restart, in the order of the rolling restart."""
+        pending = (each for each in self._serving if self._changes[each.name].restart or each.name in moving)
+        return sorted(pending, key=self._restart_order)
+
+    def _update_serving(self, started: list[str], moving: list[str], restarted: list[Server]) -> Iterator[Step]:
         """Yield the steps that restart the running servers that need it, one at a time, while the members are healthy.
 
         `started` names the servers that earlier steps start, which are awaited here. `moving` names the members whose
         peer address changes at their restart. Before a proxy restarts, the proxies that need no restart must be healthy
         too, since it could get the same fault.
         """
-        pending = [each for each in self._serving if self._changes[each.name].restart or each.name in moving]
+        pending = [each for each in self._to_restart(moving) if each not in restarted]
         # Proxies come first, unless all members move: then no address in a proxy's new configuration works yet.
         all_move = len(moving) == len(self._state.members)
-        pending.sort(key=lambda each: (all_move and not each.is_member, *self._restart_order(each)))
+        pending.sort(key=lambda each: all_move and not each.is_member)
         yield from step_for(Action.WAIT_SERVING, () if all_move else started)
         members = [each.name for each in self._state.members if each.machine or each.number in self._live]
         proxies = [each.name for each in self._servers.values() if not each.is_member and each not in pending]
-        for server in pending:
+        yield from self._restart(pending, moving, members, proxies)
+        yield from step_for(Action.WAIT_SERVING, started if all_move else ())
+        rest = [each.name for each in self._serving if each not in pending + restarted]
+        yield from step_for(Action.INSTALL, (name for name in rest if self._changes[name].names))
+
+    def _restart(
+        self, servers: list[Server], moving: list[str], members: list[str], proxies: list[str]
+    ) -> Iterator[Step]:
+        """Yield the steps that restart `servers` in turn. Each waits for the other `members`, a proxy for `proxies`."""
+        for server in servers:
             others = [name for name in members if name != server.name] + ([] if server.is_member else proxies)
             if others:
                 yield Step(Action.WAIT_HEALTHY, tuple(others))
             if server.name in moving:
                 yield Step(Action.ADD, (server.name,))
             yield from (Step(Action.RESTART, (server.name,)), Step(Action.WAIT_SERVING, (server.name,)))
-        yield from step_for(Action.WAIT_SERVING, started if all_move else ())
-        rest = [each.name for each in self._serving if each not in pending and self._changes[each.name].names]
-        yield from step_for(Action.INSTALL, rest)

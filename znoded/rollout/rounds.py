@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from znoded.common.addresses import host_of
 from znoded.installer.changes import FORCE
@@ -69,12 +69,13 @@ def _moves_at_restart(server: Server) -> bool:
     return old != new and (lacks_keys or old.rpartition(":")[2] != new.rpartition(":")[2])
 
 
-def check_names(members: Sequence[Server], voters: set[int]) -> None:
+def check_names(members: Sequence[Server], voters: set[int], moving: Collection[str]) -> None:
     """Raise InstallError if changing the voters' addresses would lose the quorum or cut off clients.
 
     Two voters have no quorum while one of them moves. Also, a moved voter's certificate may drop its old host name.
+    `moving` names the members that the cluster has at another address than cluster.toml.
     """
-    moved = [each for each in members if each.number in voters and each.line and each.line.peer != each.installed.peer]
+    moved = [each for each in members if each.number in voters and (each.has_new_address or each.name in moving)]
     if moved and len(voters) == 2:
         raise InstallError(
             f"Two voters have no quorum while {moved[0].name} moves to a new address. Add a third first, or {OFFLINE}."

@@ -43,6 +43,11 @@ class Server:
         return self.machine is not None and self.machine.data.has_tree
 
     @property
+    def has_new_address(self) -> bool:
+        """Whether cluster.toml gives the member another peer address than its installed configuration has."""
+        return self.line is not None and self.line.peer != self.installed.peer
+
+    @property
     def installed(self) -> Configuration:
         """The installed configuration; an empty one if none is known."""
         return self.machine.installed.configuration if self.machine and self.machine.installed else Configuration()
