@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
 import pytest
 
-from tests.planner import advice, edits, histories
+from tests.planner import advice, edits, histories, installer
 from tests.planner.directory import CRASHES, SERVES_NOBODY
 from tests.planner.invariants import footprint
 from tests.planner.operator import Operator
@@ -225,6 +226,21 @@ def test_a_half_moved_sole_member_ends_its_move_before_another_joins(is_taken_ba
         operator.directory.edit("member-1", hosts=operator.committed.lines["member-1"].hosts)
     operator.finish()
     assert operator.refusals == []
+
+
+@pytest.mark.parametrize("has_own_secret", [False, True])
+def test_a_sole_member_gets_a_new_secret_unless_a_proxy_uses_it(has_own_secret, monkeypatch):
+    operator, real = deployed(members=1), installer._configuration
+    edits.change_secret(operator)
+    if has_own_secret:
+        monkeypatch.setattr(
+            installer,
+            "_configuration",
+            lambda each: real(each) if real(each).peer else replace(real(each), peer_secret="own"),
+        )
+        assert next(operator.steps()).action is Action.CLAIM
+    else:
+        assert_refused(operator, "different cluster secrets")
 
 
 def test_force_tries_a_change_with_operators_that_only_some_members_know():

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import sys
 
 from tests.rollout.manual import CHANGES, FIRST_DAY, GIT_USER, blocks
@@ -112,11 +113,20 @@ def rename_and_demote(machines, operator):
 
 
 def test_a_sole_member_is_renamed_while_another_joins(machines, operator):
-    operator.machine.run("znoded init prod --hosts zk1.example --program ~/znoded")
+    operator.machine.run("znoded init prod --hosts zk1.example --proxies proxy1.example --program ~/znoded")
     operator.run(f"{operator.roll_out}znoded create /colour blue")
-    operator.run("""sed -i 's/^1 = .*/1 = {host = "zk1.dc1.example"}\\n2 = {host = "zk2.example"}/' cluster.toml""")
+    operator.run("""sed -i 's/^1 = .*zk1.*/1 = {host="zk1.dc1.example"}\\n2 = {host="zk2.example"}/' cluster.toml""")
     with operator.expecting(starts="zk2", restarts="zk1"):
         operator.run(operator.roll_out)
     assert operator.voters() == "zk1 zk2"
     assert "blue" in operator.run("znoded get /colour --hosts zk2.example:2281")
+    operator.check_second_run()
+    delete_a_machine_without_python(machines, operator)
+
+
+def delete_a_machine_without_python(machines, operator):
+    machines["proxy1"].rebuild()
+    shutil.copytree(operator.directory / "proxy-1", machines["proxy1"].home / "proxy-1")
+    machines["proxy1"].run("sudo mount --bind /bin/false /usr/bin/python3; sudo sh proxy-1/install.sh --remove")
+    assert "has not answered" in operator.run(f"sed -i '/^1 = .*proxy1/d' cluster.toml; {operator.roll_out}")
     operator.check_second_run()
