@@ -110,6 +110,7 @@ LEASES = Target(
     "znoded",
     leases.MUTANTS,
     [
+        "tests/server/test_handshake.py",
         "tests/server/sessions/test_live.py",
         "tests/server/sessions/test_leases.py",
         "tests/server/sessions/test_outages.py",

@@ -79,6 +79,22 @@ def test_id_and_password_bring_a_session_back(server: ServerHarness) -> None:
     assert again.replies() == [(1, 0)]
 
 
+@pytest.mark.parametrize(
+    ("present", "requested", "granted"),
+    [(90_000, 90_000, 90_000), (90_000, 99_000, 90_000), (90_000, 5_000, 5_000), (30_000, 90_000, 40_000)],
+)
+def test_a_lower_maximum_does_not_shorten_the_timeout_of_a_session(
+    server: ServerHarness, present: int, requested: int, granted: int
+) -> None:
+    client = server.client()
+    attach = next_attach(server.member.tree.sessions[client.session_id].attach, OTHER_MEMBER, 0)
+    server.replica.propose([attach_session(0, client.session_id, attach, present)])
+    server.replica.commit()
+    again = server.connect()
+    again.resume(client.session_id, client.password, timeout_ms=requested)
+    assert again.established() == server.member.sessions.get(client.session_id).timeout_ms == granted
+
+
 @pytest.mark.parametrize("password", [bytes(16), b"", b"x" * 16, b"x" * 100])
 def test_a_wrong_password_is_told_expired_and_disturbs_nobody(server: ServerHarness, password: bytes) -> None:
     owner = server.client()

@@ -65,7 +65,7 @@ def _sessions(tree: Tree, config: Config) -> Iterator[Problem]:
         yield Problem(
             Check.SESSION_TIMEOUTS,
             f"{len(odd)} sessions have timeouts ({min(odd)} to {max(odd)} ms) outside {min_ms} to {max_ms} ms, "
-            "and would get another one when they reconnect: "
+            "so their clients would get other ones: "
             "set limits.session_timeout_min_ms and limits.session_timeout_max_ms",
         )
 
