@@ -40,6 +40,7 @@ USUAL_RANGE = re.search(r"Ranges are (.+) unless given", MANUAL)[1]
 RANGES = {
     name: (int(found[1]), int(found[2]), bool(found[3]))
     for name, text in (COLUMN | {"proxy.routes.N.port": "1 to 65535"}).items()
+    if text not in ("true", "false")
     if (found := re.search(r"(\d+) to (\d+)(, or 0)?", f"{text} {USUAL_RANGE if name.startswith('limits.') else ''}"))
 }
 

@@ -124,7 +124,14 @@ def test_a_delay_ends_while_writes_are_stopped_and_its_command_does_not_pile_up(
     monkeypatch.setattr(server.member.state, "monotonic_ms", lambda: round(server.clock.seconds() * 1000))
     keep_a_lock(server)
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, costs_of(server.member.tree), 1 << 20, 1 << 20, server.clock.seconds)
+    throttle = Throttle(
+        own,
+        flow_of,
+        costs_of(server.member.tree),
+        limit_bytes=1 << 20,
+        waiting_limit_bytes=1 << 20,
+        clock_s=server.clock.seconds,
+    )
     throttle.tick(0, is_limited=True)
     monkeypatch.setattr(server.replica, "propose", lambda commands: throttle.add(commands) or True)
     for _ in range(round(2 * DELAY_MS / 1000 / housekeeping.DELAYS_CHECK_S)):

@@ -166,8 +166,8 @@ class ServerHarness:
         table = {
             "auth": {"super_digest": "super:D/InIHSb7yEEbrWz8b9l71RjZJU="},
             "words": {"allow": ["*"]},
-            "limits": {"adaptive_outstanding": not self.has_full_window},
         }
+        keys.setdefault("limits.adaptive_outstanding", not self.has_full_window)
         self.clock = MemoryReactorClock()
         assembled = assemble_member(parse(table, keys), self.clock, HandReplica)  # type: ignore[arg-type]
         self.parts, self.member = assembled.server, assembled.server.front_end

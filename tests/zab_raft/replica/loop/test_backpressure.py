@@ -32,7 +32,12 @@ def server():
     storage = StorageOptions("", "", unstored_limit_bytes=LIMIT_BYTES)
     costs = Costs(len, len, lambda _commands: True)
     throttle = Throttle(
-        own, lambda _command: Flow(b"", True), costs, storage.backlog_limit_bytes, WAITING_BYTES, lambda: 0
+        own,
+        lambda _command: Flow(b"", True),
+        costs,
+        limit_bytes=storage.backlog_limit_bytes,
+        waiting_limit_bytes=WAITING_BYTES,
+        clock_s=lambda: 0,
     )
     checkpointer = Mock(unstored_bytes=LIMIT_BYTES // 2, is_behind=True)
     server = SimpleNamespace(clock=clock, passed=own, checkpointer=checkpointer, is_writable=True)

@@ -31,7 +31,9 @@ COSTS = Costs(len, len, lambda commands: not weight_of(commands))
 
 def at_full_speed(own, costs, waiting_bytes=WAITING_BYTES, clock_s=lambda: 0):
     """A throttle that has just seen so much applied that its window is at the maximum."""
-    throttle = Throttle(own, flow_of, costs, LIMIT_BYTES, waiting_bytes, clock_s)
+    throttle = Throttle(
+        own, flow_of, costs, limit_bytes=LIMIT_BYTES, waiting_limit_bytes=waiting_bytes, clock_s=clock_s
+    )
     command = b"aWM" + bytes(1 << 20)
     for _ in range(2 * WINDOW_COST_BYTES // costs.of(command) + 1):
         throttle.add([command])
@@ -140,7 +142,15 @@ def test_after_a_quiet_time_a_flood_of_multis_starts_with_the_smallest_window():
 
 def test_a_window_that_does_not_adapt_starts_at_its_maximum():
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, WAITING_BYTES, lambda: 0, is_adaptive=False)
+    throttle = Throttle(
+        own,
+        flow_of,
+        COSTS,
+        limit_bytes=LIMIT_BYTES,
+        waiting_limit_bytes=WAITING_BYTES,
+        clock_s=lambda: 0,
+        is_adaptive=False,
+    )
     throttle.add([b"aWM" + bytes(10_000)] * 1000)
     assert 0.99 < weight_of(own.take()) / WINDOW_COST_BYTES < 1.01
 

@@ -47,13 +47,13 @@ class Proposals:
         batch_delay: DelayTimer,
     ) -> None:
         self.own = OwnProposals(application.planner.original, application.leader.stamp_bytes)
-        limits = options.storage.backlog_limit_bytes, options.waiting_bytes
         self.throttle = Throttle(
             self.own,
             application.flow_of,
             application.costs,
-            *limits,
-            driver.reactor.seconds,
+            limit_bytes=options.storage.backlog_limit_bytes,
+            waiting_limit_bytes=options.waiting_bytes,
+            clock_s=driver.reactor.seconds,
             is_adaptive=options.has_adaptive_window,
         )
         self.notices = CommitNotices(node, driver, options.batch_delays)

@@ -40,10 +40,10 @@ class Throttle:
         own: OwnProposals,
         flow_of: Callable[[bytes], Flow | None],
         costs: Costs,
+        *,
         limit_bytes: int,
         waiting_limit_bytes: int,
         clock_s: Callable[[], float],
-        *,
         is_adaptive: bool = True,
     ) -> None:
         #: The number and total size of the queued proposals.
