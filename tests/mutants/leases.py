@@ -30,7 +30,7 @@ MUTANTS = [
         "admit(connection, live):",
         "admit(connection, live) and False:",
     ),
-    Mutant("lower-maximum-shortens-a-session", "server/handshake.py", "live.timeout_ms if live else 0", "0"),
+    Mutant("lower-maximum-shortens-a-session", "server/handshake.py", "max(max_ms, live.timeout_ms)", "max_ms"),
     Mutant("late-attach-gains-time", LIVE, "if live.former is None:", "if True:"),
     Mutant("old-confirmation-gains-time", PIPELINE, " or held_s * 2000 > live.timeout_ms", ""),
     Mutant("follower-takes-reports", "member/peer_messages.py", "elif self._sessions.leads():", "else:"),

@@ -195,8 +195,9 @@ class Handshake:
             _refuse(connection, request.session_id, "its tenant has moved")
             return
         config = state.config
-        # A lock holder counts on its present timeout, and may never see this response.
-        max_ms = max(config.session_timeout_max_ms, live.timeout_ms if live else 0)
+        max_ms = config.session_timeout_max_ms
+        if live is not None and not config.limits.shorten_resumed_sessions:
+            max_ms = max(max_ms, live.timeout_ms)  # a lock holder counts on it, and may never see this response
         timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), max_ms)
         if live is not None and not self.resumes.admit(connection, live, timeout_ms, self._backend.writable):
             _refuse(connection, request.session_id, "the session cannot be resumed here now")
