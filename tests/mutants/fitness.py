@@ -28,7 +28,6 @@ SCRIPTS = "tests/simulation/test_sick_members.py::test_"
 SIMULATED = {
     "clients_do_not_notice_one_sick_member[slow disk-follower]": [
         Mutant("apply-waits-for-the-own-disk", NODE, "self.applies_ahead = True", "self.applies_ahead = False"),
-        Mutant("proxy-stays-at-an-unfit-member", UPSTREAM, "return grade >= UNFIT,", "return False,"),
         Mutant("measurements-never-fade", METER, "samples.popleft()", "break"),
     ],
     "clients_do_not_notice_one_sick_member[little CPU-leader]": [
@@ -81,6 +80,7 @@ SIMULATED = {
     ],
     "a_proxy_follows_the_member_of_its_zone_while_that_is_fit": [
         Mutant("proxy-ignores-its-zone", UPSTREAM, 'self.config.zone not in ("", zone)', "False"),
+        Mutant("proxy-stays-at-an-unfit-member", UPSTREAM, "return grade >= UNFIT,", "return False,"),
     ],
     "power_cuts_at_a_member_that_is_ahead_of_its_disk_lose_nothing": [
         Mutant("checkpoint-passes-the-log", "zab_raft/storage/checkpointer.py", "increment.logged.", "succeed(True)."),
