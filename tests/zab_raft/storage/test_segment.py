@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import mmap
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -133,6 +136,25 @@ def test_entry_of_a_kind_from_a_later_version_is_refused(tmp_path: Path) -> None
     path = write(tmp_path / "segment", record_prefix(SALT, bytes(payload)) + payload)
     with pytest.raises(LogDamaged, match=f"at offset {HEADER_BYTES} has an entry of unknown kind 9"):
         read(path)
+
+
+READ_BELOW_UNREADABLE_PAGES = """
+import mmap, sys
+from znoded.zab_raft.storage.segment import SegmentReader
+kept = []
+for path in sys.argv[1:]:
+    kept += mmap.mmap(-1, mmap.PAGESIZE, prot=0), SegmentReader(path)  # the kernel maps from the top down
+    assert len(list(kept[-1].records())) == 1
+"""
+
+
+def test_no_byte_after_the_end_of_a_segment_is_read(tmp_path: Path) -> None:
+    """The search takes steps of several bytes, so it depends on the length of the tail whether it ends at the last."""
+    records = [record(7, bytes(size_bytes)) for size_bytes in range(0, 800, 8)]
+    paths = [
+        write(tmp_path / str(len(each)), each, zeros_bytes=mmap.PAGESIZE - HEADER_BYTES - len(each)) for each in records
+    ]
+    subprocess.run([sys.executable, "-c", READ_BELOW_UNREADABLE_PAGES, *paths], check=True)
 
 
 def test_only_segments_have_a_sequence_number() -> None:

@@ -196,7 +196,8 @@ class SegmentReader:
         read most of the file, so the search has to be bounded.
         """
         start, left_bytes = offset, _SEARCH_PASSES * self.size_bytes + _SEARCH_TRIES * _TRY_BYTES
-        while (offset := self._data.find(self._mark, offset)) >= 0:
+        # Before Python 3.11.5, `find` may read one byte past its range, which at the end of a map is a segfault.
+        while (offset := self._data.find(self._mark, offset, self.size_bytes - 1)) >= 0:
             if offset % ALIGNMENT_BYTES == 0 and (record := self._record_at(offset)):
                 yield record
                 offset = record.end
