@@ -227,8 +227,10 @@ class InPlaceSimulation(MigrationSimulation):
             self.let_pass(self.chance.uniform(0, SPELL_S), is_done)
             self.calm_down()
             self.let_pass(self.chance.uniform(0, SPELL_S), is_done)
-        deadline_s = self.world.now_s + RECOVERY_S
+        calm_s = self.world.now_s
         while not is_done():
+            # Machines go on rebooting, a limited number of times, after the other trouble has ended.
+            deadline_s = max(calm_s, *(site.rebooted_s for site in self.sites)) + RECOVERY_S
             texts = [site.step.text for site in self.sites]
             require(self.world.now_s < deadline_s, "liveness", f"{what} does not come: {texts}")
             self._tidy()

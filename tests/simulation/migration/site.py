@@ -98,6 +98,7 @@ class Site:
         self._failed: list[Action] = []
         #: When the command last looked, and when ZooKeeper last went down outside a turn.
         self._looked_s = self.went_down_s = -1.0
+        self.rebooted_s = -1.0
 
     @property
     def command_runs(self) -> bool:
@@ -119,7 +120,8 @@ class Site:
             return
         self._world.note(f"{self.server} reboots")
         self._simulation.reached[f"reboot in phase {self._simulation.phase_name}"] += 1
-        self._command, self.is_off, self.went_down_s = None, True, self._world.now_s
+        self._command, self.is_off = None, True
+        self.went_down_s = self.rebooted_s = self._world.now_s
         self.machine.end(is_heard=self._world.odds(0.5))
         self.zookeeper.stop()
         self._world.at(self._world.chance.uniform(0.05, 0.5), "boots", self._boot)

@@ -23,7 +23,7 @@ from znoded.tree.migration import apply
 #: By hand and in place, each with proxies and without.
 SEEDS = (0, 2, 7, 14, 19, 27)
 #: These once found a stale sync, an undo that never ended, and faults of the checks and of the ensemble's model.
-FAILED_ONCE = (266, 364, 1798868148, 1798868884, 1798868911, 1798868970)
+FAILED_ONCE = (266, 364, 1798868148, 1798868884, 1798868911, 1798868970, 1798984961)
 
 
 @pytest.mark.parametrize("seed", [*SEEDS, *FAILED_ONCE])
