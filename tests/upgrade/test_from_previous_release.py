@@ -160,6 +160,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         ("0.6", True),
         ("0.7", False),
         ("0.7", True),
+        ("0.8", False),
+        ("0.8", True),
     ],
     ids=[
         "0.1 leader last",
@@ -174,6 +176,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         "0.6 leader first",
         "0.7 leader last",
         "0.7 leader first",
+        "0.8 leader last",
+        "0.8 leader first",
     ],
     indirect=["release"],
 )
