@@ -149,7 +149,7 @@ for path in sys.argv[1:]:
 
 
 def test_no_byte_after_the_end_of_a_segment_is_read(tmp_path: Path) -> None:
-    """The search takes steps of several bytes, so it depends on the length of the tail whether it ends at the last."""
+    """Read segments whose maps end at an unreadable page. Only some lengths of the zero tail trigger the fault."""
     records = [record(7, bytes(size_bytes)) for size_bytes in range(0, 800, 8)]
     paths = [
         write(tmp_path / str(len(each)), each, zeros_bytes=mmap.PAGESIZE - HEADER_BYTES - len(each)) for each in records
