@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.cell import MEMBERS, Cluster
-from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, load
+from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, VoidRun, driver_cell, exit_status, load
 from bench.run import machine, say
 from bench.server import Server, ServerError
 from bench.table import table
@@ -61,18 +61,18 @@ class Meter:
         if not result[f"{kind}s"]:
             raise DriverError(f"{title}: no {kind} was measured; raise the rate or --seconds")
         rate = share * result[f"{kind}s"] / self._seconds
-        return self._row(title, shares, self._unloaded, rate) | {"p99_ms": result[f"{kind}_p99_ms"]}
+        return self._row(title, shares, self._unloaded, rate, result) | {"p99_ms": result[f"{kind}_p99_ms"]}
 
     def sessions(self, role: str, at: Server, sessions: int) -> Iterator[Row]:
         """A second in the life of a session that pings every 10 s; and an event, without the pings beside it."""
         settle_s, event_s = SETTLE * self._seconds, min(EVENT_S, self._seconds)
         title = f"idle session at the {role}, each second"
-        idle, _ = self._measure(title, at, settle_s, IDLE_LENGTH * self._seconds, {"sessions": sessions})
-        yield self._row(title, idle, self._unloaded, sessions)
+        idle, result = self._measure(title, at, settle_s, IDLE_LENGTH * self._seconds, {"sessions": sessions})
+        yield self._row(title, idle, self._unloaded, sessions, result)
         title = f"event at the {role}"
         one_change = {"sessions": sessions, "watches": 1, "hot_interval": event_s + 1, "rewatch_delay": event_s}
         shares, result = self._measure(title, at, settle_s, event_s, one_change)
-        yield self._row(title, shares, idle, result["events"] / event_s) | {"p99_ms": result["event_p99_ms"]}
+        yield self._row(title, shares, idle, result["events"] / event_s, result) | {"p99_ms": result["event_p99_ms"]}
 
     def _measure(
         self, title: str, at: Server, warm_up_s: float, seconds: float, settings: dict[str, float]
@@ -83,13 +83,16 @@ class Meter:
             time.sleep(warm_up_s)
             shares = cpu_shares(list(self._pids.values()), seconds)
             result = driver.finish()
+        if result["void"]:
+            raise VoidRun(f"{title}: void: {result['void']}")
         if counted := {fault: result[fault] for fault in FAULTS if result[fault]}:
             raise DriverError(f"{title}: {counted}")
         return shares, result
 
-    def _row(self, title: str, shares: list[float], bases: list[float], rate: float) -> Row:
+    def _row(self, title: str, shares: list[float], bases: list[float], rate: float, result: Result) -> Row:
         costs = [(share - base) * MICROSECONDS / rate for share, base in zip(shares, bases, strict=True)]
-        return {"title": title, "per_second": rate, "microseconds": dict(zip(self._pids, costs, strict=True))}
+        by_role = dict(zip(self._pids, costs, strict=True))
+        return {"title": title, "per_second": rate, "microseconds": by_role, "driver_cpu": driver_cell([result])}
 
 
 def measure(directory: Path, options: argparse.Namespace, running: ExitStack) -> Iterator[Row]:
@@ -150,12 +153,12 @@ def _worker_rows(parent: Znoded, leader: Server, options: argparse.Namespace) ->
 def costs_table(rows: Sequence[Row]) -> str:
     """A p99 of seconds shows that the machine did not keep up with the rate."""
     columns = (*ROLES, "worker")
-    lines = [["CPU microseconds", "a second", "p99 ms", *columns]]
+    lines = [["CPU microseconds", "a second", "p99 ms", *columns, "driver's CPU"]]
     for row in rows:
         costs = row["microseconds"]
         p99 = f"{row['p99_ms']:.1f}" if "p99_ms" in row else ""
         cells = (f"{costs[role]:z.2f}" if role in costs else "" for role in columns)
-        lines.append([row["title"], f"{row['per_second']:,.0f}", p99, *cells])
+        lines.append([row["title"], f"{row['per_second']:,.0f}", p99, *cells, row["driver_cpu"]])
     return table(lines)
 
 
@@ -185,7 +188,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             report["costs"] = list(measure(Path(scratch), options, running))
     except (DriverError, ServerError) as error:
         say(str(error))
-        return 1
+        return exit_status(error)
     print(costs_table(report["costs"]))
     options.json.write_text(json.dumps(report, indent=1) + "\n")
     say(f"every figure is in {options.json}")

@@ -27,7 +27,20 @@ from statistics import median
 from typing import Any
 
 from bench.cell import znoded_cell, zookeeper_cell
-from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, build, build_preload, load
+from bench.driver import (
+    CACHE,
+    EXIT_VOID,
+    FAULTS,
+    BackgroundSteady,
+    DriverError,
+    Result,
+    build,
+    build_preload,
+    driver_cell,
+    exit_status,
+    load,
+    void_reason,
+)
 from bench.fetch_zookeeper import find_jars
 from bench.run import VALUE_BYTES, configure_tls, machine, say
 from bench.server import ServerError
@@ -126,7 +139,8 @@ class Deployment:
             result = driver.finish()
         faults = "".join(f", {fault}: {result[fault]}" for fault in FAULTS if result[fault])
         p50_ms, p99_ms = result["write_p50_ms"], result["write_p99_ms"]
-        say(f"{self._name}, {rate:,}/s: p50 {p50_ms:.1f} ms, p99 {p99_ms:.1f} ms{faults}")
+        figures = f"p50 {p50_ms:.1f} ms, p99 {p99_ms:.1f} ms{faults}"
+        say(f"{self._name}, {rate:,}/s: {figures}; driver's CPU {driver_cell([result])}")
         return result
 
 
@@ -163,6 +177,9 @@ def search(run: Callable[[int], Result], max_rounds: int) -> Steps:
 
 
 def verdict(steps: Steps) -> str:
+    for rate, rounds in sorted(steps.items()):
+        if reason := void_reason(rounds):
+            return f"void: at {rate:,}/s, {reason}"
     highest = max((rate for rate, rounds in steps.items() if holds(rounds)), default=None)
     if highest is None:
         return f"no rate that was tried keeps write p99 under {P99_LIMIT_MS} ms; the lowest was {min(steps):,}/s"
@@ -189,10 +206,10 @@ def measure(name: str, upstream: str, options: argparse.Namespace) -> dict[str, 
 
 def summary(name: str, measured: dict[str, Any]) -> str:
     """A table of the medians at each rate, the conditions, and the result."""
-    rows = [[f"{name}, writes a second", "p50, ms", "p99, ms", "rounds that held"]]
+    rows = [[f"{name}, writes a second", "p50, ms", "p99, ms", "rounds that held", "driver's CPU"]]
     for rate, rounds in sorted(measured["steps"].items()):
         medians = (f"{median(each[key] for each in rounds):.1f}" for key in ("write_p50_ms", "write_p99_ms"))
-        rows.append([f"{rate:,}", *medians, f"{held(rounds)} of {len(rounds)}"])
+        rows.append([f"{rate:,}", *medians, f"{held(rounds)} of {len(rounds)}", driver_cell(rounds)])
     setting = f"mean fsync {measured['fsync_ms']:.1f} ms; upstream at the end: {measured['upstream']}"
     return f"{table(rows)}\n\n{name}: {setting}\n{name}: {verdict(measured['steps'])}\n"
 
@@ -244,17 +261,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for directory in options.directory, options.json.parent:
         directory.mkdir(parents=True, exist_ok=True)
     report: dict[str, Any] = {"machine": machine()}
+    is_void = False
     try:
         build("steady", tls=True)  # a missing compiler or header is reported before any server starts
         for title, name, upstream in runs(options):
             report[title] = measure(name, upstream, options)
             print(summary(title, report[title]), flush=True)
+            is_void |= any(map(void_reason, report[title]["steps"].values()))
             options.json.write_text(json.dumps(report, indent=1) + "\n")
     except (DriverError, ServerError) as error:
         say(str(error))
-        return 1
+        return exit_status(error)
     say(f"every figure is in {options.json}")
-    return 0
+    return EXIT_VOID if is_void else 0
 
 
 if __name__ == "__main__":

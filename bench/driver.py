@@ -6,7 +6,7 @@ import json
 import shutil
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -23,10 +23,34 @@ Result = dict[str, Any]
 Ports = int | Sequence[int]
 #: The counts in a result of the open-loop driver that must be 0.
 FAULTS = ("expired_sessions", "lost_sessions", "missed_events", "unexpected_events", "failed", "unanswered")
+#: The exit status of `steady`, and of a benchmark, after a run in which the driver fell behind.
+EXIT_VOID = 3
+#: From this share of a core on, a thread of the closed-loop driver is saturated.
+SATURATED_SHARE = 0.9
 
 
 class DriverError(Exception):
     """The driver could not be built, or a run of it failed; the message is what it said."""
+
+
+class VoidRun(DriverError):
+    """The driver fell behind, so the run says nothing about the servers."""
+
+
+def exit_status(error: Exception) -> int:
+    """The exit status of a benchmark that this error has ended."""
+    return EXIT_VOID if isinstance(error, VoidRun) else 1
+
+
+def void_reason(results: Iterable[Result]) -> str:
+    """Why the first void one of these runs is void; empty if the driver kept up in all."""
+    return next((result["void"] for result in results if result.get("void")), "")
+
+
+def driver_cell(results: Sequence[Result]) -> str:
+    """A table's cell with the driver's highest CPU share in these runs, and a mark if one of them is void."""
+    shares = [result["driver_cpu_share"] for result in results if "driver_cpu_share" in result]
+    return f"{max(shares):.0%}{', void' if void_reason(results) else ''}" if shares else ""
 
 
 def build(name: str, tls: bool = False) -> Path:
@@ -57,7 +81,9 @@ def build_preload(name: str, directory: Path) -> Path:
 
 def load(ports: Ports, mode: str, tls: bool = False, /, **options: float | str) -> Result:
     """Run the driver in a mode against loopback ports, with its options by name (`warm_up=0` is `--warm-up 0`)."""
-    return _run(f"load {mode} {options}", _command("load", ports, options, mode, tls=tls))
+    result = _run(f"load {mode} {options}", _command("load", ports, options, mode, tls=tls))
+    share = result["driver_cpu_share"]
+    return result | {"void": f"a thread of the driver took {share:.0%} of a core" if share >= SATURATED_SHARE else ""}
 
 
 def steady(ports: Ports, **options: float | str) -> Result:
@@ -67,10 +93,14 @@ def steady(ports: Ports, **options: float | str) -> Result:
 
 def _run(name: str, command: list[str]) -> Result:
     run = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL)
-    if run.returncode != 0:
-        raise DriverError(f"{name}: {run.stderr.strip() or run.returncode}")
-    result: Result = json.loads(run.stdout.splitlines()[-1])
+    result: Result = json.loads(run.stdout.splitlines()[-1]) if run.stdout else {}
+    if run.returncode != 0 and not result.get("void"):
+        raise _error(run.returncode, f"{name}: {run.stderr.strip() or run.returncode}")
     return result
+
+
+def _error(status: int, message: str) -> DriverError:
+    return VoidRun(message) if status == EXIT_VOID else DriverError(message)
 
 
 class BackgroundLoad:
@@ -125,7 +155,7 @@ class BackgroundSteady:
         )
         assert self._process.stdout is not None
         if not (line := self._process.stdout.readline()):
-            raise DriverError(self._process.communicate()[1].strip() or "steady: it ended without a result")
+            raise self._no_result(self._process.communicate()[1])
         self.opened: Result = json.loads(line)
         return self
 
@@ -133,8 +163,11 @@ class BackgroundSteady:
         """Wait for the result. Faults are counted in it; DriverError is raised only if there is none."""
         output, errors = self._process.communicate()
         if not output:
-            raise DriverError(errors.strip() or "steady: it ended without a result")
+            raise self._no_result(errors)
         return {**self.opened, **json.loads(output)}
+
+    def _no_result(self, errors: str) -> DriverError:
+        return _error(self._process.returncode, errors.strip() or "steady: it ended without a result")
 
     def __exit__(self, *_: object) -> None:
         if self._process.returncode is None:

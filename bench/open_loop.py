@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from statistics import median
 from typing import Any
 
-from bench.driver import Ports, Result, load, steady
+from bench.driver import Ports, Result, driver_cell, load, steady
 from bench.table import table
 from bench.zookeeper import HEAP_MB
 
@@ -47,7 +47,7 @@ class OpenLoop:
         load(ports, "fill", keys=self.znodes, size=self.size, connections=8, depth=64, prefix=self.prefix)
 
     def run(self, ports: Ports, seconds: float, warm_up_s: float) -> Result:
-        """One round. Raises DriverError if a request failed, or a session or an event was lost."""
+        """One round. Raises DriverError if a request failed, or a session or an event was lost in a valid one."""
         return steady(
             ports,
             sessions=self.sessions,
@@ -79,16 +79,16 @@ CELL_OPEN_LOOPS = (
 
 def open_loop_table(measured: Sequence[dict[str, Any]]) -> str:
     """Medians over the rounds, and for each latency the ratio of znoded's to ZooKeeper's."""
-    rows = [["open-loop workload", *(name.replace("_", " ") for name in LATENCIES)]]
+    rows = [["open-loop workload", *(name.replace("_", " ") for name in LATENCIES), "driver's CPU"]]
     for one in measured:
         medians = {
             server: [median(run[name] for run in runs) for name in LATENCIES] for server, runs in one["runs"].items()
         }
         for server, figures in medians.items():
-            rows.append([f"{one['title']}, {server}", *(f"{figure:.2f}" if figure else "" for figure in figures)])
+            cells = (f"{figure:.2f}" if figure else "" for figure in figures)
+            rows.append([f"{one['title']}, {server}", *cells, driver_cell(one["runs"][server])])
         if len(medians) == 2:
             pairs = zip(*medians.values(), strict=True)
-            rows.append(
-                [f"{one['title']}, ratio", *(f"{ours / theirs:.2f}" if theirs else "" for ours, theirs in pairs)]
-            )
+            ratios = (f"{ours / theirs:.2f}" if theirs else "" for ours, theirs in pairs)
+            rows.append([f"{one['title']}, ratio", *ratios, ""])
     return table(rows)

@@ -30,7 +30,18 @@ from statistics import median
 from typing import Any, TypeVar
 
 from bench.cell import Cluster, znoded_cell, zookeeper_cell
-from bench.driver import CACHE, DriverError, NullServer, Result, build, load
+from bench.driver import (
+    CACHE,
+    EXIT_VOID,
+    DriverError,
+    NullServer,
+    Result,
+    build,
+    driver_cell,
+    exit_status,
+    load,
+    void_reason,
+)
 from bench.fetch_zookeeper import fetch, find_jars
 from bench.lock import handovers
 from bench.memory import measure_memory, memory_table
@@ -80,13 +91,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
             measure_workloads(jars, options, report)
     except (DriverError, ServerError) as error:
         print(error, file=sys.stderr)
-        return 1
+        return exit_status(error)
     if jars is None:
         say("ZooKeeper was not measured: there is no folder with its jars. Give --zookeeper-jars DIR, or --fetch.")
     options.json.parent.mkdir(parents=True, exist_ok=True)
     options.json.write_text(json.dumps(report, indent=1) + "\n")
-    say(f"every figure is in {options.json}")
-    return 0
+    voids = [
+        f"{one['title']}, {server}: void: {reason}"
+        for one in (*report.get("speed", ()), *report.get("open_loop", ()))
+        for server, runs in one["runs"].items()
+        if (reason := void_reason(runs))
+    ]
+    say("\n".join([*voids, f"every figure is in {options.json}"]))
+    return EXIT_VOID if voids else 0
 
 
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
@@ -378,7 +395,8 @@ def speed_table(measured: Sequence[dict[str, Any]]) -> str:
 
     The ratio is of znoded's rate to ZooKeeper's, and the range is of the rounds' ratios.
     """
-    rows = [["workload", "p50, ms", "p99, ms", "znoded", "ZooKeeper", "ratio", "range", "goal", "driver's ceiling"]]
+    figures = ["p50, ms", "p99, ms", "znoded", "ZooKeeper", "ratio", "range", "goal"]
+    rows = [["workload", *figures, "driver's CPU", "driver's ceiling"]]
     for is_cell, group in groupby(measured, lambda one: needs_cell(one["workload"])):
         rows.append(["**Three servers**" if is_cell else "**One server**", *[""] * (len(rows[0]) - 1)])
         rows += map(speed_row, group)
@@ -394,6 +412,7 @@ def speed_row(one: dict[str, Any]) -> list[str]:
         *medians(both, "requests_per_s", "{:,.0f}/s"),
         *ratio_and_range(*([run["requests_per_s"] for run in runs] for runs in both)),
         f"{one['goal']:.1f}" if one["goal"] else "",
+        " / ".join(filter(None, map(driver_cell, both))),
         f"{one['ceiling']['requests_per_s']:,.0f}/s" if one["ceiling"] else "",
     ]
 

@@ -9,7 +9,8 @@ events   A tenth of that load. A key that all of them watch changes regularly, a
          It waits before that, since the clients here take their CPU time from the servers that still send events.
 kill     The same, while a proxy and then the leader are killed. Each is started again at once, as by a supervisor.
 
-The exit status is 1 if a session expired, an event was lost or a request failed.
+The exit status is 1 if a session expired, an event was lost or a request failed. A phase in which the driver fell
+behind is void, and so are its faults. The exit status is then 3, unless a valid phase had a fault.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from statistics import mean
 from typing import Any
 
 from bench.cell import MEMBERS, Cluster, zookeeper_cell
-from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, load, steady
+from bench.driver import CACHE, EXIT_VOID, FAULTS, BackgroundSteady, DriverError, Result, VoidRun, load, steady
 from bench.fetch_zookeeper import find_jars
 from bench.run import machine, say
 from bench.server import Server, ServerError
@@ -218,27 +219,47 @@ ROWS = {
         ("write p99, ms", "write_p99_ms", ",.0f"),
     ),
 }
+#: The rows that end each phase.
+DRIVER_ROWS = (
+    ("CPU of the driver, worst 5 s", "driver_cores", ".0%"),
+    ("of its busiest process", "driver_cpu_share", ".0%"),
+    ("longest wait of a process for a core, share of 5 s", "driver_wait_share", ".0%"),
+    ("the driver was late by, ms", "driver_late_ms", ",.0f"),
+)
 
 
 def scale_table(measured: Sequence[dict[str, Any]]) -> str:
     """A column for each run; rows that no run has are left out."""
     rows = [["", *(run["title"] for run in measured)]]
     for phase, lines in ROWS.items():
-        for title, figure, form in lines:
+        for title, figure, form in (*lines, *DRIVER_ROWS):
             values = [run.get(phase, {}).get(figure) for run in measured]
             if any(value is not None for value in values):
                 rows.append([f"{phase}: {title}", *("" if value is None else f"{value:{form}}" for value in values)])
+        marks = ["void" if run.get(phase, {}).get("void") else "" for run in measured]
+        if any(marks):
+            rows.append([f"{phase}: the driver fell behind", *marks])
     return table(rows)
 
 
 def faults(measured: Sequence[dict[str, Any]]) -> list[str]:
-    """A line for each count that should be 0 and is not."""
+    """A line for each count that should be 0 and is not, in the phases that are not void."""
     return [
         f"{run['title']}, {phase}: {fault}: {run[phase][fault]}"
         for run in measured
         for phase in run["phases"]
         for fault in FAULTS
-        if run[phase][fault]
+        if run[phase][fault] and not run[phase]["void"]
+    ]
+
+
+def void_phases(measured: Sequence[dict[str, Any]]) -> list[str]:
+    """A line for each phase in which the driver fell behind."""
+    return [
+        f"{run['title']}, {phase}: void: {run[phase]['void']}"
+        for run in measured
+        for phase in run["phases"]
+        if run[phase]["void"]
     ]
 
 
@@ -288,17 +309,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for directory in options.directory, options.json.parent:
         directory.mkdir(parents=True, exist_ok=True)
     report: dict[str, Any] = {"machine": machine(), "runs": []}
-    errors = []
+    errors, voids = [], []
     for run in chosen_runs(options):
         try:
             report["runs"].append(measure(run, options))
         except (DriverError, ServerError) as error:
-            errors.append(f"{run.title}: {error}")
+            (voids if isinstance(error, VoidRun) else errors).append(f"{run.title}: {error}")
     print(scale_table(report["runs"]))
     options.json.write_text(json.dumps(report, indent=1) + "\n")
     errors += faults(report["runs"])
-    say("\n".join([*errors, f"every figure is in {options.json}"]))
-    return 1 if errors else 0
+    voids += void_phases(report["runs"])
+    say("\n".join([*errors, *voids, f"every figure is in {options.json}"]))
+    return 1 if errors else EXIT_VOID if voids else 0
 
 
 if __name__ == "__main__":

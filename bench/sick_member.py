@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from itertools import count, groupby
 from pathlib import Path
 
-from bench.driver import CACHE, DriverError, load
+from bench.driver import CACHE, DriverError, driver_cell, load
 from bench.fetch_zookeeper import find_jars
 from bench.paced_client import PATH, REQUESTS, PacedClient, p99_ms
 from bench.run import say
@@ -90,7 +90,8 @@ def overload(ports: Sequence[int], seconds: float) -> int:
     while (left_s := until_s - time.monotonic()) > 0.5:
         try:
             result = load(ports, "mixed", prefix=PREFIX, reads=0.5, depth=32, seconds=left_s, warm_up=0)
-            say(f"  overload: {result['requests_per_s']:,.0f} requests/s, p99 {result['p99_ms']:.0f} ms")
+            figures = f"{result['requests_per_s']:,.0f} requests/s, p99 {result['p99_ms']:.0f} ms"
+            say(f"  overload: {figures}; driver's CPU {driver_cell([result])}")
         except DriverError as error:
             say(f"  {error}")
             failures += 1

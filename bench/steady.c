@@ -16,8 +16,10 @@
  * Compiled with -DTLS, it speaks TLS on every connection, and shows the --certificate if there is one.
  *
  * A worker process holds up to --sessions-per-process sessions, and reaches loopback servers from a loopback address of its own. The
- * parent has one more session, which owns and changes the watched znodes. Exit status 1: one of the FAULTS was counted. */
+ * parent has one more session, which owns and changes the watched znodes. Exit status 1: one of the FAULTS was counted.
+ * Exit status 3: the run is void, whatever was counted, because the driver fell behind (steady_lag.h). */
 #define _GNU_SOURCE
+#include "steady_lag.h"
 #include "steady_session.h"
 
 #include <math.h>
@@ -26,6 +28,8 @@
 #include <sys/prctl.h>
 #include <sys/timerfd.h>
 #include <sys/wait.h>
+
+enum { EXIT_VOID = 3 };
 
 static int workers;
 
@@ -65,16 +69,21 @@ static bool turn(void) {
         timer_ns = wake_ns;
     }
     int count = epoll_wait(epoll_fd, events, EVENTS, -1);
+    uint64_t polled_ns = now_ns();
     for (int i = 0; i < count; i++) {
         struct session *s = events[i].data.ptr;
         if (s && has_connection(s) && events[i].events & EPOLLOUT) flush(s, now_ns());
         if (s && has_connection(s) && events[i].events & ~EPOLLOUT) on_readable(s);
     }
     uint64_t now = now_ns();
+    note_reads(count, started_count, polled_ns, now);
     send_due(now);
     if (now < tick_ns) return false;
     tick_ns = now + TICK_MS * MS;
-    for (int i = ticks++ % TICKS_PER_SWEEP; i < started_count; i += TICKS_PER_SWEEP) check_timers(&sessions[i], now);
+    int part = ticks++ % TICKS_PER_SWEEP;
+    for (int i = part; i < started_count; i += TICKS_PER_SWEEP) check_timers(&sessions[i], now);
+    note_sweep(part, now_ns());
+    if (!part) note_usage(now);
     return true;
 }
 
@@ -260,11 +269,24 @@ static int report(void) {
         printf(", \"%s\": %llu", COUNT_NAMES[i], (unsigned long long)all.counts[i]);
         if (i < FAULTS && all.counts[i]) status = 1, fprintf(stderr, "steady: %s: %llu\n", COUNT_NAMES[i], (unsigned long long)all.counts[i]);
     }
+    struct lag lag = driver_lag(workers);
+    printf(", \"driver_cores\": %.3f, \"driver_cpu_share\": %.3f, \"driver_wait_share\": %.3f, \"driver_late_ms\": %.1f, \"void\": \"%s\"",
+           lag.cores, lag.cpu_share, lag.wait_share, lag.late_ms, lag.void_reason);
     printf(", \"write_max_ms_by_second\": [");
     for (int i = 0; i < seconds; i++) printf("%s%.1f", i ? ", " : "", ms(all.worst_write_ns[i]));
     printf("]}\n");
     if (all.first_error) fprintf(stderr, "steady: the first request that failed had error %d\n", all.first_error);
     return status;
+}
+
+/* Runs at every exit of the parent, since a driver that fell behind may also give up without a result. */
+static void exit_if_void(void) {
+    if (process) return;
+    struct lag lag = driver_lag(workers);
+    if (!*lag.void_reason) return;
+    fprintf(stderr, "steady: void: %s\n", lag.void_reason);
+    fflush(stdout);
+    _exit(EXIT_VOID);
 }
 
 _Noreturn static void usage(const char *why) {
@@ -306,6 +328,7 @@ int main(int argc, char **argv) {
     shared = mmap(NULL, shared_bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (!value || shared == MAP_FAILED) die_errno("steady: no memory");
     memset(value, 'x', (size_t)options.size);
+    atexit(exit_if_void);
     open_sessions(0, 1);
     change(CREATE_WATCHED, 0, watched_znodes());
     start_workers();

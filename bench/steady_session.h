@@ -34,6 +34,7 @@ enum {
 enum phase { OPENING, LOADING, DRAINING, CLOSING };
 enum state { WAITING, CONNECTING, CONNECTED, ENDED };
 enum kind { READ, WRITE, WATCH, CREATE_WATCHED, CHANGE_WATCHED, CHANGE_HOT, CLOSE };
+enum usage_kind { ON_CPU, IN_RUN_QUEUE, USAGES };
 enum latency { OF_READS, OF_WRITES, OF_EVENTS, OF_RECONNECTS, LATENCIES };
 static const char *const LATENCY_NAMES[LATENCIES] = {"read", "write", "event", "reconnect"};
 
@@ -85,6 +86,7 @@ struct session {
 struct tally {
     struct histogram latencies[LATENCIES];
     uint64_t counts[COUNTS], worst_write_ns[MAX_SECONDS + 1];
+    uint64_t late_ns, usage_ns[USAGES][MAX_SECONDS + 1]; /* see steady_lag.h */
     atomic_int ready_sessions, first_error;
     atomic_bool is_drained;
 };

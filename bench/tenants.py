@@ -19,7 +19,7 @@ from typing import Any
 from kazoo.client import KazooClient
 
 from bench.cell import MEMBERS, Cluster, ZnodedMember
-from bench.driver import load
+from bench.driver import Result, driver_cell, load
 from bench.server import LOOPBACK
 from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.ops import PING_XID, Op
@@ -146,9 +146,9 @@ def measure_flood(ports: list[int], root: Any) -> None:
         each.socket.close()
 
 
-def throughputs(ports: list[int]) -> list[float]:
+def throughputs(ports: list[int]) -> list[Result]:
     options: dict[str, Any] = {"prefix": "/bench", "connections": 99, "seconds": 2, "warm_up": 0.3}
-    return [load(ports, mode, depth=depth, **options)["requests_per_s"] for mode, depth in WORKLOADS]
+    return [load(ports, mode, depth=depth, **options) for mode, depth in WORKLOADS]
 
 
 def main(first_port: int) -> None:
@@ -157,7 +157,10 @@ def main(first_port: int) -> None:
         without = throughputs(ports)
         set_policies(root, dict.fromkeys(["bench", *(f"tenant-{n}" for n in range(1, TENANTS))], WIDE_POLICY))
         for (mode, depth), before, after in zip(WORKLOADS, without, throughputs(ports), strict=True):
-            print(f"{mode}, {depth:>2} in flight: {before:>8,.0f}/s without tenants, {after:>8,.0f}/s with {TENANTS}")
+            print(
+                f"{mode}, {depth:>2} in flight: {before['requests_per_s']:>8,.0f}/s without tenants, "
+                f"{after['requests_per_s']:>8,.0f}/s with {TENANTS}; driver's CPU {driver_cell([before, after])}"
+            )
         measure_flood(ports, root)
 
 

@@ -35,8 +35,18 @@ def test_only_the_runs_with_a_chosen_phase_are_made() -> None:
 
 
 def test_a_fault_is_reported_with_its_run_and_phase() -> None:
-    run = {"title": "small", "phases": ["kill"], "kill": dict.fromkeys(FAULTS, 0) | {"missed_events": 2}}
+    run = {"title": "small", "phases": ["kill"], "kill": dict.fromkeys(FAULTS, 0) | {"missed_events": 2, "void": ""}}
     assert scale.faults([run]) == ["small, kill: missed_events: 2"]
+
+
+@pytest.mark.parametrize(
+    ("void", "expired", "status"), [("", 0, 0), ("", 5, 1), ("it was late", 0, 3), ("it was late", 5, 3)]
+)
+def test_a_void_run_is_neither_a_failure_nor_a_success(void, expired, status, tmp_path, monkeypatch, capsys) -> None:
+    kill = dict.fromkeys(FAULTS, 0) | {"expired_sessions": expired, "void": void}
+    monkeypatch.setattr(scale, "measure", lambda *_: {"title": "small", "phases": ["kill"], "kill": kill})
+    assert scale.main(["--only", "kill", *files(tmp_path)]) == status
+    assert [" void" in text for text in capsys.readouterr()] == [bool(void)] * 2
 
 
 @needs_compiler

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import signal
 import socket
 import socketserver
 import struct
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -110,6 +113,22 @@ def test_requests_and_events_are_counted_over_several_processes(relay: Relay) ->
     assert 140 < result["reads"] < 340
     assert 15 < result["writes"] < 120
     assert not any(result[name] for name in (*FAULTS, "lost_connections", "interrupted"))
+
+
+def test_a_run_is_void_if_a_process_of_the_driver_gets_no_core(port: int) -> None:
+    command = driver._command("steady", [port], {**SHORT, "seconds": 2, "session_timeout_ms": 10_000})
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        process.stdout.readline()
+        worker = int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
+        os.kill(worker, signal.SIGSTOP)
+        time.sleep(1.5)
+        os.kill(worker, signal.SIGCONT)
+        output, errors = process.communicate()
+    result = json.loads(output)
+    assert process.returncode == driver.EXIT_VOID
+    assert result["driver_late_ms"] > 1400
+    assert 0 < result["driver_cpu_share"] <= result["driver_cores"] < 0.9
+    assert f"steady: void: {result['void']}" in errors
 
 
 def test_a_stall_counts_for_every_request_that_was_due_during_it(relay: Relay) -> None:
