@@ -4,6 +4,7 @@ import base64
 import http.client
 import json
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -254,6 +255,27 @@ def test_the_admin_listener_takes_negotiate(realm):
     assert "403" in realm.run(command, "bob").stdout
     done = realm.run(command, "alice")
     assert done.returncode == 0, done.stdout
+
+
+def test_logins_go_on_while_the_keytab_hangs_and_follow_its_successor(realm):
+    home = realm.home / "hanging"
+    home.mkdir()
+    for name in "server.keytab", "krb5.conf":
+        shutil.copy(realm.home / name, home)
+    (home / "member.toml").write_text(ADMIN_TOML.format(home=home) + f'krb5_conf = "{home}/krb5.conf"\n')
+    client = f"--client=tcp:{free_port()}:interface=127.0.0.1"
+    port = realm.member(home, f"--config={home}/member.toml", f"--data-dir={home}/data", client)
+    wait_until_ready(port, home)
+
+    def status_with(make, name="server.keytab"):
+        make(home / "new")
+        (home / "new").rename(home / name)
+        return ask(port, "/metrics", f"Negotiate {realm.token('alice', 'HTTP')}")[0]
+
+    assert status_with(os.mkfifo) == status_with(os.mkfifo, "krb5.conf") == 200
+    wait_until(lambda: status_with(lambda new: shutil.copy(realm.home / "other.keytab", new)) == 401)
+    wait_until(lambda: status_with(lambda new: shutil.copy(realm.home / "server.keytab", new)) == 200)
+    assert "/proc/self" not in (home / "log").read_text()
 
 
 def test_a_keytab_without_the_principal_refuses_the_start(realm):

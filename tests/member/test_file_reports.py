@@ -1,5 +1,6 @@
 """When a leader applies its edited file, and how it rewrites a stale one, with a scripted replica."""
 
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -7,6 +8,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
+from tests.support.blocking_threads import blocking_threads
 from znoded.common.feature_level import CURRENT, Level
 from znoded.config import parse
 from znoded.member.file_membership import RETRY_S, TICK_S, FileMembership
@@ -83,6 +85,19 @@ def test_a_stale_zoo_cfg_gets_the_members_and_keeps_its_client_address(own, keep
     assert written == parse_members(f"{own};0.0.0.0:2181\n{TWO}")
     assert ("clientPort" in Path("zoo.cfg").read_text()) is keeps_port
     assert FileRecord(".").read() == (dict(enumerate(written, 1)), set(), VERSION)
+
+
+def test_zoo_cfg_is_rewritten_in_a_thread_and_recorded_afterwards(monkeypatch):
+    os.mkfifo("zoo.cfg")
+    with blocking_threads(monkeypatch) as reactor:
+        Start([1], f"{ONE}\n{TWO}", reconfig=True)
+        reactor.from_threads.get()()
+        assert list(FileRecord(".").read().members) == [1], "a pipe without a writer is given up"
+        os.unlink("zoo.cfg")
+        Path("zoo.cfg").write_text(ONE)
+        Start([1], f"{ONE}\n{TWO}", reconfig=True)
+        reactor.from_threads.get()()
+        assert list(FileRecord(".").read().members) == [1, 2]
 
 
 @pytest.mark.parametrize(("lines", "reconfig"), [(TWO, True), (f"{ONE}\n{TWO}", False)])

@@ -6,16 +6,17 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.support.blocking_threads import blocking_threads
 from tests.support.waiting import wait_until
 from znoded.member import status
 from znoded.member.metrics import disk_metrics
-from znoded.process import threads
+from znoded.net import blocking
 
 
 @pytest.fixture
 def replica(tmp_path, monkeypatch):
-    monkeypatch.setattr(threads, "DISK_TIMEOUT_S", 600)
-    return Mock(disk_fault="", directory=Mock(state_path=str(tmp_path), log_path=str(tmp_path)))
+    with blocking_threads(monkeypatch):
+        yield Mock(disk_fault="", directory=Mock(state_path=str(tmp_path), log_path=str(tmp_path)))
 
 
 def hang(monkeypatch, name, function):
@@ -29,7 +30,7 @@ def hang(monkeypatch, name, function):
         return function(path)
 
     monkeypatch.setattr(name, hanging)
-    monkeypatch.setattr(threads, "DISK_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(blocking, "WAIT_S", 0)
     return is_mended, calls
 
 
@@ -39,7 +40,7 @@ def test_a_hung_volume_is_asked_once_and_has_no_metrics_until_it_answers(replica
     wait_until(lambda: calls)
     assert len(calls) == 1
     is_mended.set()
-    monkeypatch.setattr(threads, "DISK_TIMEOUT_S", 600)
+    monkeypatch.setattr(blocking, "WAIT_S", 600)
     wait_until(lambda: list(disk_metrics(replica)))
 
 
@@ -51,7 +52,7 @@ def test_a_slow_volume_has_the_metrics_of_the_scrape_before(replica, monkeypatch
         answers.clear()
         metrics = list(disk_metrics(replica))
         answers.set()
-        wait_until(lambda: all(each.done() for each in threads._last_results.values()))
+        wait_until(lambda: not any(each.is_running for each in blocking._threads._started))
         return len(metrics)
 
     assert [scrape_too_slowly() for _ in range(4)][-2:] == [2, 2]
@@ -69,5 +70,5 @@ def test_the_sizes_of_a_hung_volume_are_the_last_known(replica, monkeypatch, tmp
 
 
 def test_the_free_space_is_reported_when_no_thread_can_start(replica, monkeypatch):
-    monkeypatch.setattr(threads, "in_background", Mock(side_effect=RuntimeError))
+    monkeypatch.setattr(threading.Thread, "start", Mock(side_effect=RuntimeError))
     assert [each.name for each in disk_metrics(replica)] == ["disk_free_bytes", "disk_size_bytes"]

@@ -1,20 +1,25 @@
 """Kerberos logins through the `gssapi` library: SASL GSSAPI (RFC 4752) and HTTP Negotiate (RFC 4559).
 
-Accepting a ticket reads the keytab and never contacts the KDC. It can therefore run on the reactor, and a renewed
-keytab takes effect at once.
+Accepting a ticket never contacts the KDC, so the reactor waits for it. The library reads the keytab and `krb5_conf` at
+each login, from copies in memory: a renewed keytab takes effect at once, and one that hangs stays in force. If the
+library hangs on a file of its own, such as the replay cache, logins fail until it returns.
 """
 
 from __future__ import annotations
 
 import base64
+import operator
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from importlib import import_module
-from typing import Any
+from typing import Any, TypeVar, cast
 
+from znoded.access.file_copy import copy_of
 from znoded.access.sasl import SaslFailure
 from znoded.config.kerberos import KerberosConfig
+from znoded.net.blocking import BlockingCall, wait_at_start
 from znoded.net.rate_limited_log import printable
 
 #: The largest token accepted. Active Directory's tickets reach 64 KiB.
@@ -24,6 +29,14 @@ NO_LAYER = 1
 OFFER = bytes((NO_LAYER, 0, 0, 0))
 #: Microsoft's OID for Kerberos, which Windows offers first.
 WINDOWS_KERBEROS = "1.2.840.48018.1.2.2"
+#: The longest wait for the library.
+LIBRARY_TIMEOUT_S = 0.5
+
+T = TypeVar("T")
+
+#: SASL and HTTP have a call each, so that a hung replay cache fails only the logins that need it.
+_SASL_CALL: BlockingCall[Any] = BlockingCall("the Kerberos library", operator.call)
+_HTTP_CALL: BlockingCall[Any] = BlockingCall("the Kerberos library and its replay cache", operator.call)
 
 
 class KerberosFailure(SaslFailure):
@@ -32,10 +45,15 @@ class KerberosFailure(SaslFailure):
 
 def prepare(config: KerberosConfig) -> None:
     """Set up Kerberos at startup. Raises KerberosFailure if the keytab has no key for the principal."""
+
+    def check(keytab: str) -> None:
+        with _library(f"the Kerberos keytab {config.keytab} cannot be used") as gssapi:
+            _acceptor(gssapi, keytab, config.principal, for_http=False)
+
     if config.krb5_conf:
-        os.environ["KRB5_CONFIG"] = config.krb5_conf  # the only way to pass the path to the library
-    with _library(f"the Kerberos keytab {config.keytab} cannot be used") as gssapi:
-        _acceptor(gssapi, config, config.principal, for_http=False)
+        os.environ["KRB5_CONFIG"] = copy_of(config.krb5_conf)  # the only way to pass the path to the library
+    copy_of(config.keytab)
+    wait_at_start("the Kerberos library", partial(check, config.keytab))
 
 
 class GssapiServer:
@@ -52,9 +70,12 @@ class GssapiServer:
         """Process the client's next token and return the reply, or None after the last step. Raises KerberosFailure."""
         if len(token) > TOKEN_BYTES_LIMIT:
             raise KerberosFailure(f"a Kerberos token of {len(token)} bytes; the limit is {TOKEN_BYTES_LIMIT}")
+        return _bounded(_SASL_CALL, self._config, partial(self._step, token))
+
+    def _step(self, token: bytes, keytab: str) -> bytes | None:
         with _library("its Kerberos ticket was refused") as gssapi:
             if self._context is None:
-                self._context = _acceptor(gssapi, self._config, self._config.principal, for_http=False)
+                self._context = _acceptor(gssapi, keytab, self._config.principal, for_http=False)
             if not self._context.complete and (reply := _accept(self._context, token)):
                 return reply
             if not self._has_offered:
@@ -77,8 +98,12 @@ def accept_negotiate(credentials: bytes, config: KerberosConfig) -> tuple[bytes,
         token = base64.b64decode(credentials, validate=True)
     except ValueError:
         raise KerberosFailure("the Negotiate credentials are not base64") from None
+    return _bounded(_HTTP_CALL, config, partial(_negotiate, token, config))
+
+
+def _negotiate(token: bytes, config: KerberosConfig, keytab: str) -> tuple[bytes, bytes]:
     with _library("the Kerberos ticket was refused") as gssapi:
-        context = _acceptor(gssapi, config, None, for_http=True)
+        context = _acceptor(gssapi, keytab, None, for_http=True)
         reply = _accept(context, token)
         if not context.complete:
             raise KerberosFailure("the Negotiate credentials hold no Kerberos ticket")
@@ -94,6 +119,23 @@ def negotiate_header(host: str) -> str:
         service = gssapi.Name(f"HTTP@{host}", gssapi.NameType.hostbased_service)
         token = gssapi.SecurityContext(name=service, mech=gssapi.MechType.kerberos, usage="initiate").step()
     return "Negotiate " + base64.b64encode(token).decode()
+
+
+def _bounded(call: BlockingCall[Any], config: KerberosConfig, work: Callable[[str], T]) -> T:
+    """Return `work(path of the keytab's copy)`. Raises KerberosFailure, also if the library does not return in time."""
+    try:
+        if config.krb5_conf:
+            with suppress(OSError):  # the last copy stays
+                copy_of(config.krb5_conf)
+        keytab = copy_of(config.keytab)
+    except OSError as error:
+        raise KerberosFailure(f"the Kerberos keytab {config.keytab} cannot be read: {error.strerror}") from error
+    try:
+        return cast(T, call.within(LIBRARY_TIMEOUT_S, work, keytab))
+    except TimeoutError as error:
+        raise KerberosFailure(error.strerror) from error
+    except KerberosFailure as failure:
+        raise KerberosFailure(str(failure).replace(keytab, config.keytab)) from failure
 
 
 @contextmanager
@@ -112,10 +154,10 @@ def _library(what_failed: str) -> Iterator[Any]:
         raise KerberosFailure(f"{what_failed}: {printable(str(error))}") from error
 
 
-def _acceptor(gssapi: Any, config: KerberosConfig, principal: str | None, *, for_http: bool) -> Any:
+def _acceptor(gssapi: Any, keytab: str, principal: str | None, *, for_http: bool) -> Any:
     """Create a server-side GSSAPI context. SASL needs no replay cache: its last step requires the session key."""
     name = principal and gssapi.Name(principal, gssapi.NameType.kerberos_principal)
-    store = {"keytab": f"FILE:{config.keytab}"} | ({} if for_http else {"rcache": "none:"})
+    store = {"keytab": f"FILE:{keytab}"} | ({} if for_http else {"rcache": "none:"})
     mechanisms = None if for_http else [gssapi.MechType.kerberos]  # browsers wrap Kerberos in SPNEGO
     context = gssapi.SecurityContext(
         creds=gssapi.Credentials(name=name, usage="accept", mechs=mechanisms, store=store), usage="accept"

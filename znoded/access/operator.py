@@ -1,7 +1,8 @@
 """Authenticates operators, who may export data or change the cluster: superusers and holders of the operator token.
 
 The token is a file in the data directory that only its owner can read. It is read for each request, so replacing the
-file revokes the old token at once. A proxy has no data directory and so no token.
+file revokes the old token at once. While the disk hangs, the last token stays valid. A proxy has no data directory and
+so no token.
 """
 
 from __future__ import annotations
@@ -13,15 +14,17 @@ import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import lru_cache, partial
 
 from twisted.logger import Logger
 
 from znoded.access.kerberos import KerberosFailure, accept_negotiate
 from znoded.access.logins import sasl_identities, with_superuser
 from znoded.access.tls import certificate_identities
-from znoded.common.input_files import secret_text
+from znoded.common.input_files import read_head, secret_text
 from znoded.common.login_schemes import SASL
 from znoded.config import AuthConfig
+from znoded.net.blocking import BlockingCall, wait_at_start
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.rate_limited_log import ClientLog
 from znoded.tree.acl import SUPER, Identity, digest_id
@@ -38,16 +41,29 @@ log = Logger()
 
 def read_token(data_dir: str) -> bytes:
     """Read the operator token from a data directory; b"" if the file holds no valid token. Raises OSError."""
-    with open(os.path.join(data_dir, TOKEN_FILE), "rb") as file:
-        token = secret_text(file.read(MAX_TOKEN_CHARACTERS)).strip()
+    token = secret_text(read_head(os.path.join(data_dir, TOKEN_FILE), MAX_TOKEN_CHARACTERS)).strip()
     is_printable = all(ord("!") <= byte <= ord("~") for byte in token)
     return token if is_printable and len(token) >= MIN_TOKEN_CHARACTERS else b""
+
+
+@lru_cache(1)
+def _token_file(data_dir: str) -> BlockingCall[bytes]:
+    call = BlockingCall(os.path.join(data_dir, TOKEN_FILE), partial(read_token, data_dir))
+    call.poll()  # a slow read must not bring back a token that was replaced long ago
+    return call
+
+
+def follow_token(data_dir: str) -> None:
+    """Begin to read the token in the background, so that it is known if the disk hangs before its first use."""
+    _token_file(data_dir).start()
 
 
 def is_operator_token(data_dir: str | None, candidate: bytes) -> bool:
     """Return whether `candidate` is the operator token. Always False at a proxy, whose `data_dir` is None."""
     try:
-        return data_dir is not None and bool(candidate) and hmac.compare_digest(read_token(data_dir), candidate)
+        return (
+            data_dir is not None and bool(candidate) and hmac.compare_digest(_token_file(data_dir).latest(), candidate)
+        )
     except OSError:
         return False
 
@@ -55,7 +71,7 @@ def is_operator_token(data_dir: str | None, candidate: bytes) -> bool:
 def is_still_operator_token(data_dir: str, accepted: bytes) -> bool:
     """Return whether a token accepted earlier is still current. An unreadable or empty file does not revoke it."""
     try:
-        return hmac.compare_digest(read_token(data_dir) or accepted, accepted)
+        return hmac.compare_digest(_token_file(data_dir).latest() or accepted, accepted)
     except OSError:
         return True
 
@@ -89,6 +105,11 @@ class OperatorAccess:
 
     def create_token(self) -> None:
         """Create the token file unless a valid one exists. A failure, as on a full disk, is only logged."""
+        assert self._data_dir is not None
+        wait_at_start(os.path.join(self._data_dir, TOKEN_FILE), self._create_token)
+        follow_token(self._data_dir)
+
+    def _create_token(self) -> None:
         assert self._data_dir is not None
         path = os.path.join(self._data_dir, TOKEN_FILE)
         if self._token():

@@ -9,7 +9,7 @@ from znoded.config import Config
 from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import bind_address, read_secret
 from znoded.net.http.hosts import LOCALHOST, is_loopback
-from znoded.net.reloaded import ReloadedSecret
+from znoded.net.reloaded import ReloadedSecret, shared
 from znoded.net.tls.contexts import ReloadingContext
 from znoded.zab_raft.peers.peers import Tls
 from znoded.zab_raft.peers.proxies import Proxies, ProxyAccess
@@ -60,4 +60,4 @@ def _secret(path: str, key: str) -> ReloadedSecret:
         except ValueError as error:
             raise ValueError(f"{key} must be {error}") from error
 
-    return ReloadedSecret([path], read)
+    return shared((key, path), lambda: ReloadedSecret([path], read))

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from znoded.access.tls import settings_of
 from znoded.config import Config
 from znoded.config.tls_tables import TlsTable
+from znoded.net.blocking import wait_at_start
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.deadlines import is_znoded_ca
 from znoded.net.tls.key_stores import TlsFilesError
@@ -19,7 +20,7 @@ from znoded.net.tls.shared_lists import revocations_of
 def start_revocations(config: Config, reactor: Reactor) -> None:
     """Load and enforce the revocation lists, unless this process already has. Raises TlsFilesError."""
     if not revocations_of(reactor).by_file():
-        follow_lists(config, reactor, read_list_files(config))
+        follow_lists(config, reactor, wait_at_start("the revocation lists", lambda: read_list_files(config)))
 
 
 def follow_lists(config: Config, reactor: Reactor, files: Mapping[str, list[RevocationList]]) -> None:

@@ -21,6 +21,7 @@ from znoded.config import AuthConfig, Config
 from znoded.config.schema import ClientConfig
 from znoded.config.values import bind_address
 from znoded.jute.records import AuthRequest
+from znoded.net.blocking import BlockingCall
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.http.hosts import LOCALHOST, is_loopback
 from znoded.net.tls.contexts import ReloadingContext, TlsFilesError
@@ -59,6 +60,7 @@ class Viewers:
     def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
         self._config = config
         self._operators = operators
+        self._first_load = BlockingCall("the TLS files of the client ports", self._load_client_tls)
 
     def of(self, request: LimitedRequest) -> Viewer:
         """Authenticate a request and return its sender's identities as a `Viewer`. Raises AuthFailed.
@@ -101,11 +103,14 @@ class Viewers:
         transport: Any = request.transport
         try:
             return identities if any(port.would_accept(transport.getHandle()) for port in self._client_tls) else ()
-        except TlsFilesError as error:
+        except (TlsFilesError, TimeoutError) as error:
             raise auth.AuthFailed("the TLS files of the client ports cannot be read") from error
 
     @cached_property
     def _client_tls(self) -> list[ReloadingContext]:
+        return self._first_load.latest()
+
+    def _load_client_tls(self) -> list[ReloadingContext]:
         config = self._config()
         return [ReloadingContext(settings_of(table)) for table in (config.client.tls, config.api.tls) if table]
 

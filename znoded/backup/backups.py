@@ -20,6 +20,7 @@ from twisted.python.failure import Failure
 from znoded import __version__
 from znoded.jute.primitives import LONG
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.net.blocking import BlockingCall
 from znoded.net.reactor.interface import Reactor
 from znoded.tree.tables import META
 from znoded.tree.tree import Tree
@@ -116,19 +117,15 @@ class Backups:
 
     async def _to_directory(self, is_limited: bool) -> str:
         await self._catch_up()
-        directory = self._replica.directory
-        beside = f"{directory.path}.backup-"
+        beside = f"{self._replica.directory.path}.backup-"
         try:
-            if is_limited and os.access(os.path.dirname(os.path.abspath(beside)), os.W_OK):
-                await self._in_thread(self._require_space, beside, is_limited)
+            await self._on_disk(self._prepare_beside, beside, is_limited)
             path = await self._copy(beside)
         except OSError as error:
             if error.errno not in _NOT_WRITABLE:
                 raise
-            inside = os.path.join(directory.path, INNER_FOLDER, "backup-")
-            directory.files.make_directory(os.path.dirname(inside))
-            directory.files.sync_directory(directory.path)
-            await self._in_thread(self._require_space, inside, is_limited)
+            inside = os.path.join(self._replica.directory.path, INNER_FOLDER, "backup-")
+            await self._on_disk(self._prepare_inside, inside, is_limited)
             path = await self._copy(inside)
         self.done(f"written to {path}")
         return path
@@ -140,6 +137,19 @@ class Backups:
 
     def _in_thread(self, work: Callable[..., T], *arguments: object) -> Deferred[T]:
         return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *arguments)
+
+    def _on_disk(self, work: Callable[[str, bool], None], prefix: str, is_limited: bool) -> Deferred[None]:
+        return BlockingCall(os.path.dirname(os.path.abspath(prefix)), work).deferred(prefix, is_limited)
+
+    def _prepare_beside(self, prefix: str, is_limited: bool) -> None:
+        if is_limited and os.access(os.path.dirname(os.path.abspath(prefix)), os.W_OK):
+            self._require_space(prefix, is_limited)
+
+    def _prepare_inside(self, prefix: str, is_limited: bool) -> None:
+        directory = self._replica.directory
+        directory.files.make_directory(os.path.dirname(prefix))
+        directory.files.sync_directory(directory.path)
+        self._require_space(prefix, is_limited)
 
     def _require_space(self, prefix: str, counts_copies: bool) -> None:
         folder = os.path.dirname(os.path.abspath(prefix))

@@ -7,13 +7,21 @@ from __future__ import annotations
 
 import codecs
 import errno
+import io
+import os
 import re
+import select
+import stat
 import tomllib
 import unicodedata
+from contextvars import ContextVar
 
 MAX_TEXT_BYTES = 1 << 20
 #: The size limit for keys, certificates and key stores.
 MAX_STORE_BYTES = 16 << 20
+
+#: How long this thread waits for data from a named pipe. None is no limit, as at a start.
+pipe_timeout_s: ContextVar[float | None] = ContextVar("pipe_timeout_s", default=None)
 
 #: Detects UTF-16 and UTF-32 from a file's first bytes: a byte order mark, or two ASCII characters.
 _WIDE_ENCODINGS = {
@@ -28,11 +36,27 @@ def read_bytes(path: str, max_bytes: int) -> bytes:
     """Read a whole file. Raises OSError, also if it is larger than `max_bytes`."""
     if "\0" in path:
         raise OSError(errno.EINVAL, "the path has a NUL character", path)
-    with open(path, "rb") as file:
-        content = file.read(max_bytes + 1)
+    content = read_head(path, max_bytes + 1)
     if len(content) > max_bytes:
         raise OSError(errno.EFBIG, f"it is larger than {max_bytes} bytes", path)
     return content
+
+
+def read_head(path: str, size_bytes: int) -> bytes:
+    """Read up to `size_bytes` from the start of a file. Raises OSError, or TimeoutError after `pipe_timeout_s`."""
+    if (timeout_s := pipe_timeout_s.get()) is None:
+        with open(path, "rb") as file:
+            return file.read(size_bytes)
+    with io.FileIO(path, opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as raw:
+        content, is_pipe, poller = b"", stat.S_ISFIFO(os.fstat(raw.fileno()).st_mode), select.poll()
+        poller.register(raw, select.POLLIN)
+        while len(content) < size_bytes:
+            if is_pipe and not poller.poll(timeout_s * 1000):
+                raise TimeoutError(errno.ETIMEDOUT, "it is a named pipe that nobody writes to", path)
+            if not (piece := raw.read(min(size_bytes - len(content), MAX_TEXT_BYTES))):
+                break
+            content += piece
+        return content
 
 
 def read_text(path: str, *, fallback: str = "utf-8", max_bytes: int = MAX_TEXT_BYTES) -> str:

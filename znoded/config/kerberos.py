@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
 
+from znoded.common.input_files import read_head
 from znoded.config import values
 from znoded.config.fields import key
 from znoded.config.values import Problem, shown
@@ -115,9 +116,8 @@ class KerberosConfig:
         """Yield a problem for a missing gssapi library, a bad keytab or invalid rules. `at` is this table's name."""
         if not has_library():
             yield Problem(f"{at}.keytab", NEEDS_EXTRA)
-        with open(self.keytab, "rb") as file:
-            if file.read(2) not in KEYTAB_VERSIONS:
-                yield Problem(f"{at}.keytab", f"{self.keytab} is not a keytab")
+        if read_head(self.keytab, 2) not in KEYTAB_VERSIONS:
+            yield Problem(f"{at}.keytab", f"{self.keytab} is not a keytab")
         try:
             parse_rules(self.auth_to_local)
         except ValueError as error:

@@ -7,8 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from twisted.internet.defer import Deferred
-from twisted.internet.threads import deferToThreadPool
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
@@ -52,6 +51,7 @@ from znoded.migrate.in_place.handover import BoardAccess, Handover, InPlace
 from znoded.migrate.live.listener import MigrationListener
 from znoded.migrate.live.routes import Migration
 from znoded.migrate.live.wiring import make_control
+from znoded.net.blocking import BlockingCall
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed.cluster_proxies import ClusterProxies
 from znoded.proxy.feed.feed import Feed
@@ -235,9 +235,7 @@ def member_features(
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
     readiness = workers.readiness(member)
-    rollout = RolloutReadiness(
-        config.member, readiness, lambda: replica.has_leader, partial(survey, config, reactor), reactor
-    )
+    rollout = RolloutReadiness(config.member, readiness, lambda: replica.has_leader, partial(survey, config), reactor)
     handlers = [*front_end_handlers(server, operators.collector, readiness), rollout]
     in_place = _in_place(member, operators)
     return [
@@ -257,8 +255,8 @@ def _startup_features(process: Process, member: Member) -> list[Feature]:
 
     def check_peer_port() -> None:
         """Warn if the peer port is on loopback. The check runs in a thread, since DNS may hang."""
-        found = deferToThreadPool(process.reactor, process.reactor.getThreadPool(), loopback_warning, process.config)
-        found.addCallback(health.warn_of_loopback)
+        found = BlockingCall("the addresses of the members", loopback_warning).deferred(process.config)
+        found.addCallbacks(health.warn_of_loopback, lambda failure: failure.trap(CancelledError))
 
     return [
         Feature(check_peer_port),

@@ -13,6 +13,7 @@ from znoded.daemon.front_end import FrontEnd
 from znoded.daemon.member import member_features
 from znoded.daemon.proxy import proxy_features
 from znoded.daemon.service import Process
+from znoded.net.blocking import wait_at_start
 from znoded.proxy.newcomer import RejoinMonitor, UnlistedMonitor, as_proxy
 from znoded.proxy.upstream import Upstream
 from znoded.zab_raft.peers.peers import INSTEAD_OF_DEAD
@@ -40,7 +41,8 @@ class MemberOrProxy:
         if self._is_proxy:
             proxy_process = replace(process, config=as_proxy(process.config))
             return proxy_features(proxy_process, INHERITED, partial(self._watch_proxy, process))
-        is_installed = self._record is not None and os.path.exists(self._record)
+        record = self._record
+        is_installed = record is not None and wait_at_start(record, partial(os.path.exists, record))
         return member_features(process, self._zoo_cfg, partial(self._watch_member, process), is_installed)
 
     def _watch_member(self, process: Process, replica: Replica) -> list[Feature]:

@@ -16,7 +16,7 @@ from znoded.member.offline_tree import may_have_writes
 from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.migrate.files.first_start import steps_to_import
 from znoded.migrate.files.importer import zookeeper_may_have_writes
-from znoded.process.threads import query_disk
+from znoded.net.blocking import query_disk
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.peers.bootstrap import EMPTY_THE_OTHERS

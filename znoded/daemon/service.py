@@ -20,6 +20,7 @@ from znoded.config.memory import fit_to_memory, process_count
 from znoded.config.values import bind_address
 from znoded.daemon.features import Feature, drain_features, start_features, stop_features
 from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
+from znoded.net.blocking import use_threads
 from znoded.net.reactor.choice import set_up_reactor
 from znoded.net.reactor.interface import Reactor
 from znoded.process.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
@@ -42,6 +43,7 @@ def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], 
     share_one_heap()
     reactor = set_up_reactor()
     reactor.callWhenRunning(exit_on_fatal_errors)
+    reactor.callWhenRunning(use_threads, reactor)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     for note in options.notes:
         log.warn("{note}", note=note)

@@ -20,6 +20,7 @@ from twisted.logger import FilteringLogObserver, Logger, LogLevel, LogLevelFilte
 from twisted.python.failure import Failure
 
 from znoded.access import kerberos
+from znoded.access.operator import follow_token
 from znoded.access.revocation_files import follow_lists
 from znoded.config import Config
 from znoded.config.memory import process_count
@@ -28,6 +29,7 @@ from znoded.daemon.cells import assemble_cells
 from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.proxy import Proxy, assemble_proxy
 from znoded.daemon.server import Hosting
+from znoded.net.blocking import use_threads
 from znoded.net.log_level import threshold
 from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
@@ -85,6 +87,7 @@ def run() -> None:
     globalLogBeginner.beginLoggingTo([FilteringLogObserver(observer, [levels])], redirectStandardIO=False)
     reactor = set_up_reactor()
     exit_on_fatal_errors()
+    use_threads(reactor)
     process = _Process(reactor)
     signal.signal(signal.SIGTERM, lambda *_: reactor.callFromThread(process.stop, with_drain=True))
     reactor.run(installSignalHandlers=False)
@@ -146,6 +149,8 @@ class _Process:
         self._sasl_users = config.auth.sasl_users
         self._garbage.start()
         follow_lists(config, self._reactor, start.revocation_lists)
+        if not config.is_proxy:
+            follow_token(config.data_dir)
         if config.auth.kerberos:
             kerberos.prepare(config.auth.kerberos)
         hosting = Hosting(Listeners(self._reactor, self._ports), number=start.member_number, mark=start.mark)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from znoded.common.addresses import Address, is_wildcard, with_port
@@ -17,6 +17,7 @@ from znoded.common.feature_level import Level
 from znoded.config.dynamic_file import DynamicFile
 from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
+from znoded.net.blocking import STOP_GRACE_S, BlockingCall
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.server.state import ServerState
@@ -66,10 +67,13 @@ class FileMembership:
         self._file: Members = configured_membership(config).by_number
         self._record = FileRecord(config.data_dir)
         self._dynamic = DynamicFile(zoo_cfg if config.tree.reconfig else None, config.cell.dynamic_file)
+        self._writing = BlockingCall(self._dynamic.path, self._write)
+        self._rewriting: Deferred[None] | None = None
         self._report: FileReport | None = None
         self._version = 0  # the membership version that the file was last compared with
         self._is_confirming = False
         self._is_changing = False
+        self._is_rewriting = False
         self._retry_s = 0.0
         self._started_s = 0.0
         self._last_warning = ""
@@ -85,8 +89,12 @@ class FileMembership:
             self._store(FileReport(self._file, frozenset(), 0))  # now, in case of a restart before there is a leader
         self._timer.start(TICK_S)
 
-    def stop(self) -> None:
+    def stop(self) -> Deferred[None] | None:
+        """Stop the timer, and give a running rewrite of the file a moment to finish."""
         self._timer.stop()
+        if not (self._rewriting and self._is_rewriting):
+            return None
+        return self._rewriting.addTimeout(STOP_GRACE_S, self._reactor, lambda _result, _timeout_s: None)
 
     def _tick(self) -> None:
         if not self._replica.reaches_leader:
@@ -94,7 +102,7 @@ class FileMembership:
             if is_late and not self._replica.placement.avoided:  # never advise a copy of a member to recover
                 self._warn_of_differences(_NO_QUORUM)
             return
-        if self._version != self._state.tree.config_version and not self._is_confirming:
+        if self._version != self._state.tree.config_version and not (self._is_confirming or self._is_rewriting):
             self._is_confirming = True
             self._replica.confirm_reads(self._read_confirmed)  # catch up first: log replay shows old memberships
         if self._report is None:
@@ -112,7 +120,7 @@ class FileMembership:
             self._reactor.callLater(0, self._compare)
 
     def _compare(self) -> None:
-        if not self._timer.running:
+        if not self._timer.running or self._is_rewriting:
             return
         version = self._state.tree.config_version
         report = self._report or next_report(self._last_report(version), self._file, version)
@@ -125,7 +133,9 @@ class FileMembership:
             return
         if report.version == version and report.edited & set(differences(self._file, members)):
             self._warn_of_differences(_MOVES_ONLY if self._state.tree.options.reconfig else _EDITED)
-        elif not self._rewrite(members, version):
+        elif self._dynamic.path and self._state.config.member in members and not self._replica.placement.avoided:
+            self._rewriting = Deferred.fromCoroutine(self._rewrite(members, version))
+        else:
             self._warn_of_differences(_STALE)
 
     def _last_report(self, version: int) -> FileReport | None:
@@ -158,30 +168,33 @@ class FileMembership:
             return False
         return True
 
-    def _rewrite(self, members: Members, version: int) -> bool:
-        """Update the dynamic configuration file, if any, and return True on success. A removed member skips this."""
-        own = self._state.config.member
-        if not self._dynamic.path or own not in members or self._replica.placement.avoided:
-            return False
+    async def _rewrite(self, members: Members, version: int) -> None:
+        """Update the dynamic configuration file in a thread, and record its new content."""
+        self._is_rewriting = True
         try:
-            written = self._dynamic.server_lines()
-            lines = {
-                number: _updated_line(written.get(number, ""), member) for number, member in sorted(members.items())
-            }
-            own_changed = not describes(self._file[own], members[own])
-            if own_changed and is_wildcard(self._file[own].peer):
-                peer = with_port(self._file[own].peer, Address.parse(members[own].peer).port)
-                lines[own] = replace(members[own], peer=peer)
-            text = "".join(f"{line.line}\n" for line in lines.values())
-            self._dynamic.write(text, version, drop_client_port=own_changed and bool(lines[own].client))
-        except (OSError, ValueError) as error:
-            log.warn("cannot rewrite the dynamic configuration {path}: {error}", path=self._dynamic.path, error=error)
-            return False
+            self._file = await self._writing.deferred(members, version)
+        except (OSError, ValueError, CancelledError) as error:
+            why = str(error) or "the member is stopping"
+            log.warn("cannot rewrite the dynamic configuration {path}: {error}", path=self._dynamic.path, error=why)
+            self._warn_of_differences(_STALE)
+            return
+        finally:
+            self._is_rewriting = False
         log.info("membership version {version:x} written to {path}", version=version, path=self._dynamic.path)
-        self._file = lines
-        self._report = FileReport(lines, frozenset(), version)
+        self._report = FileReport(self._file, frozenset(), version)
         self._store(self._report)
-        return True
+
+    def _write(self, members: Members, version: int) -> Members:
+        """Write `members` to the dynamic configuration file, and return its new lines. Raises OSError or ValueError."""
+        own, written = self._state.config.member, self._dynamic.server_lines()
+        lines = {number: _updated_line(written.get(number, ""), member) for number, member in sorted(members.items())}
+        own_changed = not describes(self._file[own], members[own])
+        if own_changed and is_wildcard(self._file[own].peer):
+            peer = with_port(self._file[own].peer, Address.parse(members[own].peer).port)
+            lines[own] = replace(members[own], peer=peer)
+        text = "".join(f"{line.line}\n" for line in lines.values())
+        self._dynamic.write(text, version, drop_client_port=own_changed and bool(lines[own].client))
+        return lines
 
     def _warn_of_differences(self, advice: str) -> None:
         members = self._replica.membership.by_number

@@ -14,9 +14,8 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
-from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from znoded.admin.status import ReadinessCheck, readiness_reply
@@ -24,6 +23,7 @@ from znoded.config import Config
 from znoded.http.errors import bad_request
 from znoded.http.route import Call, Reply
 from znoded.member.empty_tree_guard import EmptyTreeGuard
+from znoded.net.blocking import BlockingCall
 from znoded.net.http.remote_readiness import REVISION_HEADER, State, readiness_at
 from znoded.net.http.remote_readiness import Readiness as RemoteReadiness
 from znoded.net.reactor.interface import Reactor
@@ -40,7 +40,7 @@ OUTAGE_S = 5.0
 _REVISION = re.compile(rb"[\w.-]{1,64}")
 _PASSES = b"not serving, and no other member is: the rolling update may go on\n"
 
-#: `survey` with `config` and `reactor` already bound.
+#: `survey` with `config` already bound.
 Survey = Callable[[int, bool], Deferred[Mapping[int, RemoteReadiness]]]
 NOT_SERVING = "the member is starting or stopping"
 WAITING = "the member is waiting for the other members, to bootstrap or join the cluster"
@@ -50,13 +50,13 @@ BOOTSTRAPPED_WITHOUT_MIGRATE = (
 )
 
 
-def survey(config: Config, reactor: Reactor, port: int, is_tls: bool) -> Deferred[Mapping[int, RemoteReadiness]]:
+def survey(config: Config, port: int, is_tls: bool) -> Deferred[Mapping[int, RemoteReadiness]]:
     """Probe the readiness of every configured member, at the HTTP `port`. Fires with the results by member number."""
 
     def probe_all() -> Mapping[int, RemoteReadiness]:
         return {number: readiness_at(each.peer, port, is_tls) for number, each in config.cell.members.items()}
 
-    return deferToThreadPool(reactor, reactor.getThreadPool(), probe_all)
+    return BlockingCall("the readiness of the other members", probe_all).deferred()
 
 
 def blocks_repair(number: int, revision: str, replies: Mapping[int, RemoteReadiness]) -> bool:
@@ -120,7 +120,7 @@ class RolloutReadiness:
         """
         if not self._is_surveying:
             self._is_surveying = True
-            self._survey(port, is_tls).addCallback(self._record_survey)
+            self._survey(port, is_tls).addCallbacks(self._record_survey, lambda failure: failure.trap(CancelledError))
         if self._outage_s is None:
             return False
         first_s, last_s = self._outage_s

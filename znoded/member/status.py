@@ -14,7 +14,7 @@ from znoded.member.membership import members_report
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
-from znoded.process.threads import query_disk
+from znoded.net.blocking import query_disk
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed, sync_metrics
 from znoded.server.hooks import TreeObserver

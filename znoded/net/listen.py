@@ -23,11 +23,11 @@ from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IAddress, IListeningPort
 from twisted.internet.task import deferLater
 from twisted.internet.tcp import Port, Server
-from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from znoded.common.addresses import Address
 from znoded.net.balancers import Balancers
+from znoded.net.blocking import BlockingCall
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings
 from znoded.net.tls.transport import TlsFactory
@@ -171,7 +171,7 @@ async def _listen_at_name(reactor: Reactor, tcp: _Tcp, factory: Any) -> list[ILi
     is_first = True
     while True:
         try:
-            addresses = await _addresses_of(reactor, tcp.interface)
+            addresses = await _addresses_of(tcp.interface)
         except (OSError, UnicodeError) as error:
             why = f"the name does not resolve ({error})"
         else:
@@ -187,10 +187,10 @@ async def _listen_at_name(reactor: Reactor, tcp: _Tcp, factory: Any) -> list[ILi
         await deferLater(reactor, NAME_RETRY_S)
 
 
-async def _addresses_of(reactor: Reactor, name: str) -> list[str]:
+async def _addresses_of(name: str) -> list[str]:
     if name.lower() == "localhost":
         return ["127.0.0.1", "::1"]
-    found = await deferToThreadPool(reactor, reactor.getThreadPool(), socket.getaddrinfo, name, None)
+    found = await BlockingCall(f"the address of {name}", socket.getaddrinfo).deferred(name, None)
     return list(dict.fromkeys(str(address[0]) for *_, address in found))
 
 

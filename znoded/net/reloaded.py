@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any, Generic, TypeVar, cast
 
 from twisted.logger import Logger
+
+from znoded.net.blocking import BlockingCall, uses_threads, wait_at_start
 
 CHECK_INTERVAL_S = 1.0
 
@@ -16,12 +18,15 @@ log = Logger()
 Value = TypeVar("Value")
 Stamp = tuple[int, ...] | None
 
+_shared: dict[Hashable, Any] = {}
+
 
 class Reloaded(Generic[Value]):
-    """A value that is loaded from files and reloaded when they change. An access checks them at most once a second.
+    """A value that is loaded from files and reloaded when they change.
 
+    A server checks the files in a thread, twice a second. Elsewhere an access checks them, at most once a second.
     Each check follows symbolic links, so it detects the swap of `..data` in a Kubernetes volume. While the files are
-    unusable, the last good value is kept, and the error is logged once.
+    unusable or hang, the last good value is kept. An error is logged once.
     """
 
     def __init__(
@@ -43,30 +48,32 @@ class Reloaded(Generic[Value]):
         self._subject = subject or ", ".join(dict.fromkeys(paths))
         self._load = load
         self._clock = clock
-        self._loaded: list[Stamp] | None = self._stamps()
+        self._loaded: list[Stamp] | None = wait_at_start(self._subject, self._stamps)
         self._reported: list[Stamp] | None = None
         #: Whether the last reload found the files unusable.
         self.has_failed = False
         try:
-            self._value = load()
+            self._value = wait_at_start(self._subject, load)
         except ValueError:
             if fallback is None:
                 raise
             self._value, self._loaded = fallback, None
         self._checked_s = clock()
+        self._check = BlockingCall(self._subject, self._reload_if_changed)
+        self._check.poll()
 
     def current(self) -> Value:
-        """Return the last value that loaded successfully, after reloading the files if they have changed."""
+        """Return the last value that loaded successfully."""
         now_s = self._clock()
-        if now_s - self._checked_s >= CHECK_INTERVAL_S:
+        if not uses_threads() and now_s - self._checked_s >= CHECK_INTERVAL_S:
             self._checked_s = now_s
             self._reload_if_changed()
         return self._value
 
     def _reload_if_changed(self) -> None:
         stamps = self._stamps()  # stat before reading, so that the next check sees a concurrent change
-        self.has_failed = False
         if stamps == self._loaded and not self._is_outdated(self._value):
+            self.has_failed = False
             return
         try:
             self._value = self._load()
@@ -75,7 +82,7 @@ class Reloaded(Generic[Value]):
                 log.error("cannot reload: {error}; the previous content stays in force", error=error)
             self._reported, self.has_failed = stamps, True
         else:
-            self._loaded = stamps
+            self._loaded, self.has_failed = stamps, False
             log.info("reloaded {subject}", subject=self._subject)
 
     def _stamps(self) -> list[Stamp]:
@@ -87,6 +94,15 @@ class ReloadedSecret(Reloaded[bytes]):
 
     def __bytes__(self) -> bytes:
         return self.current()
+
+
+def shared(key: Hashable, make: Callable[[], Value]) -> Value:
+    """Return `make()`. A server makes one value for each `key`, so that a later user need not wait for the files."""
+    if not uses_threads():
+        return make()
+    if key not in _shared:
+        _shared[key] = make()
+    return cast(Value, _shared[key])
 
 
 def _stamp(path: str) -> Stamp:

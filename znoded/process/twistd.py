@@ -10,11 +10,13 @@ from contextlib import suppress
 from typing import Any
 
 from twisted.application.service import MultiService
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.process import reapProcessHandlers
 from twisted.logger import ILogObserver, Logger
 
 from znoded.config import Config, ConfigError
 from znoded.config.schema import LoggingConfig
+from znoded.net.blocking import BlockingCall
 from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
@@ -65,7 +67,7 @@ class ProcessService(MultiService):
         self._options = twistd_options
         self._reactor = reactor
         self._logging = logging
-        self._reread = reread
+        self._reread = reread and BlockingCall("the configuration file", reread)
         self._log_file: LogFile | None = None
         self._reaping = Periodic(reactor, reap_orphans)
 
@@ -106,16 +108,18 @@ class ProcessService(MultiService):
         elif number == signal.SIGUSR1:
             log.info("received SIGUSR1: there is no log file to rotate")
         if number == signal.SIGHUP:
-            self._reload_level()
+            Deferred.fromCoroutine(self._reload_level())
 
-    def _reload_level(self) -> None:
+    async def _reload_level(self) -> None:
         old = threshold.name
         stays = f"received SIGHUP: logging.level stays {old}"
         if self._reread is None:
             log.info(stays + ": it does not come from a file that can be read again")
             return
         try:
-            threshold.set(self._reread().logging.level)
+            threshold.set((await self._reread.deferred()).logging.level)
+        except CancelledError:
+            return
         except ConfigError as error:
             log.error(stays + ": cannot reload: {error}", error=" ".join(str(error).split()))
             return

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 from operator import attrgetter
+from typing import NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -20,6 +21,7 @@ from znoded.access.tls import settings_of
 from znoded.common.input_files import read_pem_or_der
 from znoded.config import Config
 from znoded.metrics.metric import PARENT, Metric, gauge
+from znoded.net.blocking import BlockingCall
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.deadlines import NOTICE_S, Deadline, deadline, is_znoded_ca
 from znoded.net.tls.distinguished_name import quoted_subject
@@ -33,14 +35,40 @@ MAX_REPORTED_CAS = 16
 MAX_DEADLINES = 16
 
 
+class _Content(NamedTuple):
+    version: tuple[int, int, int]
+    expiry_s: int
+    certificates: list[x509.Certificate]
+
+
+class _File:
+    """A file of certificates, which is read again if it has changed. `content` is its last usable content."""
+
+    def __init__(self, path: str, password: Password, *, is_ca: bool) -> None:
+        self._path, self._password, self._is_ca = path, password, is_ca
+        self.content: _Content | None = None
+        self.reading = BlockingCall(path, self._read)
+        self.reading.start()
+
+    def _read(self) -> None:
+        with suppress(OSError, ValueError):
+            status = os.stat(self._path)
+            version = (status.st_ino, status.st_mtime_ns, status.st_size)
+            if not self.content or self.content.version != version:
+                chains = _chains(self._path, self._password, is_ca=self._is_ca)
+                # A chain fails with its first expired link. A file often holds the old CA or key beside its successor.
+                expiry = max(min(each.not_valid_after_utc for each in chain) for chain in chains)
+                self.content = _Content(version, int(expiry.timestamp()), [each for chain in chains for each in chain])
+
+
 class CertificateExpiry:
     """Reports when the configured certificates expire. Like the listeners, it rereads a file that has changed."""
 
     def __init__(self, config: Config) -> None:
-        self._files = list(dict.fromkeys(_certificate_files(config)))
-        self._read: dict[tuple[str, bool], tuple[tuple[int, int, int], int]] = {}
-        self._trusted: dict[str, list[x509.Certificate]] = {}
-        self._own: dict[str, list[x509.Certificate]] = {}
+        found = list(_certificate_files(config))
+        self._uses = list(dict.fromkeys((use, path) for use, path, _ in found))
+        passwords = {(path, use.endswith("_ca")): password for use, path, password in found}
+        self._files = {(path, is_ca): _File(path, each, is_ca=is_ca) for (path, is_ca), each in passwords.items()}
         self._list_files = {table.crl for table in config.all_tls_tables}
         self._ca_and_list_files = {
             (table.trusted, table.crl)
@@ -50,13 +78,12 @@ class CertificateExpiry:
 
     def metrics(self) -> Iterator[Metric]:
         """Yield each certificate file's expiry time. If a file has become unreadable, report the one still in use."""
-        for use, path, password in self._files:
-            is_ca = use.endswith("_ca")
-            self._refresh(path, password, is_ca=is_ca)
-            if (path, is_ca) in self._read:
+        self._refresh()
+        for use, path in self._uses:
+            if content := self._files[path, use.endswith("_ca")].content:
                 yield gauge(
                     "certificate_expiry_timestamp_seconds",
-                    self._read[path, is_ca][1],
+                    content.expiry_s,
                     "seconds since 1970",
                     "When a certificate file expires",
                     PARENT,
@@ -71,8 +98,7 @@ class CertificateExpiry:
 
     def revocation_metrics(self, revocations: Revocations) -> Iterator[Metric]:
         """Yield metrics on revocation lists. Revoked certificates are counted per CA, to compare between servers."""
-        for use, path, password in self._files:
-            self._refresh(path, password, is_ca=use.endswith("_ca"))
+        self._refresh()
         unstored, lists, counts, unstored_count = revocations.unstored(), revocations.stored(), Counter[str](), 0
         for ca in dict.fromkeys(ca for trusted in self._trusted.values() for ca in trusted):
             with suppress(ValueError):  # a malformed name
@@ -95,11 +121,12 @@ class CertificateExpiry:
 
     def deadlines(self, revocations: Revocations) -> list[Deadline]:
         """Return the most urgent expiry dates of the client certificates, CAs and CRLs that this process uses."""
-        for use, path, password in self._files:
-            self._refresh(path, password, is_ca=use.endswith("_ca"))
+        for file in self._files.values():
+            file.reading.start()  # without waiting: a worker calls this for each heartbeat
         shown = revocations.clients.in_use(now_s := time.time())
         trusted = {ca for cas in self._trusted.values() for ca in cas}
-        used = {ca for cas in {cas for _, cas in shown} if cas & trusted for ca in cas}.union(*self._own.values())
+        own = self._certificates(is_ca=False).values()
+        used = {ca for cas in {cas for _, cas in shown} if cas & trusted for ca in cas}.union(*own)
         found = {end for end, _ in shown}.union(
             self._ca_deadlines(used), self._crl_deadlines(revocations, trusted | used)
         )
@@ -135,22 +162,18 @@ class CertificateExpiry:
                         what = f"the revocation list of {quoted_subject(ca)} {place}"
                         yield deadline(what, ca.subject, newest.last_update_utc, until)
 
-    def _refresh(self, path: str, password: Password, *, is_ca: bool) -> None:
-        try:
-            status = os.stat(path)
-            version = (status.st_ino, status.st_mtime_ns, status.st_size)
-            if (path, is_ca) in self._read and self._read[path, is_ca][0] == version:
-                return
-            chains = _chains(path, password, is_ca=is_ca)
-            # A chain fails with its first expired link. A file often holds the old CA or key beside its successor.
-            expiry = max(min(each.not_valid_after_utc for each in chain) for chain in chains)
-            self._read[path, is_ca] = (version, int(expiry.timestamp()))
-            if is_ca:
-                self._trusted[path] = [chain[0] for chain in chains]
-            else:
-                self._own[path] = [each for chain in chains for each in chain]
-        except (OSError, ValueError):
-            return
+    def _refresh(self) -> None:
+        for file in self._files.values():
+            with suppress(TimeoutError):
+                file.reading.latest()
+
+    @property
+    def _trusted(self) -> dict[str, list[x509.Certificate]]:
+        return self._certificates(is_ca=True)
+
+    def _certificates(self, *, is_ca: bool) -> dict[str, list[x509.Certificate]]:
+        contents = {path: file.content for (path, has_cas), file in self._files.items() if has_cas == is_ca}
+        return {path: content.certificates for path, content in contents.items() if content}
 
 
 def deadline_metrics(clients: Clients) -> Iterator[Metric]:

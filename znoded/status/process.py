@@ -10,12 +10,12 @@ import socket
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from functools import cache
 
 import znoded
 from znoded.common.feature_level import BUILD_ID
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge
+from znoded.net.blocking import BlockingCall
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.process.garbage_collection import GarbageCollection
@@ -27,16 +27,15 @@ MIB = 1 << 20
 INTERVAL_S = 0.1
 #: A timer that is later than this counts as a stall. It is one of the histogram's bounds.
 STALL_S = 0.1
+_BUILT = datetime.fromtimestamp(os.path.getmtime(__file__), UTC)
 
 
-@cache
 def version_text() -> str:
     """Return the version as ZooKeeper's tools expect it: `3.9.5-<40 hex digits>, built on <minute> UTC`.
 
     The digits identify the release of znoded. The time is the modification time of its files.
     """
-    built = datetime.fromtimestamp(os.path.getmtime(__file__), UTC)
-    return f"{ZOOKEEPER_RELEASE}-{BUILD_ID}, built on {built:%Y-%m-%d %H:%M} UTC"
+    return f"{ZOOKEEPER_RELEASE}-{BUILD_ID}, built on {_BUILT:%Y-%m-%d %H:%M} UTC"
 
 
 def release_text() -> str:
@@ -46,6 +45,10 @@ def release_text() -> str:
 
 def environment() -> dict[str, str]:
     """Return the keys and values that the four-letter word `envi` prints."""
+    try:
+        user, home = _ACCOUNT.latest()
+    except TimeoutError:
+        user, home = str(os.getuid()), "<NA>"
     return {
         "zookeeper.version": version_text(),
         "host.name": socket.gethostname(),
@@ -54,8 +57,8 @@ def environment() -> dict[str, str]:
         "os.name": platform.system(),
         "os.arch": platform.machine(),
         "os.version": platform.release(),
-        "user.name": _user_name(),
-        "user.home": os.path.expanduser("~"),
+        "user.name": user,
+        "user.home": home,
         "user.dir": _working_directory(),
         "os.memory.free": _in_mb(_system_pages("SC_AVPHYS_PAGES")),
         "os.memory.max": _in_mb(_system_pages("SC_PHYS_PAGES")),
@@ -86,6 +89,10 @@ def _user_name() -> str:
         return getpass.getuser()
     except (KeyError, OSError):
         return str(os.getuid())  # a container's uid may have no name
+
+
+#: The name and home directory of this process's user, which may come from a directory server.
+_ACCOUNT = BlockingCall("the user database", lambda: (_user_name(), os.path.expanduser("~")))
 
 
 def _working_directory() -> str:

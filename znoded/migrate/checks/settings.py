@@ -11,12 +11,13 @@ import json
 import math
 import re
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from enum import Enum, auto
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from znoded.access.peer_credentials import is_unprotected
 from znoded.common.addresses import is_loopback
+from znoded.common.input_files import MAX_STORE_BYTES, read_bytes
 from znoded.config import Config
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.config.schema import MAX_CLUSTER_COMMAND_BYTES
@@ -24,6 +25,7 @@ from znoded.config.tls_tables import PROTOCOLS
 from znoded.config.values import EVERY_WORD, bind_address
 from znoded.config.zoo_cfg import Translation
 from znoded.migrate.checks.named import Check, Problem
+from znoded.net.blocking import BlockingCall
 from znoded.net.tls.key_stores import Password, is_binary_store, load_trusted, pem_certificates
 from znoded.tree.quota import HardLimits
 from znoded.tree.tree import Tree
@@ -132,21 +134,37 @@ def _if_another_service(pair: Pair) -> bool:
 
 
 def _if_a_ca_is_missing(pair: Pair) -> bool:
-    """Return whether ZooKeeper trusts a CA that the member does not. Return False if a trust store is unreadable."""
-    tls, theirs = pair.config.client.tls, pair.service.result("client.tls")
-    if not (pair.theirs and pair.ours and tls):
+    """Return whether ZooKeeper trusts a CA that the member does not.
+
+    Return False if a trust store is unreadable, and True if one has hung ever since the member started.
+    """
+    if not (comparison := trust_comparison(pair.config, pair.service)):
         return _if_lost(pair)
-    with suppress(OSError, ValueError):
-        trusted = _load_cas(pair.theirs, Password(theirs.get("ca_password", ""), theirs.get("ca_password_file")))
-        return not trusted <= _load_cas(pair.ours, Password(tls.ca_password or "", tls.ca_password_file))
-    return False
+    try:
+        return comparison.latest()
+    except (OSError, ValueError) as error:
+        return isinstance(error, TimeoutError)
+
+
+def trust_comparison(config: Config, service: Translation) -> BlockingCall[bool] | None:
+    """Return the call that tells whether the member lacks a CA of ZooKeeper's; None unless both have a trust store."""
+    tls, theirs = config.client.tls, service.result("client.tls")
+    if not (tls and tls.client_ca and theirs and theirs.get("client_ca")):
+        return None
+    their_password = Password(theirs.get("ca_password", ""), theirs.get("ca_password_file"))
+    own_password = Password(tls.ca_password or "", tls.ca_password_file)
+    return _comparison((theirs["client_ca"], their_password), (tls.client_ca, own_password))
+
+
+@lru_cache(1)
+def _comparison(theirs: tuple[str, Password], ours: tuple[str, Password]) -> BlockingCall[bool]:
+    return BlockingCall(f"{theirs[0]}, {ours[0]}", lambda: not _load_cas(*theirs) <= _load_cas(*ours))
 
 
 def _load_cas(path: str, password: Password) -> set[object]:
     if is_binary_store(path):
         return set(load_trusted(path, password.read()))
-    with open(path, "rb") as file:
-        return set(pem_certificates(file.read()))
+    return set(pem_certificates(read_bytes(path, MAX_STORE_BYTES)))
 
 
 def _if_peers_are_exposed(pair: Pair) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cached_property
 from typing import Any
 
 from OpenSSL import SSL, crypto
@@ -10,6 +9,7 @@ from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
 from zope.interface import implementer
 
 from znoded.config.old_ensemble import QuorumTls
+from znoded.net.blocking import BlockingCall
 from znoded.net.tls.certificate_hosts import names_host
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
 from znoded.net.tls.key_stores import Password
@@ -20,13 +20,15 @@ class QuorumContexts:
 
     def __init__(self, settings: QuorumTls) -> None:
         self._settings = settings
+        self._context: ReloadingContext | None = None
+        self._first_load = BlockingCall("the key stores for ZooKeeper's quorum ports", self._load)
 
-    def creator_for(self, host: str) -> _Creator:
+    async def creator_for(self, host: str) -> _Creator:
         """Return a Twisted TLS connection creator for `host`. Raises TlsFilesError if the stores cannot be loaded."""
+        self._context = self._context or await self._first_load.deferred()
         return _Creator(self._context, host if self._settings.verifies_host else None)
 
-    @cached_property
-    def _context(self) -> ReloadingContext:
+    def _load(self) -> ReloadingContext:
         own, trusted = self._settings.key_store, self._settings.trust_store
         return ReloadingContext(
             TlsSettings(

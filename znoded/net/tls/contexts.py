@@ -24,7 +24,7 @@ from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSS
 from zope.interface import implementer
 
 from znoded.common.input_files import read_pem_or_der
-from znoded.net.reloaded import Reloaded
+from znoded.net.reloaded import Reloaded, shared
 from znoded.net.tls.distinguished_name import subject_rfc2253
 from znoded.net.tls.key_derivation import check_pem_keys
 from znoded.net.tls.key_stores import (
@@ -124,7 +124,7 @@ class ReloadingContext:
         """Load the TLS files, or raise TlsFilesError. `clock` returns monotonic seconds."""
         self._verifies_clients = settings.client_auth in VERIFY_MODES
         load = partial(make_contexts, settings, DistributionPoints())
-        self._contexts = Reloaded(settings.paths, load, clock, Contexts.is_outdated)
+        self._contexts = shared(settings, partial(Reloaded, settings.paths, load, clock, Contexts.is_outdated))
         self._ca_file = RemovedCas(settings.ca, self._usable_context, clock) if settings.ca else None
 
     def _usable_context(self) -> SSL.Context | None:

@@ -24,7 +24,7 @@ from cryptography.x509 import Certificate, InvalidVersion, load_der_x509_certifi
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from twisted.logger import Logger
 
-from znoded.common.input_files import read_pem_or_der, read_text
+from znoded.common.input_files import read_head, read_pem_or_der, read_text
 from znoded.net.tls import pkcs12_bags
 from znoded.net.tls.der import elements
 from znoded.net.tls.key_derivation import check_iterations
@@ -120,8 +120,7 @@ class KeyEntry(NamedTuple):
 def is_binary_store(path: str) -> bool:
     """Whether a file begins as a JKS or PKCS12 store does."""
     try:
-        with open(path, "rb") as file:
-            head = file.read(len(_JKS_MAGIC))
+        head = read_head(path, len(_JKS_MAGIC))
     except OSError:
         return False
     return head == _JKS_MAGIC or (head.startswith(_DER_SEQUENCE) and head[1:2] >= b"\x80")

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
@@ -23,6 +24,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from twisted.logger import Logger
 
 from znoded.common.input_files import read_pem_or_der
+from znoded.net.blocking import BlockingCall
+from znoded.net.rate_limited_log import printable
 from znoded.net.tls.distinguished_name import quoted_subject
 from znoded.net.tls.key_stores import TlsFilesError
 
@@ -168,7 +171,8 @@ class DistributionPoints:
         if not download.is_running and time.monotonic() >= download.due_s:
             download.is_running = True
             if url.startswith("file:"):
-                _refresh(url, download)
+                with suppress(TimeoutError):
+                    BlockingCall(printable(url), partial(_refresh, url, download)).latest()
             else:
                 threading.Thread(target=_refresh, args=(url, download), name="crl", daemon=True).start()
         return download.lists

@@ -58,9 +58,11 @@ class _ListFile:
         self.current = Reloaded([path], self._read, clock, fallback=in_force).current
 
     def _read(self) -> list[RevocationList]:
-        self.stored = []
-        if self._in_force or os.path.exists(self._path):
-            self.stored = read_lists(self._path)
+        try:
+            self.stored = read_lists(self._path) if self._in_force or os.path.exists(self._path) else []
+        except ValueError:
+            self.stored = []
+            raise
         kept = [old for old in self._in_force if not any(new.supersedes(old) for new in self.stored)]
         self._in_force = self.stored + kept
         return self._in_force

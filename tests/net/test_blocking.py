@@ -1,0 +1,115 @@
+"""Calls that may hang take one thread each, and the reactor goes on with their last result."""
+
+import os
+import threading
+
+import pytest
+from twisted.internet.defer import CancelledError
+from twisted.logger import capturedLogs, formatEvent
+
+from tests.support.blocking_threads import blocking_threads
+from tests.support.waiting import wait_until
+from znoded.common.input_files import read_bytes
+from znoded.net import blocking
+from znoded.net.blocking import POLL_S, BlockingCall, wait_at_start
+
+
+class Counter:
+    """Counts its calls, which hang while `answers` is clear."""
+
+    def __init__(self):
+        self.answers, self.count = threading.Event(), 0
+        self.answers.set()
+        self.call = BlockingCall("the counter", self._next)
+
+    def _next(self):
+        self.count += 1
+        self.answers.wait()
+        return self.count
+
+
+@pytest.fixture
+def reactor(monkeypatch):
+    with blocking_threads(monkeypatch) as reactor:
+        yield reactor
+
+
+@pytest.fixture
+def counter(reactor):
+    yield (counter := Counter())
+    counter.answers.set()
+
+
+def test_a_result_is_fresh_until_the_call_hangs_and_again_afterwards(counter, monkeypatch):
+    assert [counter.call.latest() for _ in range(2)] == [1, 2]
+    counter.answers.clear()
+    monkeypatch.setattr(blocking, "WAIT_S", 0)
+    assert [counter.call.latest() for _ in range(20)] == [2] * 20
+    counter.answers.set()
+    wait_until(lambda: not counter.call.is_running)
+    monkeypatch.setattr(blocking, "WAIT_S", 600)
+    assert (counter.count, counter.call.latest()) == (3, 4)
+
+
+def test_a_hang_is_logged_once_and_so_is_its_end(reactor, counter, monkeypatch):
+    monkeypatch.setattr(blocking, "WARN_AFTER_S", 0)
+    counter.answers.clear()
+    counter.call.start()
+    with capturedLogs() as events:
+        reactor.pump([POLL_S] * 10)
+        counter.answers.set()
+        wait_until(lambda: not counter.call.is_running)
+        reactor.pump([POLL_S] * 10)
+    began, ended = map(formatEvent, events)
+    assert ("s for the counter" in began, ended) == (True, "no longer waiting for the counter")
+
+
+def test_a_polled_call_runs_beside_one_that_hangs(reactor, counter):
+    counter.answers.clear()
+    for each in counter, (other := Counter()):
+        each.call.poll()
+    wait_until(lambda: reactor.advance(POLL_S) or other.count > 3)
+    assert counter.count <= 1
+
+
+def test_a_bounded_call_fails_while_it_hangs_and_works_afterwards(counter):
+    counter.answers.clear()
+    for timeout_s in 0.05, 600:
+        with pytest.raises(TimeoutError, match="the counter"):
+            counter.call.within(timeout_s)
+    counter.answers.set()
+    assert wait_until(lambda: counter.call.within(600), ignoring=TimeoutError) == 2
+
+
+def test_only_a_stop_cancels_the_deferred_of_a_call_that_hangs(reactor, counter, monkeypatch):
+    monkeypatch.setattr(blocking, "STOP_GRACE_S", 0)
+    outcomes = []
+    counter.call.deferred().addBoth(outcomes.append)
+    reactor.from_threads.get()()
+    counter.answers.clear()
+    counter.call.deferred().addErrback(lambda failure: outcomes.append(failure.type))
+    reactor.advance(POLL_S)
+    assert outcomes == [1]
+    for trigger, *_ in reactor.triggers["before"]["shutdown"]:
+        trigger()
+    reactor.advance(POLL_S)
+    assert outcomes == [1, CancelledError]
+
+
+def test_a_pipe_is_read_if_it_has_a_writer_and_holds_no_thread_if_not(reactor, tmp_path):
+    os.mkfifo(pipe := tmp_path / "pipe")
+    call = BlockingCall("the pipe", lambda: read_bytes(str(pipe), 100))
+    with pytest.raises(TimeoutError, match="nobody writes"):
+        call.start(pipe_s=0).result()
+    run = call.start(pipe_s=600)
+    pipe.write_bytes(b"secret")
+    assert run.result() == b"secret"
+
+
+def test_a_start_waits_for_a_result_or_a_signal(reactor, counter, monkeypatch):
+    assert wait_at_start("the counter", counter._next) == 1
+    monkeypatch.setattr(blocking, "WAIT_S", 0)
+    counter.answers.clear()
+    reactor._exitSignal = 15
+    with pytest.raises(CancelledError):
+        wait_at_start("the counter", counter._next)

@@ -1,0 +1,255 @@
+"""Keeps calls that may hang forever, such as a read on a network mount or a DNS lookup, off the reactor.
+
+A server process calls `use_threads` once its reactor runs. From then on such calls run in daemon threads, which no stop
+waits for. Until then, and in commands and the simulator, they run at once in the caller's thread.
+"""
+
+from __future__ import annotations
+
+import errno
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from functools import lru_cache, partial
+from typing import Any, Generic, TypeVar
+from weakref import WeakSet
+
+from twisted.internet._resolver import GAIResolver
+from twisted.internet.defer import CancelledError, Deferred, execute
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+from twisted.python.threadpool import ThreadPool
+
+from znoded.common.input_files import pipe_timeout_s
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
+
+POLL_S = 0.5
+#: How long the reactor waits for fresh results in one second, over all calls.
+WAIT_S = 0.2
+#: The reactor does not wait for a call that took longer than this the last time.
+SLOW_S = 0.1
+#: A call that has not returned is logged after the first time, and then at the second interval.
+WARN_AFTER_S, WARN_INTERVAL_S = 2.0, 60.0
+#: During a stop, the Deferred of a call is cancelled once it has waited this long.
+STOP_GRACE_S = 1.0
+#: How long a running server waits for the writer of a named pipe, which would otherwise hold the thread forever.
+PIPE_TIMEOUT_S = 0.5
+#: The size limit of each pool. A thread is started only while all others are busy.
+MAX_THREADS = 128
+_SLICE_S = 0.05
+
+log = Logger()
+
+T = TypeVar("T")
+
+
+class BlockingCall(Generic[T]):
+    """Runs `work` in at most one thread at a time, and logs when it hangs. `subject` names what it waits for.
+
+    Whoever starts the call while it still runs gets the result of that run.
+    """
+
+    def __init__(self, subject: str, work: Callable[..., T]) -> None:
+        self._subject = subject
+        self._work = work
+        self._run: Future[T] | None = None
+        self._last: Future[T] | None = None
+        self._was_slow = False
+        #: When the oldest run without an answer began. A run that ends in a TimeoutError is no answer.
+        self._asked_s: float | None = None
+        self._warned_s: float | None = None
+
+    @property
+    def is_running(self) -> bool:
+        return self._run is not None and not self._run.done()
+
+    @property
+    def is_overdue(self) -> bool:
+        asked_s = self._asked_s
+        return asked_s is not None and time.monotonic() - asked_s > WAIT_S
+
+    def start(self, *arguments: object, pipe_s: float | None = PIPE_TIMEOUT_S) -> Future[T]:
+        """Start a run, unless there is one already. `pipe_s` bounds its wait for the writer of a named pipe."""
+        if self._run is None or self._run.done():
+            self._run = Future()
+            self._asked_s = self._asked_s or time.monotonic()
+            if not (_threads and _threads.submit(self, partial(self._execute, self._run, arguments, pipe_s))):
+                self._execute(self._run, arguments, pipe_timeout_s.get())
+        return self._run
+
+    def poll(self) -> None:
+        """Have a server process start this call every `POLL_S`, for as long as the object lives."""
+        with _polled_lock:
+            _polled.add(self)
+
+    def deferred(self, *arguments: object) -> Deferred[T]:
+        """Start the call, and fire with its result. A stop of the process cancels the Deferred."""
+        run = self.start(*arguments)
+        return _threads.deferred_of(run) if _threads else execute(run.result)
+
+    def latest(self) -> T:
+        """Return a fresh result if that comes quickly, or else the last one. Raises TimeoutError if there is none."""
+        if _threads and self._run and self.is_running and not (self._was_slow or self.is_overdue):
+            _threads.wait_briefly(self._run)  # it may have read its file before the latest change
+        run = self.start()
+        if _threads and not (self._was_slow or self.is_overdue):
+            _threads.wait_briefly(run)
+        if self._last is None:
+            raise self._timeout()
+        if isinstance(error := self._last.exception(), OSError):
+            raise error.with_traceback(None)  # each raise would lengthen the traceback
+        return self._last.result()
+
+    def within(self, timeout_s: float, *arguments: object) -> T:
+        """Block for the result of a new run. Raises TimeoutError after `timeout_s`, or at once while another hangs."""
+        if not self.is_running:
+            run = self.start(*arguments)
+            # Count slices, so that a pause of the whole process is no timeout.
+            if any(wait([run], _SLICE_S).done for _ in range(round(timeout_s / _SLICE_S))):
+                return run.result()
+        raise self._timeout()
+
+    def warn_if_stuck(self) -> bool:
+        """Log a long wait, at a limited rate, and its end. Return whether the call is still running."""
+        asked_s, now_s, is_running = self._asked_s, time.monotonic(), self.is_running
+        if asked_s is None or now_s - asked_s < WARN_AFTER_S:
+            if self._warned_s is not None:
+                log.info("no longer waiting for {subject}", subject=self._subject)
+            self._warned_s = None
+        elif is_running and (self._warned_s is None or now_s - self._warned_s >= WARN_INTERVAL_S):
+            self._warned_s = now_s
+            text = "waited {seconds:.0f} s for {subject} (a hung mount or resolver, or a pipe with no writer)"
+            effect = "; what was last read stays in force" if self in _polled else ""
+            log.warn(text + effect, subject=self._subject, seconds=now_s - asked_s)
+        return is_running
+
+    def _execute(self, run: Future[T], arguments: tuple[object, ...], pipe_s: float | None) -> None:
+        began_s, outcome, before = time.monotonic(), Future[T](), pipe_timeout_s.set(pipe_s)
+        try:
+            outcome.set_result(self._work(*arguments))
+        except BaseException as error:
+            failure = Failure()  # which ends the process if it is out of memory
+            if self in _polled and not isinstance(error, OSError):
+                log.failure("internal error while reading {subject}", failure, subject=self._subject)
+            outcome.set_exception(error)
+        pipe_timeout_s.reset(before)
+        self._was_slow = time.monotonic() - began_s > SLOW_S
+        if not isinstance(raised := outcome.exception(), TimeoutError):
+            self._last, self._asked_s = outcome, None
+        run.set_exception(raised) if raised else run.set_result(outcome.result())
+
+    def _timeout(self) -> TimeoutError:
+        return TimeoutError(errno.ETIMEDOUT, f"timed out waiting for {self._subject}")
+
+
+class _Threads:
+    """The thread pools of a server process, and the timer that polls calls and reports those that hang."""
+
+    def __init__(self, reactor: Reactor) -> None:
+        self._reactor = reactor
+        self.calls = _daemon_pool("blocking calls")
+        self._started: set[BlockingCall[Any]] = set()
+        #: The Deferreds of running calls, and when each was made.
+        self._awaited: dict[Deferred[Any], float] = {}
+        self._is_stopping = False
+        self._waited_s, self._period_end_s = 0.0, 0.0
+        names = _daemon_pool("names")
+        reactor.installNameResolver(GAIResolver(reactor, lambda: names))
+        reactor.addSystemEventTrigger("before", "shutdown", self._stopping)
+        Periodic(reactor, self._tick).start(POLL_S, now=False)
+
+    @property
+    def has_stop_signal(self) -> bool:
+        """Whether SIGTERM or SIGINT has arrived, even if the reactor has not acted on it yet."""
+        return getattr(self._reactor, "_exitSignal", None) is not None
+
+    def submit(self, call: BlockingCall[Any], run: Callable[[], None]) -> bool:
+        """Hand a run to the pool. Return False if the caller is not the reactor, or if no thread can be started."""
+        if threading.current_thread() is not threading.main_thread():
+            return False
+        try:
+            self.calls.callInThread(run)
+        except RuntimeError:
+            self.calls.threads.pop()  # the pool lists a thread before it starts it
+            return False
+        self._started.add(call)
+        return True
+
+    def wait_briefly(self, run: Future[Any]) -> None:
+        began_s = time.monotonic()
+        if began_s >= self._period_end_s:
+            self._waited_s, self._period_end_s = 0.0, began_s + 1
+        wait([run], max(0.0, WAIT_S - self._waited_s))
+        self._waited_s += time.monotonic() - began_s
+
+    def deferred_of(self, run: Future[T]) -> Deferred[T]:
+        def finish() -> None:
+            del self._awaited[result]
+            if not result.called:
+                result.errback(error) if (error := run.exception()) else result.callback(run.result())
+
+        result: Deferred[T] = Deferred()
+        self._awaited[result] = time.monotonic()
+        run.add_done_callback(lambda _run: self._reactor.callFromThread(finish))
+        return result
+
+    def _tick(self) -> None:
+        with _polled_lock:
+            polled = list(_polled)
+        for call in polled:
+            call.start()
+        self._started = {call for call in self._started if call.warn_if_stuck()}
+        for result, since_s in list(self._awaited.items()) if self._is_stopping else ():
+            if not result.called and time.monotonic() - since_s >= STOP_GRACE_S:
+                result.cancel()
+
+    def _stopping(self) -> None:
+        self._is_stopping = True
+
+
+_threads: _Threads | None = None
+_polled: WeakSet[BlockingCall[Any]] = WeakSet()
+_polled_lock = threading.Lock()
+
+
+def use_threads(reactor: Reactor) -> None:
+    """Run all blocking calls of this process, and the reactor's DNS lookups, in threads. Call this after any fork."""
+    global _threads
+    _threads = _threads or _Threads(reactor)
+
+
+def uses_threads() -> bool:
+    return _threads is not None
+
+
+def wait_at_start(subject: str, work: Callable[[], T]) -> T:
+    """Return `work()`, for which the start of a server waits without a limit. Raises CancelledError after SIGTERM."""
+    call = BlockingCall(subject, work)
+    run = call.start(pipe_s=None)
+    while _threads and not wait([run], _SLICE_S).done:
+        if _threads.has_stop_signal and call.is_overdue:
+            raise CancelledError
+        call.warn_if_stuck()
+    return run.result()
+
+
+def query_disk(query: Callable[..., T], *paths: str) -> T:
+    """Return `query(*paths)` or, if that is slow, its last result. Raises TimeoutError if it has none, or hangs."""
+    call: BlockingCall[T] = _disk_query(query, paths)
+    if call.is_running and call.is_overdue:
+        raise TimeoutError
+    return call.latest()
+
+
+@lru_cache(MAX_THREADS)
+def _disk_query(query: Callable[..., Any], paths: tuple[str, ...]) -> BlockingCall[Any]:
+    return BlockingCall(", ".join(dict.fromkeys(paths)), partial(query, *paths))
+
+
+def _daemon_pool(name: str) -> ThreadPool:
+    pool: Any = ThreadPool(0, MAX_THREADS, name)
+    pool.threadFactory = partial(threading.Thread, daemon=True)
+    pool.start()
+    return pool  # type: ignore[no-any-return]
