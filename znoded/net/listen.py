@@ -26,6 +26,7 @@ from twisted.internet.tcp import Port, Server
 from twisted.logger import Logger
 
 from znoded.common.addresses import Address
+from znoded.net.backlog import Backlog, backlog_of
 from znoded.net.balancers import Balancers
 from znoded.net.blocking import BlockingCall
 from znoded.net.reactor.interface import Reactor
@@ -213,13 +214,14 @@ def _listen_tcp(reactor: Reactor, tcp: _Tcp, factory: Any) -> IListeningPort:
         port.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if ":" in tcp.interface:
             port.transport = _DualStackServer
-        port.doRead = partial(_accept_some, port, port.doRead)  # type: ignore[method-assign]
+        port.doRead = partial(_accept_some, port, port.doRead, backlog_of(reactor))  # type: ignore[method-assign]
     return port
 
 
-def _accept_some(port: Port, accept: Callable[[], None]) -> None:
+def _accept_some(port: Port, accept: Callable[[], None], backlog: Backlog) -> None:
     port.numberAccepts = MAX_ACCEPTS
     accept()
+    backlog.note(port, port.numberAccepts > MAX_ACCEPTS)  # Twisted raises the number after a full batch
 
 
 def endpoint_tls(endpoint: str) -> TlsSettings | None:

@@ -36,3 +36,14 @@ def silent_ms(transport: Any) -> int | None:
                 is_full = unread_bytes >= tcp.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) * FULL_SHARE
             return int(min(received_ms, max(sent_ms, acked_ms)) if is_full else received_ms)
     return None
+
+
+def has_closed(transport: Any) -> bool:
+    """Return whether the next read of a TCP connection would find its end. This costs a system call."""
+    try:
+        tcp = tcp_socket_of(transport)
+        return tcp is not None and not tcp.recv(1, socket.MSG_PEEK)
+    except BlockingIOError:
+        return False
+    except OSError:
+        return True

@@ -83,16 +83,6 @@ class PolledServer(Server):
             raise BlockingIOError
         return data
 
-    @property
-    def peer_has_closed(self) -> bool:
-        """Whether the next read would find the end of the connection."""
-        try:
-            return not self.socket.recv(1, socket.MSG_PEEK)
-        except BlockingIOError:
-            return False
-        except OSError:
-            return True
-
     def startReading(self) -> None:
         """Register this connection with the poller."""
         self._descriptor = self.fileno()  # saved because fileno() is -1 after the close

@@ -21,6 +21,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from znoded.net.backlog import backlog_of
 from znoded.net.open_files import connection_capacity
 from znoded.net.polled_transport import DONE, PolledServer
 from znoded.net.reactor.choice import has_epoll
@@ -52,6 +53,7 @@ class SocketPoller:
             self._epoll = select.epoll()
         self._transports: dict[int, PolledServer] = {}
         self._scheduler = scheduler_of(reactor)
+        self._backlog = backlog_of(reactor)
         self._max_descriptors = connection_capacity()
 
     def start(self) -> None:
@@ -110,6 +112,7 @@ class SocketPoller:
             except Exception:
                 log.failure("internal error while accepting a connection; closing it")
                 client.close()
+        self._backlog.note(port, len(clients) == ACCEPT_LIMIT)
         self._receive(accepted)
         return len(clients) == ACCEPT_LIMIT and descriptor < self._max_descriptors
 

@@ -30,6 +30,7 @@ from znoded.access.logins import has_required
 from znoded.access.tls import certificate_identities
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
+from znoded.net.peer_silence import has_closed
 from znoded.net.sender import DirectSender, Sender, sender_for
 from znoded.status.stats import RequestStats, ServerStats
 
@@ -298,7 +299,7 @@ class ClientConnection(Protocol):
     @property
     def client_has_closed(self) -> bool:
         """Whether the next read would return EOF. This costs a system call, and does not detect a TLS close_notify."""
-        return getattr(self.transport, "peer_has_closed", False)
+        return has_closed(self.transport)
 
     def close_when_answered(self) -> None:
         """Stop receiving, and close now if every complete request is answered. If not, the caller must call again."""

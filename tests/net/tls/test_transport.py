@@ -5,8 +5,10 @@ from __future__ import annotations
 import weakref
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
 from OpenSSL import SSL
 from OpenSSL._util import ffi, lib
 from twisted.internet.protocol import Factory, Protocol
@@ -19,8 +21,8 @@ from tests.net.tls.records import APPLICATION_DATA, HANDSHAKE, KEY_UPDATE_REQUES
 from tests.support.pki import Pki
 from znoded.jute.frames import frame
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS
-from znoded.net.tls.contexts import ReloadingContext, TlsSettings
-from znoded.net.tls.transport import CLOSE_WAIT_S, HANDSHAKE_RECORD, TlsFactory
+from znoded.net.tls.contexts import ReloadingContext, TlsConnection, TlsSettings
+from znoded.net.tls.transport import CLOSE_WAIT_S, HANDSHAKE_RECORD, MAX_HELLO_BYTES, RETRY_RANDOM, TlsFactory
 
 RECORD_BYTES = 1 << 14
 
@@ -242,3 +244,55 @@ def test_an_error_that_other_code_left_in_the_queue_ends_no_connection(tmp_path:
     lib.ERR_clear_error()
     assert connection.server.wrappedProtocol.data == b"onetwo"
     assert not connection.socket.disconnecting
+
+
+def first_flight(connection: Connection) -> bytes:
+    with suppress(SSL.WantReadError):
+        connection.client.do_handshake()
+    return connection.client.bio_read(1 << 16)
+
+
+def test_the_rest_of_a_divided_hello_waits_for_time_too(tmp_path: Path) -> None:
+    factory = factory_in(tmp_path)
+    connection = Connection(factory)
+    hello = first_flight(connection)
+    connection.server.dataReceived(hello[:50])
+    factory.scheduler.left_s = 0
+    connection.server.dataReceived(hello[50:])
+    assert not connection.socket.writes
+    factory.reactor.advance(0)
+    connection.shake_hands()
+    connection.server.write(b"imok")
+    assert connection.records() == [b"imok"]
+
+
+def test_a_second_hello_waits_for_time_too(tmp_path: Path) -> None:
+    """The server accepts no group for which the client has sent a key, and asks for another hello."""
+    own = Pki(tmp_path).issue("server")
+    context = SSL.Context(SSL.TLS_METHOD)
+    context.use_certificate_file(str(own.pem))
+    context.use_privatekey_file(str(own.pem))
+    context.set_tmp_ecdh(ec.SECP521R1())
+    source = SimpleNamespace(serverConnectionForTLS=lambda _protocol: TlsConnection(context))
+    factory = TlsFactory(source, Factory.forProtocol(Receiver), Clock())
+    connection = Connection(factory)
+    connection.server.dataReceived(first_flight(connection))
+    assert RETRY_RANDOM in connection.socket.value()
+    factory.scheduler.left_s = 0
+    connection.shake_hands()
+    assert connection.socket.writes == 1
+    factory.reactor.advance(0)
+    connection.shake_hands()
+    connection.server.write(b"imok")
+    assert connection.records() == [b"imok"]
+
+
+def test_a_client_cannot_jump_the_queue_by_sending_more(tmp_path: Path) -> None:
+    factory = factory_in(tmp_path)
+    factory.scheduler.left_s = 0
+    connection = Connection(factory)
+    connection.server.dataReceived(first_flight(connection))
+    connection.server.dataReceived(bytes(MAX_HELLO_BYTES))
+    factory.reactor.advance(0)
+    assert connection.socket.disconnected
+    assert not connection.socket.writes

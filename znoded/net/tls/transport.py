@@ -17,19 +17,24 @@ from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from znoded.net.backlog import backlog_of
+from znoded.net.peer_silence import has_closed
 from znoded.net.polled_transport import filter_input, hand_over
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.net.tls.contexts import TlsConnection, explained
+from znoded.net.tls.handshake_queue import HandshakeQueue
 from znoded.net.tls.records import Records, UnwantedRequestError
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 
-#: The maximum input buffered for a queued handshake. A connection that sends more skips the queue.
+#: The maximum input buffered for a queued handshake.
 MAX_HELLO_BYTES = 32 * 1024
 #: The first byte of every TLS connection. No frame, four-letter word or HTTP request begins with it.
 HANDSHAKE_RECORD = 0x16
+#: The start of the "random" of a HelloRetryRequest (RFC 8446, 4.1.3), and where it is in the server's first record.
+RETRY_RANDOM, RANDOM_AT = bytes.fromhex("cf21ad74e59a6111"), 11
 #: On a port for both TLS and plaintext: how long a new connection may stay silent, and how many may do so at a time.
 SILENCE_S = 10
 SILENT_CONNECTIONS = 512
@@ -50,6 +55,8 @@ class TlsTransport(ProtocolWrapper):
     wrappedProtocol: Any
     _send: Callable[[bytes], object]
     _has_hello = _is_handshake_done = False
+    #: Whether this end has sent its key exchange. A server's goes with its signature.
+    _has_sent_flight = False
     _first_bytes = b""
     #: The client's input, buffered while its handshake is queued.
     _hello = b""
@@ -95,26 +102,32 @@ class TlsTransport(ProtocolWrapper):
         filter_input(self.transport, consume, self.wrappedProtocol)
 
     def _receive_hello(self, data: bytes) -> bytes:
-        """Buffer a client's first bytes, and queue the expensive reply to its ClientHello with the scheduler."""
-        is_first, self._hello = not self._hello, self._hello + data
-        if not is_first:
+        """Buffer the bytes of a ClientHello, and queue the expensive reply."""
+        is_queued, self._hello = bool(self._hello), self._hello + data
+        if is_queued:
             if len(self._hello) > MAX_HELLO_BYTES:
-                self._answer_hello()
-        elif answer := self.factory.answer_plain(data):
+                self.factory.log_close(self.transport, f"it sent over {MAX_HELLO_BYTES} bytes ahead of its handshake")
+                self.abortConnection()
+        elif not self._has_hello and (answer := self.factory.answer_plain(data)):
             self._hello = b""
             self._send(answer)
             self._close()
+        elif not self._has_hello and data[0] != HANDSHAKE_RECORD:
+            self._answer_hello()  # an error costs little
         else:
-            self.factory.scheduler.run(self._answer_hello, "TLS handshakes")
+            self.factory.handshakes.add(self, self._answer_if_waiting, has_begun=self._has_hello)
         return b""
 
+    def _answer_if_waiting(self) -> None:
+        if not has_closed(self.transport):
+            self._answer_hello()
+
     def _answer_hello(self) -> None:
-        """Start the handshake with the buffered ClientHello, unless the client has disconnected in the meantime."""
+        """Give the buffered bytes of the ClientHello to OpenSSL."""
         hello, self._hello = self._hello, b""
-        if hello:
-            self._has_hello = True
-            self._read_with(self._handshake)
-            self.dataReceived(hello)
+        self._has_hello = True
+        self._read_with(self._handshake)
+        self.dataReceived(hello)
 
     def _handshake(self, data: bytes) -> bytes:
         records = self._records
@@ -127,7 +140,12 @@ class TlsTransport(ProtocolWrapper):
                 self._connection.bio_write(data)
             self._connection.do_handshake()
         except SSL.WantReadError:
-            self._send_any(records.take_output())
+            output = records.take_output()
+            if not self._has_sent_flight:
+                self._has_sent_flight = bool(output) and not output.startswith(RETRY_RANDOM, RANDOM_AT)
+                if not self._has_sent_flight:  # the costly step is yet to come, after more bytes or a second hello
+                    self._read_with(self._receive_hello)
+            self._send_any(output)
             return b""
         except SSL.Error as error:
             self._fail(error.with_traceback(None))
@@ -237,6 +255,7 @@ class TlsTransport(ProtocolWrapper):
         """Stop encrypting and decrypting, and cancel the close timer."""
         self.disconnecting = True
         self._hello = b""
+        self.factory.handshakes.abandon(self)
         timer, self._close_timer = self._close_timer, None
         if timer is not None and timer.active():
             timer.cancel()
@@ -343,6 +362,7 @@ class TlsFactory(WrappingFactory):
         self.reactor, self.answer_plain = reactor, answer_plain
         self._client_log = ClientLog(lambda: int(reactor.seconds() * 1000))
         self.scheduler = scheduler_of(reactor)
+        self.handshakes = HandshakeQueue(self.scheduler, backlog_of(reactor))
         self.revocations = revocations_of(reactor)
         #: The connections that have sent nothing yet, with their timers, oldest first.
         self.silent: dict[Undecided, Any] = {}

@@ -13,6 +13,7 @@ from typing import Any
 
 from twisted.internet.tcp import Port
 
+from znoded.net.backlog import backlog_of
 from znoded.net.listen import Listener, is_plain_socket
 from znoded.net.mailbox import MAX_SOCKETS
 from znoded.net.open_files import connection_capacity
@@ -83,6 +84,7 @@ class Dispatcher(Ports):
             except OSError:
                 accept_here()  # Twisted's own accept handles running out of descriptors or memory
                 break
+        backlog_of(self._reactor).note(port, len(clients) == MAX_SOCKETS)
         has_more = len(clients) == MAX_SOCKETS and clients[-1].fileno() < self._max_descriptors
         self.dispatch(label, clients)
         return has_more
