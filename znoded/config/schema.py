@@ -149,6 +149,7 @@ class Limits:
     outstanding: int = key(values.integer(1, INT32_MAX, "requests"), 20_000)
     adaptive_outstanding: bool = key(values.boolean, True)
     shorten_resumed_sessions: bool = key(values.boolean, False)
+    expiry_hold_ms: int = key(values.integer(0, 45_000, "ms"), 45_000, proxy=OnProxy.IGNORED)
     outstanding_bytes_per_connection: int = key(values.integer(65_536, INT32_MAX, "bytes"), 4 * MIB)
     outstanding_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 64 * MIB)
     queued_bytes_per_connection: int = key(values.integer(65_536, INT32_MAX, "bytes"), 4 * MIB)

@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred, ensureDeferred, gatherResults, inli
 from twisted.logger import Logger
 
 from znoded.config import Config, Limits
+from znoded.net.backlog import backlog_of
 from znoded.net.open_files import connection_capacity, grow_table
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.batch_policy import BatchPolicy
@@ -145,6 +146,7 @@ class FrontEnd(Generic[BackendT]):
             state=state,
             availability=availability,
             limiter=limiter,
+            leases=leases,
             expiry_log=expiry_log,
             handshake=handshake,
             pipeline=pipeline,
@@ -168,6 +170,7 @@ class FrontEnd(Generic[BackendT]):
             partial(metrics.request_metrics, self.stats, self.watches),
             partial(metrics.connection_metrics, self.admission, self.limiter.hits),
             partial(metrics.handshake_metrics, self.handshake, self.handshake.resumes),
+            partial(metrics.backlog_metrics, backlog_of(self.reactor), self.sessions.hold),
             partial(metrics.session_metrics, self.sessions, self.leases),
         )
         self.words.server.register(
@@ -316,6 +319,8 @@ class FrontEnd(Generic[BackendT]):
         self.tree.load(read_table)
         self.sessions.forget_all()
         self.state.track_sessions()
+        for live in self.sessions:
+            self.leases.orphans.add(live)
         for observer in self.observers:
             observer.state_replaced()
 

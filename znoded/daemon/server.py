@@ -18,6 +18,7 @@ from znoded.api.waiting import WAIT_TIMEOUT_S, Waiting
 from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
 from znoded.http.reads import Reads
 from znoded.migrate.live.listener import MigrationListener
+from znoded.net.backlog import backlog_of
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.proxy.cells.api import require_cell
@@ -31,6 +32,8 @@ from znoded.server.listeners import Listeners
 from znoded.server.metrics import namespace_metrics
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.local_session import LocalSession
+from znoded.server.sessions.orphans import Orphans
+from znoded.server.sessions.reports import server_of
 from znoded.server.shedding import Shedding
 from znoded.server.state import ServerState
 from znoded.status.certificates import CertificateExpiry, deadline_metrics
@@ -43,6 +46,7 @@ from znoded.tenants.metrics import tenant_metrics
 from znoded.tenants.moves import TenantMoves
 from znoded.tenants.tenancy import Tenancy
 from znoded.tenants.throttle import Throttle
+from znoded.tree.sessions import next_attach
 
 
 def _plain_words(state: ServerState, _availability: Availability, _feed: Feed, status: ServerStatus) -> Words:
@@ -88,7 +92,19 @@ class Server(Generic[BackendT]):
         hosting: Hosting,
     ) -> None:
         router = hosting.router
-        leases = Leases(reactor, lambda: state.monotonic_ms(), backend, role.uplink, state.sessions, state.admission)
+        number = state.number if hosting.number is None else hosting.number
+        owner = number, new_mark() if hosting.mark is None else hosting.mark
+        backlog = backlog_of(reactor)
+        leases = Leases(
+            reactor=reactor,
+            clock_ms=lambda: state.monotonic_ms(),
+            backend=backend,
+            uplink=role.uplink,
+            sessions=state.sessions,
+            connections=state.admission,
+            orphans=Orphans(state.sessions, server_of(next_attach(0, *owner))),
+            has_backlog=lambda: availability.has_storm or backlog.exists(),
+        )
         self.feed, self.survey = feed, feed.survey
         self.survey.on(recording.TOPIC, state.load.answer)
         self.shedding = Shedding(state, availability, backend, reactor, self.survey)
@@ -107,7 +123,6 @@ class Server(Generic[BackendT]):
         status = ServerStatus(state, availability, hosting.listeners, state.clients, role.status)
         words = hosting.make_words(state, availability, feed, status)
         self.directory = words.directory = Directory(status, lambda: backend.cluster_id, self.survey)
-        number = state.number if hosting.number is None else hosting.number
         self.front_end: FrontEnd[BackendT] = FrontEnd(
             state=state,
             availability=availability,
@@ -118,7 +133,7 @@ class Server(Generic[BackendT]):
             role=role,
             hooks=hooks,
             ports=ClientPorts(hosting.listeners, hosting.has_own_ports, hosting.on_listening),
-            owner=(number, new_mark() if hosting.mark is None else hosting.mark),
+            owner=owner,
         )
         state.clients.register(partial(tenant_metrics, state.tree, self.tenancy))
         status.register(partial(feed_metrics, feed), partial(namespace_metrics, state))

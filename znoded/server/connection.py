@@ -174,6 +174,7 @@ class ClientConnection(Protocol):
         "last_zxid", "listener", "live", "server", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
         "writes_answered", "is_logged_in", "_is_draining", "tenant", "confirming_ms", "has_backlog", "was_notified",
+        "was_dropped",
     )  # fmt: skip
     #: True for the server's internal connection (`LocalConnection`), which is exempt from the connection limits.
     is_own = False
@@ -234,6 +235,7 @@ class ClientConnection(Protocol):
         self.last_zxid = 0  # the applied zxid at the last reply
         self.last_received = 0.0  # the arrival time of the last answered write
         self.writes_answered = 0  # since the last flush
+        self.was_dropped = False  # whether the client or the network ended the connection, and not this server
 
     # ---- lifecycle
 
@@ -263,7 +265,8 @@ class ClientConnection(Protocol):
         server.connection_made(self)
 
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
-        self.server.stats.dropped_count += self.state is not ENDED and not self.is_own
+        self.was_dropped = self.state is not ENDED
+        self.server.stats.dropped_count += self.was_dropped and not self.is_own
         self.state = ENDED
         self.buffered = None
         self.out.clear()

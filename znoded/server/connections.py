@@ -13,6 +13,7 @@ from znoded.server.handshake import Handshake
 from znoded.server.limiter import Limiter
 from znoded.server.requests.pipeline import Pipeline
 from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
 
 
@@ -25,6 +26,7 @@ class Connections:
         state: ServerState,
         availability: Availability,
         limiter: Limiter,
+        leases: Leases,
         expiry_log: ExpiryLog,
         handshake: Handshake,
         pipeline: Pipeline,
@@ -35,6 +37,7 @@ class Connections:
         """`serve_read` handles client input that Twisted has read, `serve_polled` batches from `SocketPoller`."""
         self._state = state
         self._availability = availability
+        self._leases = leases
         self._expiry_log = expiry_log
         self._handshake = handshake
         self._delivery = delivery
@@ -89,3 +92,6 @@ class Connections:
             live.connection = None
         elif live is not None and live.former is connection:
             live.former = None
+        else:
+            return
+        self._leases.disconnected(connection, live)

@@ -350,6 +350,7 @@ class Handshake:
         live.attach = attach
         state.sessions.renew(live, session.timeout_ms, state.monotonic_ms())
         self._complete(live, session.password, "resumed")
+        self._leases.orphans.add(live)  # if the client has given up on this attempt
 
     def _detach(self, live: LiveSession, connection: ClientConnection, attach: int) -> None:
         """Close a session's old connection, or limit it to reads, because a new one (`attach`) has taken the session.

@@ -15,12 +15,14 @@ from znoded.common.login_schemes import IP
 from znoded.config import Limits
 from znoded.config.fields import OnProxy, declared_as
 from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
+from znoded.net.backlog import Backlog
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.admission import Admission
 from znoded.server.handshake import Handshake
 from znoded.server.monitors.alarms import Alarms
 from znoded.server.requests.read_coalescing import ReadCoalescer
 from znoded.server.requests.read_gate import ReadGate
+from znoded.server.sessions.hold import ExpiryHold
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import SessionTracker
 from znoded.server.sessions.resumes import Resumes
@@ -99,6 +101,14 @@ def handshake_metrics(handshake: Handshake, resumes: Resumes) -> Iterator[Metric
     queue = handshake.new_sessions
     yield gauge("new_sessions_waiting", len(queue), "connections", "Clients in the queue for a new session", SUM)
     yield counter("new_sessions_delayed", queue.delayed_count, "connections", "Clients that joined that queue", SUM)
+
+
+def backlog_metrics(backlog: Backlog, hold: ExpiryHold) -> Iterator[Metric]:
+    """Yield the metrics of the queue of TLS handshakes, and of the expiries that the leader holds back for backlogs."""
+    yield gauge("tls_handshakes_waiting", backlog.handshake_count, "connections", "In the queue for a handshake", SUM)
+    yield counter("tls_handshakes_abandoned", backlog.abandoned_count, "connections", "Ended in that queue", SUM)
+    yield gauge("sessions_held", len(hold), "sessions", "Timed out, but kept because of a backlog", PARENT)
+    yield counter("session_expiries_held", hold.total_count, "sessions", "Expiries held back for a backlog", PARENT)
 
 
 def session_metrics(sessions: SessionTracker, leases: Leases) -> Iterator[Metric]:

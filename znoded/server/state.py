@@ -71,7 +71,9 @@ class ServerState:
         if not shows_members:
             self.tree.shown_config = self.tree.nodes[CONFIG]
         cut_off_ms = config.cell.election_ms + self.leaderless_ms
-        self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms(), leads, cut_off_ms)
+        self.sessions = SessionTracker(
+            config.tick_ms, self.monotonic_ms(), leads, cut_off_ms, config.limits.expiry_hold_ms
+        )
         self.admission = Admission(config.limits, occupancy)
         self.stats = ServerStats()
         self.load = Load(self.tree, time.monotonic, Random())

@@ -11,10 +11,12 @@ from znoded.server.connection import NEW
 from znoded.server.sessions.expiry_log import ADDRESSES, ExpiryLog, addresses_in
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import SessionTracker
+from znoded.server.sessions.orphans import Orphans
 from znoded.server.sessions.reports import read_report
 
 START_MS = 1_000_000
 LONG_LEASE_MS = 3_000
+SERVER_ID = 0xABCDEF02
 
 
 class Connection:
@@ -46,7 +48,7 @@ class Process:
         self.availability = SimpleNamespace(
             serving=True, has_storm=False, is_draining=False, rejects_clients=False, ends_sessions=True
         )
-        self.sessions = SessionTracker(tick_ms, START_MS, lambda: self.backend.leads)
+        self.sessions = SessionTracker(tick_ms, START_MS, lambda: self.backend.leads, hold_ms=45_000)
         self.tree = SimpleNamespace(level=Level.ONE_ENGINE, zxid=900)
         self.state = SimpleNamespace(
             sessions=self.sessions,
@@ -63,7 +65,17 @@ class Process:
             confirm_at_heartbeat=self.heartbeat_reads.append,
             long_lease_ms=LONG_LEASE_MS,
         )
-        self.leases = Leases(self.clock, self.now_ms, self.backend, uplink, self.sessions, self.connections)
+        self.orphans, self.has_backlog = Orphans(self.sessions, SERVER_ID), False
+        self.leases = Leases(
+            reactor=self.clock,
+            clock_ms=self.now_ms,
+            backend=self.backend,
+            uplink=uplink,
+            sessions=self.sessions,
+            connections=self.connections,
+            orphans=self.orphans,
+            has_backlog=lambda: self.has_backlog,
+        )
         self.expiry_log = ExpiryLog(self.clock, self.backend, self.tree)
 
     def now_ms(self):

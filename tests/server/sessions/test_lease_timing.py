@@ -133,7 +133,7 @@ def test_reports_carry_the_id_and_the_clock_of_their_process(process):
     for each in process, process, other:
         each.wait(70)
         each.leases.renew()
-    (_, first, first_ms), (_, second, second_ms), (_, third, _) = map(read_report, process.sent + other.sent)
+    (first, first_ms), (second, second_ms), (third, _) = (read_report(each)[1:3] for each in process.sent + other.sent)
     assert (first_ms, second_ms) == (START_MS + 70, START_MS + 140)
     assert 0 != first == second != third
 
@@ -161,8 +161,9 @@ def test_the_format_of_a_report_is_that_of_earlier_releases():
     ids = bytes.fromhex("0000000000000005 fffffffffffffffd")
     report = ids + bytes.fromhex("000000000000004d 81000000000102")
     assert report_of([5, -3], 77, 0x81000000000102) == report
-    assert read_report(report) == ((5, -3), 77, 0x81000000000102)
-    assert [read_report(each) for each in (ids, ids + b"x", b"x" * 7)] == [((5, -3), 0, 0)] * 2 + [((), 0, 0)]
+    assert read_report(report) == ((5, -3), 77, 0x81000000000102, [], False)
+    old = [read_report(each) for each in (ids, ids + b"x", b"x" * 7)]
+    assert old == [((5, -3), 0, 0, [], False)] * 2 + [((), 0, 0, [], False)]
     assert [report_interval_ms(tick_ms) for tick_ms in (100, 300, 2_000)] == [25, 37.5, 250]
 
 

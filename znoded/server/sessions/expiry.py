@@ -71,11 +71,13 @@ class SessionClock:
                 gap_ms=gap_ms,
             )
             self._sessions.restart_clock(now_ms)
+        self._sessions.hold.check()
         if not self._availability.ends_sessions:
             self._time_ms = self._committed_ms = now_ms
             self._probed_ms = None
             self._sessions.suspend_expiry()
             return
+        self._sessions.hold.reported(self._leases.orphans.server_id, now_ms, self._leases.has_backlog())
         stopped_ms = self._advance(now_ms)
         # If an outage cancelled an expiry, probe again at once: the disks may just be slow.
         is_void = stopped_ms > self._tick_ms // 2 and self._sessions.restart_clock(now_ms, stopped_ms)

@@ -32,7 +32,8 @@ from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend, Uplink
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker
-from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, report_of
+from znoded.server.sessions.orphans import Orphans
+from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, SERVER_BITS, report_of
 
 #: Sessions whose silence deadlines fall in the same slot of this length share a timer.
 SLOT_MS = 50
@@ -106,19 +107,26 @@ class Leases:
 
     def __init__(
         self,
+        *,
         reactor: Reactor,
         clock_ms: Callable[[], int],
         backend: Backend,
         uplink: Uplink,
         sessions: SessionTracker,
         connections: Iterable[ClientConnection],
+        orphans: Orphans,
+        has_backlog: Callable[[], bool],
     ) -> None:
-        """`sessions` has the active sessions to report. `connections` must allow closing one during iteration."""
+        """`sessions` has the active sessions to report. `connections` must allow closing one during iteration.
+
+        Reports also carry the `orphans`, and whether new clients wait at this process, as `has_backlog()` tells.
+        """
         self._reactor = reactor
         self._clock_ms = clock_ms
         self._backend = backend
         self._uplink = uplink
-        self._id = SystemRandom().randrange(1, 1 << 63)
+        self.orphans, self.has_backlog = orphans, has_backlog
+        self._id = SystemRandom().randrange(1, 1 << 63 - SERVER_BITS) << SERVER_BITS | orphans.server_id
         self._unreported = sessions.unreported
         self._live_session = sessions.get
         self._connections = connections
@@ -171,6 +179,7 @@ class Leases:
         for session_id, (_, reported_ms) in list(self._unconfirmed.items()):
             if (live := self._live_session(session_id)) is None or now_ms - reported_ms > live.timeout_ms:
                 del self._unconfirmed[session_id]
+        self.orphans.find_again(now_ms)
         if not self._backend.leads:
             self._send_report(self._unconfirmed)
 
@@ -198,7 +207,9 @@ class Leases:
         return taken
 
     def _send_report(self, session_ids: Collection[int]) -> None:
-        self._backend.send_to_leader(report_of(session_ids, self._id, self._clock_ms()))
+        now_ms = self._clock_ms()
+        report = report_of(session_ids, self._id, now_ms, self.orphans.to_report(now_ms), self.has_backlog())
+        self._backend.send_to_leader(report)
 
     def _confirm(self, confirm: Callable[[Callable[[bool], None]], None]) -> None:
         now_ms = self._clock_ms()
@@ -235,6 +246,12 @@ class Leases:
         if has_lease := self._track_lease(connection, live.timeout_ms, self._clock_ms()):
             self._unreported.add(live.session_id)  # the leader may have applied the command much earlier
         return has_lease
+
+    def disconnected(self, connection: ClientConnection, live: LiveSession) -> None:
+        """Give up the session of a closed connection, unless its client was served until it left or fell silent."""
+        is_silent = self._clock_ms() >= silent_at_ms(live, self._backend.standalone)
+        if not self.covers(live.timeout_ms) or not (connection.was_dropped or is_silent):
+            self.orphans.add(live)
 
     def covers(self, timeout_ms: int) -> bool:
         """Return whether the leader has confirmed this process's active sessions within half of this session timeout.

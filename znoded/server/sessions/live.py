@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
-from znoded.server.sessions.reports import read_report, report_interval_ms
+from znoded.server.sessions.hold import ExpiryHold
+from znoded.server.sessions.reports import END_OF_TIME_MS, read_report, report_interval_ms, server_of
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 TIMEOUT_DIVISOR = 4
 #: How many outages in a row may restart a silent session's timeout. A slow disk looks like an endless series of them.
 MAX_OUTAGES = 4
+#: In place of a server id: the session's process has given it up.
+NO_SERVER = -1
 
 
 @dataclass
@@ -36,7 +39,7 @@ class LiveSession:
     __slots__ = (
         "address", "address_attach", "address_term", "attach", "proposed_attach", "bucket_ms", "closing", "connection",
         "former", "contact_ms", "is_resuming", "late_ms", "outages", "restarted_ms", "session_id", "silence_slot_ms",
-        "timeout_ms", "reporter", "reporter_offset_ms",
+        "timeout_ms", "reporter", "reporter_offset_ms", "server",
     )  # fmt: skip
 
     def __init__(self, session_id: int, timeout_ms: int, contact_ms: int, attach: int) -> None:
@@ -47,6 +50,7 @@ class LiveSession:
         self.restarted_ms = self.outages = 0  # see `restart_clock`
         self.reporter: Reporter | None = None  # at the leader: the process that last reported this session
         self.reporter_offset_ms = 0  # the leader's clock minus the reporter's
+        self.server = 0  # the id of the process that serves it, or `NO_SERVER`; 0 if its attach tells
         self.is_resuming = False  # a resume here counted as contact, and its attach is not applied yet
         self.attach = attach
         self.proposed_attach = attach  # the highest attach (ownership token) proposed by this process
@@ -63,6 +67,11 @@ class LiveSession:
         """The start of this session's timeout: the last contact with its client, or the end of a later outage."""
         return max(self.contact_ms, self.restarted_ms)
 
+    @property
+    def server_id(self) -> int:
+        """The id of the process that last served this session's client, or `NO_SERVER` if that has given it up."""
+        return self.server or server_of(self.attach)
+
 
 class SessionTracker:
     """Tracks the live sessions, and finds those that have timed out. Callers pass monotonic times in ms.
@@ -72,9 +81,12 @@ class SessionTracker:
     """
 
     def __init__(
-        self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True, cut_off_ms: int = 0
+        self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True, cut_off_ms: int = 0, hold_ms: int = 0
     ) -> None:
-        """`cut_off_ms` is how long other servers may go on serving sessions after they lose the leader."""
+        """`cut_off_ms` is how long other servers may go on serving sessions after they lose the leader.
+
+        `hold_ms` is the longest time by which a backlog of connections may delay an expiry.
+        """
         self.step_ms = int(report_interval_ms(tick_ms))
         self._cut_off_ms = cut_off_ms + 3 * self.step_ms  # a step each to request, to time out and to close
         self._reporters: WeakValueDictionary[int, Reporter] = WeakValueDictionary()
@@ -91,6 +103,7 @@ class SessionTracker:
         self._overdue: list[LiveSession] = []
         #: The number of sessions that this member has expired.
         self.expired_count = 0
+        self.hold = ExpiryHold(hold_ms, tick_ms // 2)
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -120,13 +133,22 @@ class SessionTracker:
 
     def receive_report(self, report: bytes, now_ms: int) -> None:
         """At the leader, restart the timeouts of the sessions that another process reports as active."""
-        session_ids, sender, sent_ms = read_report(report)
+        session_ids, sender, sent_ms, orphans, has_backlog = read_report(report)
         if (reporter := self._reporters.get(sender)) is None:
             reporter = self._reporters[sender] = Reporter(now_ms)
         offset_ms = now_ms - sent_ms
         reporter.arrived_ms, reporter.sent_ms = now_ms, sent_ms
+        server = server_of(sender)
         for live in filter(None, map(self.get, session_ids)):
             live.contact_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
+            live.server = server
+        for live in filter(None, map(self.get, orphans)):
+            if live.server_id == server:
+                live.server = NO_SERVER
+        if sent_ms == END_OF_TIME_MS:
+            self.hold.stopped(server)
+        else:
+            self.hold.reported(server, now_ms, has_backlog)
 
     def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
         """Delay the expiry of sessions whose clients may be active at another server without the leader knowing yet.
@@ -139,7 +161,7 @@ class SessionTracker:
 
     def renew(self, live: LiveSession, timeout_ms: int, now_ms: int) -> None:
         """Restart the timeout of a resumed session, with the newly negotiated `timeout_ms`."""
-        live.is_resuming = False
+        live.is_resuming, live.server = False, 0
         if live.former is None:
             live.contact_ms = now_ms
         else:
@@ -151,11 +173,14 @@ class SessionTracker:
     def remove(self, session_id: int) -> LiveSession | None:
         """Stop tracking an ended session, and return it, or None if it is unknown."""
         self.unreported.discard(session_id)
-        return self._sessions.pop(session_id, None)
+        if (live := self._sessions.pop(session_id, None)) is not None:
+            self.hold.forget(live)
+        return live
 
     def forget_all(self) -> None:
         """Drop all sessions, because the tree that they belong to was replaced."""
         self._sessions.clear()
+        self.hold.clear()
         self._buckets.clear()
         self._overdue.clear()
 
@@ -174,15 +199,19 @@ class SessionTracker:
         while self._overdue:
             live = self._overdue[-1]
             if not live.closing and self._sessions.get(live.session_id) is live:
-                if self._deadline_ms(live) <= now_ms:
+                if (deadline_ms := self._deadline_ms(live)) > now_ms:
+                    self._put(live)
+                elif (held_until_ms := self.hold.extend(live, deadline_ms, now_ms)) > now_ms:
+                    self._put(live, self._boundary_after(held_until_ms - 1))
+                else:
                     return True
-                self._put(live)
             self._overdue.pop()
         return False
 
     def suspend_expiry(self) -> None:
         """Stop indexing sessions by deadline, to save CPU while this process expires none. `has_due` resumes."""
         self._keeps_buckets = False
+        self.hold.clear()
         self._buckets.clear()
         self._overdue.clear()
 
@@ -245,8 +274,8 @@ class SessionTracker:
             since_ms = max(since_ms, reporter.arrived_ms + min(half_ms, self._cut_off_ms))
         return self._boundary_after(since_ms + live.timeout_ms)
 
-    def _put(self, live: LiveSession) -> None:
+    def _put(self, live: LiveSession, not_before_ms: int = 0) -> None:
         if not self._keeps_buckets:
             return
-        live.bucket_ms = max(self._earliest_ms(live), self._next_bucket_ms)
+        live.bucket_ms = max(self._earliest_ms(live), self._next_bucket_ms, not_before_ms)
         self._buckets.setdefault(live.bucket_ms, []).append(live)

@@ -62,6 +62,7 @@ class Resumes:
         if not has_lease and not self._storm_covers(live, self._state.monotonic_ms()):
             return False  # each attach would renew the session
         self._waiting[connection] = live
+        self._leases.orphans.claim(live)
         if has_lease and is_writable and not live.is_resuming:
             live.is_resuming = True
             self._contact_ms = self._state.monotonic_ms()
@@ -80,7 +81,8 @@ class Resumes:
 
     def forget(self, connection: ClientConnection) -> None:
         """Stop tracking a connection that has got its session or is closed."""
-        self._waiting.pop(connection, None)
+        if (live := self._waiting.pop(connection, None)) is not None and connection.has_ended:
+            self._leases.orphans.add(live)
 
     def confirm(self, confirm: Callable[[Callback], None], then: Callback) -> None:
         """Run `confirm`, a read-index check, once per reactor iteration, and tell `then` whether it succeeded."""

@@ -33,5 +33,6 @@ class UnconnectedSessions:
         now_ms = self._state.monotonic_ms()
         for live in sessions:
             self._state.sessions.touch(live, now_ms)
+            self._leases.orphans.claim(live)
         self._leases.report()
         self._expiry_log.report(sessions)
