@@ -7,6 +7,7 @@ from tests.mutants.mutant import Mutant
 LEASES = "server/sessions/leases.py"
 EXPIRY = "server/sessions/expiry.py"
 LIVE = "server/sessions/live.py"
+HOLD = "server/sessions/hold.py"
 RESUMES = "server/sessions/resumes.py"
 PIPELINE = "server/requests/pipeline.py"
 QUEUE = "server/requests/queue.py"
@@ -59,6 +60,16 @@ SIMULATED = [
     Mutant("expiry-needs-no-commit", EXPIRY, "if self._time_ms <= self._probed_ms:", "if False:"),
     Mutant("full-disk-is-no-outage", EXPIRY, "if self._backend.writable and (", "if ("),
     Mutant("late-ping-gains-time", LIVE, "if not (is_late and", "if not (False and"),
+]
+#: The same, for reconnect storms.
+STORMS = [
+    Mutant("backlog-holds-no-expiry", HOLD, "if has_backlog:", "if False:"),
+    Mutant("backlog-holds-every-expiry", HOLD, " and not self._has_server(live, now_ms)", ""),
+    Mutant("flood-extends-the-hold", HOLD, "deadline_ms + self._max_hold_ms", "now_ms + self._max_hold_ms"),
+    Mutant("client-that-was-sent-away-has-a-server", LEASES, "self.orphans.add(live)", "pass"),
+    Mutant(
+        "handshakes-keep-their-order", "net/tls/handshake_queue.py", "self._take(self._next_index())", "self._take(0)"
+    ),
 ]
 #: The same, for sessions that end too late.
 UNSERVED = [

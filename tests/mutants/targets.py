@@ -161,6 +161,7 @@ TARGETS += [
         memory.SIMULATED,
         ["tests/simulation/test_sick_members.py::test_a_voters_memory_outlives_a_failover_and_follows_its_reports"],
     ),
+    Target("znoded", leases.STORMS, ["tests/simulation/test_storms.py"]),
     Target("znoded", leases.UNSERVED, ["tests/simulation/test_unserved.py"]),
     Target("znoded", leases.SIMULATED, ["tests/simulation/test_outages.py", "tests/simulation/test_connected.py"]),
     Target("znoded", timeouts.SIMULATED, ["tests/simulation/test_timeouts.py"]),

@@ -57,3 +57,14 @@ class Calm(Simulation):
         self.features.blocked_streams.silence(holder, obstacle)
         self._await("holder", lambda: holder.is_idle)
         self.has_lost_connection = holder.line is not line
+
+
+class Alone(Calm):
+    def _drawn_trouble(self) -> Trouble:
+        return replace(super()._drawn_trouble(), members=1)
+
+
+class Standalone(Alone):
+    def config_of(self, number: int):
+        self.operator.files[number] = {}
+        return super().config_of(number)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from tests.simulation.trouble import ELECTION_MS, HEARTBEAT_MS, TICK_MS, Trouble
+from tests.simulation.trouble import ELECTION_MS, HEARTBEAT_MS, MAX_HOLD_MS, TICK_MS, Trouble
 from znoded.config import Config, parse
 
 SEGMENT_BYTES = 16_384
@@ -31,7 +31,7 @@ def member_config(
             "admin": {},
             "proxy": {} if members else {"listen": f"tcp:{2000 + number}"},
             "auth": {"super_digest": SUPER_DIGEST},
-            "limits": {"connections_per_address": 0},
+            "limits": {"connections_per_address": 0, "expiry_hold_ms": MAX_HOLD_MS},
             "tree": {"reconfig": reconfig, "sweep_interval_ms": 1000},
             "cell": ({"members": members} if members else {})
             | {"heartbeat_ms": HEARTBEAT_MS, "election_ms": ELECTION_MS},

@@ -12,6 +12,7 @@ from tests.simulation.catch_up import CatchUp
 from tests.simulation.config import at_sites
 from tests.simulation.connected import ConnectedWitness, IdleHolder
 from tests.simulation.copies import Copies
+from tests.simulation.handshakes import Handshakes
 from tests.simulation.lost_data import LostData
 from tests.simulation.memory import Memory
 from tests.simulation.moves import Moves
@@ -38,6 +39,7 @@ class Features:
         self.idle_holders: list[IdleHolder] = []
         self.connected = ConnectedWitness(simulation)
         self.blocked_streams = BlockedStreams(simulation)
+        self.handshakes = Handshakes(simulation)
         self.lost_data = LostData(simulation)
         self.addresses = Addresses(simulation)
         self.copies = Copies(simulation)
@@ -63,7 +65,7 @@ class Features:
         """The clients have started."""
         self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
         faults = self.blocked_streams, self.catch_up, self.lost_data, self.backpressure
-        faults += self.addresses, self.copies, self.rollbacks
+        faults += self.addresses, self.copies, self.rollbacks, self.handshakes
         for part in (*self.idle_holders, self.api, self.settings, self.memory, self.moves, *faults):
             part.start()
 

@@ -53,6 +53,10 @@ class Line:
         self.touched: Callable[[], None] = lambda: None
         #: Called when the server closes it.
         self.closing: Callable[[], None] = lambda: None
+        #: Called when the server sees its end.
+        self.lost: Callable[[], None] = lambda: None
+        #: The server reads nothing before `end_handshake`.
+        self.is_in_handshake = False
         self._name = f"line {number}"
         self._frame = frame
         self._closed = closed
@@ -97,7 +101,7 @@ class Line:
     def _arrive(self, data: bytes) -> None:
         if self.is_closed or self.is_silent:
             return
-        if self._is_paused or self._inbox:
+        if self._is_paused or self._inbox or self.is_in_handshake:
             self._inbox.append(data)
         else:
             self._take(data)
@@ -110,7 +114,12 @@ class Line:
     def _lose(self) -> None:
         if not self.is_closed and not self.is_silent:
             self.is_closed = True
+            self.lost()
             self.connection.connectionLost()
+
+    def end_handshake(self) -> None:
+        self.is_in_handshake = False
+        self._drain()
 
     def break_off(self) -> None:
         """The network breaks it: both ends see that."""
@@ -201,5 +210,5 @@ class Line:
         self._producer = None
 
     def _drain(self) -> None:
-        while self._inbox and not self._is_paused and not self.is_closed:
+        while self._inbox and not (self._is_paused or self.is_closed or self.is_in_handshake):
             self._take(self._inbox.popleft())

@@ -37,6 +37,7 @@ from tests.simulation.readiness import Probes
 from tests.simulation.reference import NumberedConnection, Reference, State, Step
 from tests.simulation.sessions import SessionWitness
 from tests.simulation.slow_disks import maybe_slow_down
+from tests.simulation.storms import Storms
 from tests.simulation.trouble import Trouble
 from tests.simulation.versions import Versions
 from tests.simulation.world import Process, World
@@ -178,6 +179,7 @@ class Simulation:
             self._await("leader after the hung disk", self._has_leader)
             self._await("equal members after the hung disk", self._settles)
         maybe_slow_down(self)
+        Storms(self).finish()
         self.features.catch_up.finish()
         self.features.backpressure.finish()
         self.features.sick.finish()
@@ -297,6 +299,7 @@ class Simulation:
             line.closing = partial(self.proxies.witness.closes, machine, line)
         line.stalled_until_s = self._unreachable_until_s
         self.lines[line] = self._line_count
+        self.features.handshakes.connected(machine, line)
         return line
 
     def _touched(self, line: Line) -> None:

@@ -4,26 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests.simulation.calm import SEED, Calm
+from tests.simulation.calm import SEED, Alone, Calm, Standalone
 from tests.simulation.laws import simulated
 from tests.simulation.outages import FAULTS, SCOPES, Outages
-from tests.simulation.trouble import Trouble
-
-
-class Alone(Calm):
-    def _drawn_trouble(self) -> Trouble:
-        return replace(super()._drawn_trouble(), members=1)
-
-
-class Standalone(Alone):
-    def config_of(self, number: int):
-        self.operator.files[number] = {}
-        return super().config_of(number)
 
 
 @contextmanager

@@ -53,7 +53,8 @@ def test_the_seeds_reach_every_situation() -> None:
         "large writes of a proxy lost", "API lock held", "other settings in force", "backup", "restore", "recovery",
         "wipe", "resize by command", "standalone", "given-up member is told", "request queued", "sick member",
         "second process", "copied cluster", "copy stops", "rolled-back directory", "rolled-back majority",
-        "member moved", "cluster moved", "dead machine", "move to the leader",
+        "member moved", "cluster moved", "dead machine", "move to the leader", "handshake", "death during a storm",
+        "flood",
     }  # fmt: skip
     assert not unreached("situations", wanted, reached_by, range(SEEDS + SPARE_SEEDS))
 

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 TICK_MS = 400
 HEARTBEAT_MS = 100
 ELECTION_MS = 400
+#: `limits.expiry_hold_ms`, scaled like the tick.
+MAX_HOLD_MS = 9_000
 
 
 @dataclass
