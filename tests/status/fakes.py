@@ -23,7 +23,6 @@ ENSEMBLE = Ensemble(PEERS, PEERS[0], PEERS[1], "server.1=10.0.0.1:2888:3888:part
 
 @dataclass
 class Live:
-    timeout_ms: int = 10_000
     contact_ms: int = 7_000
 
 
@@ -39,6 +38,7 @@ class Connection:
     port: int = 41812
     session_id: int = 0
     live: Live | None = None
+    timeout_ms: int = 10_000
     is_reading: bool = True
     is_blocked: bool = False
     pending: deque[Any] | None = None

@@ -290,11 +290,10 @@ def test_a_connection_that_is_not_read_from_has_no_1_in_its_bracket(server: Serv
     assert re.findall(r"\[(\d)\]", ask(words, b"cons")) == ["0", "4"]
 
 
-def test_cons_leaves_out_an_xid_that_never_was(server: Server, words: Words) -> None:
+def test_cons_has_a_name_for_an_unknown_op(server: Server, words: Words) -> None:
     server.connected = [Connection(session_id=-2, live=Live(), last_op=99)]
     text = ask(words, b"cons")
     assert ",sid=0xfffffffffffffffe,lop=NA," in text
-    assert "lcxid" not in text
 
 
 @pytest.mark.usefixtures("_at_1970")

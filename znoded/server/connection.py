@@ -167,7 +167,7 @@ class ClientConnection(Protocol):
     """The Twisted protocol for one ZooKeeper client: holds its session, identities, and buffered input and output."""
 
     __slots__ = (
-        "prepaid", "prepaid_at",
+        "prepaid", "prepaid_at", "timeout_ms",
         "_burst_bytes", "_need_bytes", "_reading_until_ms", "_sender", "_skip_bytes", "_skip_xid", "accepted_ms",
         "answered_sequence", "attach", "host", "identities", "identities_record", "is_queued", "is_read_only",
         "is_reading", "is_serializable", "buffered", "largest_write_bytes", "last_op", "last_received", "last_xid",
@@ -184,6 +184,7 @@ class ClientConnection(Protocol):
         self.state: State = NEW
         self.session_id = 0
         self.live: LiveSession | None = None
+        self.timeout_ms = 0  # as granted in the connect response
         self.attach = 0
         self.sequence = 0  # the sequence number of the last proposed write
         self.answered_sequence = 0  # the sequence number of the last answered write

@@ -386,9 +386,6 @@ class Handshake:
         self._expiry_log.connected(live, connection.host, connection.port)
         connection.session_id = live.session_id
         connection.attach = live.attach
-        connection.last_op = Op.CREATE_SESSION
-        connection.last_xid = 0
-        connection.last_zxid = self._state.zxid
         connection.state = OPEN
         if threshold.is_debug:
             debug_log.client(connection, f"{how} with a timeout of {live.timeout_ms} ms")
@@ -421,5 +418,7 @@ class Handshake:
 
     def _respond(self, connection: ClientConnection, timeout_ms: int, session_id: int, password: bytes) -> None:
         """Queue the connect response. An old client that sent no read-only byte must not get one."""
+        connection.timeout_ms = timeout_ms
+        connection.last_op, connection.last_xid, connection.last_zxid = Op.CREATE_SESSION, 0, self._state.zxid
         read_only = connection.is_read_only if connection.read_only_byte else None
         connection.put(connect_frame(timeout_ms, session_id, password, read_only))

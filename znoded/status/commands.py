@@ -153,7 +153,7 @@ def _detailed_connections(words: Words) -> Answer:
             "session_id": connection.session_id,
             "last_operation": OP_NAMES.get(connection.last_op, "NA"),
             "established": boot_ms + connection.accepted_ms,
-            "session_timeout": live.timeout_ms if live else 0,
+            "session_timeout": connection.timeout_ms,
             "last_cxid": connection.last_xid,
             "last_zxid": connection.last_zxid,
             "last_response_time": live.contact_ms if live else 0,

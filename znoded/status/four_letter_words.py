@@ -257,17 +257,16 @@ def _connection_line(connection: ConnectionView) -> str:
 
 def _session_part(connection: ConnectionView, boot_ms: int) -> str:
     """Format a connection's session fields for `cons`. Adding `boot_ms` converts monotonic time to Unix time."""
-    live = connection.live
-    if live is None:
+    if not connection.session_id:
         return ""
     parts = {
         "sid": long_hex(connection.session_id),
         "lop": OP_NAMES.get(connection.last_op, "NA"),
         "est": boot_ms + connection.accepted_ms,
-        "to": live.timeout_ms,
-        **({"lcxid": long_hex(connection.last_xid)} if connection.last_xid >= 0 else {}),
+        "to": connection.timeout_ms,
+        "lcxid": long_hex(connection.last_xid),
         "lzxid": long_hex(connection.last_zxid),
-        "lresp": live.contact_ms,
+        "lresp": connection.live.contact_ms if connection.live else 0,
         "llat": int(connection.stats.latency_last_ms),
         "minlat": int(connection.stats.latency_min_ms),
         "avglat": int(connection.stats.latency_avg_ms),

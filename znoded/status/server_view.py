@@ -40,10 +40,8 @@ class Ensemble:
 
 
 class LiveView(Protocol):
-    """A read-only view of an open session's timeout and of the last contact with its client."""
+    """A read-only view of an open session's last contact with its client."""
 
-    @property
-    def timeout_ms(self) -> int: ...
     @property
     def contact_ms(self) -> int:
         """The time of the last contact with the client, on the monotonic clock."""
@@ -60,6 +58,8 @@ class ConnectionView(Protocol):
     def session_id(self) -> int: ...
     @property
     def live(self) -> LiveView | None: ...
+    @property
+    def timeout_ms(self) -> int: ...
     @property
     def is_reading(self) -> bool:
         """Whether the server is reading from the connection, and has not paused it."""
@@ -82,7 +82,7 @@ class ConnectionView(Protocol):
     def last_op(self) -> int: ...
     @property
     def last_xid(self) -> int:
-        """The xid of the last request. It is negative before the handshake, and for reserved xids such as a ping's."""
+        """The last xid that is not reserved, as a ping's is. It is negative only before the handshake."""
 
     @property
     def last_zxid(self) -> int: ...

@@ -22,9 +22,8 @@ MAX_COMPARED_PATHS = 10_000
 
 
 class LiveRow(NamedTuple):
-    """A copy of a session's timeout and last contact time. Implements `LiveView`."""
+    """A copy of a session's last contact time. Implements `LiveView`."""
 
-    timeout_ms: int
     contact_ms: int
 
 
@@ -35,6 +34,7 @@ class ConnectionRow(NamedTuple):
     port: int
     session_id: int
     live: LiveRow | None
+    timeout_ms: int
     is_reading: bool
     is_blocked: bool
     pending: range

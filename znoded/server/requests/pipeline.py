@@ -289,7 +289,10 @@ class Pipeline:
                 if requests:
                     sampled -= answered
                     connection.out_bytes += made_bytes
-                    connection.last_op, connection.last_xid = op, xid
+                    if xid >= 0 and frame_end == position and op not in LOGINS:
+                        connection.last_op, connection.last_xid = op, xid
+                    else:
+                        _note_last_request(connection, data, requests)
                     connection.stats.packets_received += requests
                     self._stats.packets_received += requests
                 if position != end:
@@ -450,9 +453,9 @@ class Pipeline:
         zxid = self._tree.zxid
         all_answered = 0
         for connection, answered, only_read in served:
+            connection.last_zxid = zxid
             if answered:
                 all_answered += answered
-                connection.last_zxid = zxid
                 connection.stats.answered(answered, latency_ms)
             try:
                 has_sent = not connection.out or connection.flush()
@@ -694,6 +697,21 @@ def _next_command(connection: ClientConnection, xid: int, op: int, record: bytes
 def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:
     """Buffer a reply frame that was built in advance. `xid` is unused, but is part of the `Send` signature."""
     connection.put(frame)
+
+
+def _note_last_request(connection: ClientConnection, data: bytes, requests: int) -> None:
+    """Set the op and xid that `cons` shows, from the first `requests` frames of `data`.
+
+    As in ZooKeeper, a login changes neither, and a reserved xid such as a ping's leaves the last ordinary one.
+    """
+    position = 0
+    for _ in range(requests):
+        length, xid, op = REQUEST.unpack_from(data, position)
+        position += 4 + length
+        if op not in LOGINS:
+            connection.last_op = op
+            if xid >= 0:
+                connection.last_xid = xid
 
 
 def _send_last(connection: ClientConnection, xid: int, frame: bytes) -> None:
