@@ -11,8 +11,8 @@ MUTANTS = [
     Mutant(
         "import-misses-a-concurrent-write",
         "files/importer.py",
-        ".last_zxid() > self.last_zxid",
-        ".last_zxid() > self.last_zxid + 1",
+        ".last_zxid() > read_zxid",
+        ".last_zxid() > read_zxid + 1",
     ),
     Mutant("resync-accepts-a-lost-write", "live/resync.py", "if each.kind is Kind.LOST_WRITE", "if False"),
     Mutant(

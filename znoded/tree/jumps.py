@@ -51,6 +51,11 @@ class Jumps(NamedTuple):
         jumped = index - index % _FORMAT_1_JUMP
         return cls((Gap(-1, jumped),)) if jumped > 0 else cls()
 
+    @classmethod
+    def of_partial_import(cls, zxid: int) -> Jumps:
+        """Return the record of a seed that lacks ZooKeeper's writes after `zxid`. `after_import` sets the gap's end."""
+        return cls((Gap(zxid, 0),))
+
     def after_loss(self, zxid: int, now_us: int) -> tuple[int, Jumps]:
         """Choose a clock-based zxid to restart at when writes after `zxid` are lost. Return it and the new record."""
         first = now_us + self.lead
@@ -67,7 +72,8 @@ class Jumps(NamedTuple):
         Return that zxid, and a copy of this record whose `lead` says how far the zxid is ahead of the clock.
         """
         first = max(now_us + self.lead, (zxid >> EPOCH_SHIFT) + SPARE_EPOCHS << EPOCH_SHIFT)
-        return first, self._replace(lead=first - now_us)
+        gaps = tuple(Gap(gap.last_kept, gap.first_new or first) for gap in self.gaps)
+        return first, Jumps(gaps, first - now_us)
 
     def precedes_loss(self, zxid: int) -> bool:
         """Return whether `zxid` predates the cluster's latest loss of writes, such as a restore from a backup.

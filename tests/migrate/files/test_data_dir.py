@@ -96,7 +96,7 @@ def test_a_bare_snapshot_needs_no_log_unless_a_server_ran_beside_it(tmp_path):
     assert load(tmp_path, snapshot_only=True).state.zxid == 5
 
 
-def test_a_fuzzy_snapshot_is_refused_without_its_logs_whatever_the_operator_says(tmp_path):
+def test_a_fuzzy_snapshot_is_refused_without_its_logs_although_no_later_writes_are_claimed(tmp_path):
     data, _, _ = files.unpack("3.9.5-snappy-fuzzy", tmp_path)
     with pytest.raises(MigrationError, match="a log is missing"):
         load(data, snapshot_only=True)

@@ -29,6 +29,11 @@ from znoded.zab_raft.storage.seed import check_unused
 @click.option("--config", metavar="FILE", help="The TOML file that the report checks against. [default: the defaults]")
 @click.option("--snapshot-only", is_flag=True, help="Accept that no transaction log follows the snapshot.")
 @click.option("--ignore-digest", is_flag=True, help="Import a tree that differs from the digest ZooKeeper logged.")
+@click.option(
+    "--accept-partial",
+    is_flag=True,
+    help="Import a snapshot whose logs are lost or end too early. Its last writes may be partial.",
+)
 def import_(
     zk_data_dir: str,
     log_dir: str | None,
@@ -38,6 +43,7 @@ def import_(
     config: str | None,
     snapshot_only: bool,
     ignore_digest: bool,
+    accept_partial: bool,
 ) -> None:
     """Import the data of a stopped ZooKeeper 3.4 to 3.9: znodes, ACLs, quotas and sessions.
 
@@ -51,7 +57,7 @@ def import_(
         if data_dir is not None:
             _check_target(data_dir, zk_data_dir, log_dir)
         with interrupted_by_sigterm():
-            imported = _read(Source(zk_data_dir, log_dir, snapshot_only, ignore_digest))
+            imported = _read(Source(zk_data_dir, log_dir, snapshot_only, ignore_digest, accept_partial))
             _report(imported, settings)
             if data_dir is not None and not dry_run:
                 erase_if_unused(data_dir, OfflineTree())

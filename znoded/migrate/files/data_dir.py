@@ -18,6 +18,7 @@ from znoded.config.zookeeper_data import why_fenced
 from znoded.jute.primitives import INT, JuteError
 from znoded.jute.txns import decode_txn
 from znoded.migrate.errors import Corrupt, MigrationError, quote_path
+from znoded.migrate.files.partial import highest_zxid, make_consistent
 from znoded.migrate.files.snapshot import Trailer, read_snapshot
 from znoded.migrate.files.state import STAT_AT, STORED_STAT, ZooKeeperState
 from znoded.migrate.files.txn_log import TxnLog, zxid_of
@@ -33,9 +34,14 @@ _SNAPSHOT_NAME = re.compile(r"snapshot\.([0-9a-f]{1,15}|[0-7][0-9a-f]{15})(?:\.g
 _LOG_NAME = re.compile(r"log\.([0-9a-f]{1,15}|[0-7][0-9a-f]{15})")
 _EPOCH = re.compile(rb"\s*([0-9]{1,9})\s*")
 _OTHER_SERVER = "use the directory of another server of the ensemble, or a backup"
+_TAKE_PARTIAL = "if the logs are lost, import with --accept-partial, and the last writes may be partial"
 
 #: A progress callback. It gets the name of the current file, the bytes read so far, and the file's size.
 Progress = Callable[[str, int, int], None]
+
+
+class _LogsMissing(MigrationError):
+    """The logs end before ZooKeeper's last write. ZooKeeper itself would start from such files."""
 
 
 class File(NamedTuple):
@@ -50,7 +56,8 @@ class Loaded:
     """The state loaded from a ZooKeeper directory, with details of how it was loaded.
 
     `rank` is the last zxid, or the start of the current epoch if that is higher. In an ensemble, the server with the
-    highest `rank` has all committed writes.
+    highest `rank` has all committed writes. No write is missing up to `complete_zxid`. If `is_partial`, later
+    writes are lost, and the state may have some of them.
     """
 
     state: ZooKeeperState
@@ -58,6 +65,8 @@ class Loaded:
     transactions: int = 0
     is_digest_verified: bool = False
     rank: int = 0
+    complete_zxid: int = 0
+    is_partial: bool = False
     notes: list[str] = field(default_factory=list)
 
 
@@ -72,9 +81,14 @@ class ZooKeeperDirectory:
         self._progress = progress
         self._snapshots = _files(self._data, _SNAPSHOT_NAME)
         self._logs = _files(self._log, _LOG_NAME)
+        #: The zxid of the last write in a snapshot's name, ignoring elections.
+        self.snapshot_zxid = max((each.zxid for each in self._snapshots if each.zxid & _COUNTER_MASK), default=0)
 
-    def load(self, snapshot_only: bool = False, check_digest: bool = True) -> Loaded:
-        """Load and validate ZooKeeper's last state. `snapshot_only` accepts a snapshot that no log follows."""
+    def load(self, snapshot_only: bool = False, check_digest: bool = True, accept_partial: bool = False) -> Loaded:
+        """Load and validate ZooKeeper's last state.
+
+        `snapshot_only` accepts a snapshot that no log follows. `accept_partial` also accepts one that needs those logs.
+        """
         if why := why_fenced(*(str(each.parent) for each in (self._data, self._log) if each.name == FOLDER)):
             raise MigrationError(why)
         if not self._snapshots and not self._logs:
@@ -91,20 +105,15 @@ class ZooKeeperDirectory:
         is_in_doubt = check_digest and is_joined and not self._shares_a_write(loaded)
         start_digest = trailer.digest if trailer.end_zxid == start_zxid else None
         digest, logged_zxid = self._replay(loaded, start_digest, check_digest)
-        if self._is_lone_snapshot(trailer):
-            loaded.notes.append(
-                f"{loaded.snapshot} is the only file, so no later writes were imported; "
-                "if ZooKeeper has a dataLogDir, import again and name it with --log-dir"
-            )
-        elif not snapshot_only and not trailer.is_export:
-            self._check_logs_exist(state, start_zxid, logged_zxid)
-            if not self._logs:
-                loaded.notes.append(
-                    f"{self._log} has no transaction log, so the tree is empty; if ZooKeeper took writes, its "
-                    "dataLogDir is elsewhere"
-                )
-        self._check_end(loaded, trailer)
-        if check_digest and digest is not None:
+        loaded.complete_zxid = state.zxid
+        try:
+            self._check_complete(loaded, trailer, start_zxid, logged_zxid, snapshot_only and not accept_partial)
+        except _LogsMissing:
+            if not accept_partial:
+                raise
+            loaded.is_partial = True
+        is_ahead_of_digest = loaded.is_partial and trailer.end_zxid > state.zxid
+        if check_digest and digest is not None and not is_ahead_of_digest:
             if state.digest() != digest:
                 raise MigrationError(
                     f"the tree in {self._data} does not have the digest that ZooKeeper logged at zxid {state.zxid:#x}: "
@@ -114,18 +123,46 @@ class ZooKeeperDirectory:
             loaded.is_digest_verified = True
         if is_in_doubt and not (loaded.transactions and loaded.is_digest_verified):
             loaded.notes.append(f"nothing shows that {self._log} is of the snapshot's cluster; check that it is")
+        loaded.is_partial |= accept_partial and self._is_lone_snapshot(trailer)
+        self._repair_if_partial(loaded, trailer)
         if orphans := state.remove_orphans():
             loaded.notes.append(f"{orphans} ephemeral znodes of ended sessions were dropped, as ZooKeeper would")
         loaded.rank = max(state.zxid, self._current_epoch() << EPOCH_SHIFT)
         return loaded
 
+    def _check_complete(
+        self, loaded: Loaded, trailer: Trailer, start_zxid: int, logged_zxid: int, snapshot_only: bool
+    ) -> None:
+        """Raise _LogsMissing unless the files hold every write up to ZooKeeper's last, as far as they can show it."""
+        if self._is_lone_snapshot(trailer):
+            loaded.notes.append(
+                f"{loaded.snapshot} is the only file, so no later writes were imported; "
+                "if ZooKeeper has a dataLogDir, import again and name it with --log-dir"
+            )
+        elif not snapshot_only and not trailer.is_export:
+            self._check_logs_exist(loaded.state, start_zxid, logged_zxid)
+            if not self._logs:
+                loaded.notes.append(
+                    f"{self._log} has no transaction log, so the tree is empty; if ZooKeeper took writes, its "
+                    "dataLogDir is elsewhere"
+                )
+        self._check_end(loaded, trailer)
+
+    def _repair_if_partial(self, loaded: Loaded, trailer: Trailer) -> None:
+        """Make a partial state consistent. Without a digest, only znodes that are ahead of the logs may reveal one."""
+        if loaded.is_digest_verified and not loaded.is_partial:
+            return
+        state, end_zxid = loaded.state, highest_zxid(loaded.state)
+        if loaded.is_partial or end_zxid > state.zxid:
+            loaded.is_partial = True
+            loaded.notes += make_consistent(state, max(end_zxid, state.zxid, trailer.end_zxid, self.snapshot_zxid))
+
     def last_zxid(self) -> int:
         """Return the zxid of the last write in the files, ignoring elections. Reads only the newest non-empty log."""
-        zxids = [snapshot.zxid for snapshot in self._snapshots if snapshot.zxid & _COUNTER_MASK]
         for log in reversed(self._logs):
             if logged := max((zxid_of(payload) for _, payload in self._records(log.path, [])), default=0):
-                return max([logged, *zxids])
-        return max(zxids, default=0)
+                return max(logged, self.snapshot_zxid)
+        return self.snapshot_zxid
 
     def _newest_valid_snapshot(self) -> tuple[Loaded, Trailer]:
         notes = []
@@ -226,7 +263,7 @@ class ZooKeeperDirectory:
         return is_alone and trailer.is_bare and self._snapshots[0].zxid > 0
 
     def _check_logs_exist(self, state: ZooKeeperState, snapshot_zxid: int, logged_zxid: int) -> None:
-        """Raise MigrationError if the transaction logs that follow the snapshot are missing.
+        """Raise _LogsMissing if the transaction logs that follow the snapshot are missing.
 
         ZooKeeper itself would start anyway, and serve the stale snapshot. Only in an ensemble can a snapshot validly be
         ahead of the logs, because the leader may have sent it.
@@ -238,25 +275,26 @@ class ZooKeeperDirectory:
         else:
             is_missing = 0 < logged_zxid < snapshot_zxid and not self._current_epoch()
         if is_missing:
-            raise MigrationError(
+            raise _LogsMissing(
                 f"{self._log} has no transaction log for the writes after {self._snapshots[-1].path.name}: name "
-                "ZooKeeper's dataLogDir with --log-dir, or import with --snapshot-only if there were no such writes"
+                "ZooKeeper's dataLogDir with --log-dir, or import with --snapshot-only if there were no such writes; "
+                f"{_TAKE_PARTIAL}"
             )
 
     def _check_end(self, loaded: Loaded, trailer: Trailer) -> None:
-        """Raise MigrationError if some snapshot is newer than the end of the replayed logs, or an ACL is missing."""
+        """Raise _LogsMissing if some snapshot is newer than the end of the replayed logs, or an ACL is missing."""
         state = loaded.state
         for zxid, path in (*self._snapshots, (trailer.end_zxid, loaded.snapshot)):
             if zxid > state.zxid and zxid & _COUNTER_MASK:
                 causes = "".join(f"; {note}" for note in loaded.notes)
-                raise MigrationError(
+                raise _LogsMissing(
                     f"{path} was written at zxid {zxid:#x}, but the logs in {self._log} end at {state.zxid:#x}: "
-                    f"a log is missing{causes}; {_OTHER_SERVER}"
+                    f"a log is missing{causes}; {_OTHER_SERVER}; {_TAKE_PARTIAL}"
                 )
         if state.unknown_acls:
-            raise MigrationError(
+            raise _LogsMissing(
                 f"{loaded.snapshot} lacks the ACL of {quote_path(min(state.unknown_acls))}, as do the logs; "
-                f"{_OTHER_SERVER}"
+                f"{_OTHER_SERVER}; {_TAKE_PARTIAL}"
             )
 
     def _current_epoch(self) -> int:

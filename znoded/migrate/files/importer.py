@@ -12,6 +12,7 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_tree
 from znoded.migrate.files.data_dir import FOLDER, Loaded, Progress, ZooKeeperDirectory
 from znoded.tree.create import CONTAINER
+from znoded.tree.jumps import Jumps
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree
 
@@ -26,6 +27,7 @@ class Source(NamedTuple):
     log_dir: str | None = None
     snapshot_only: bool = False
     ignore_digest: bool = False
+    accept_partial: bool = False
 
 
 class Import:
@@ -33,12 +35,15 @@ class Import:
 
     def __init__(self, source: Source, progress: Progress | None = None) -> None:
         directory = ZooKeeperDirectory(source.data_dir, source.log_dir, progress)
-        self._loaded: Loaded = directory.load(source.snapshot_only, not source.ignore_digest)
-        self.last_zxid = self._loaded.state.zxid
-        if ZooKeeperDirectory(source.data_dir, source.log_dir).last_zxid() > self.last_zxid:
+        self._loaded: Loaded = directory.load(source.snapshot_only, not source.ignore_digest, source.accept_partial)
+        self.last_zxid = self._loaded.complete_zxid
+        read_zxid = max(self.last_zxid, directory.snapshot_zxid)  # a corrupt snapshot can be ahead of a partial import
+        if ZooKeeperDirectory(source.data_dir, source.log_dir).last_zxid() > read_zxid:
             raise MigrationError(f"ZooKeeper is still writing to {source.log_dir or source.data_dir}: stop it first")
         self.tree: Tree = to_tree(self._loaded.state)
         self.tree.zxid = self._loaded.rank  # bootstrapping members choose among their seeds by this zxid
+        if self._loaded.is_partial:
+            self.tree.jumps = Jumps.of_partial_import(self.last_zxid)
 
     @property
     def notes(self) -> list[str]:
@@ -59,7 +64,7 @@ class Import:
         ephemerals = sum(len(session.ephemerals or ()) for session in tree.sessions.values())
         start = loaded.snapshot.name if loaded.snapshot else "no snapshot"
         yield "source", f"{start} and {loaded.transactions} logged transactions"
-        yield "last zxid", f"{self.last_zxid:#x}"
+        yield "last zxid", f"{self.last_zxid:#x}" + (", and perhaps parts of later writes" if loaded.is_partial else "")
         kinds = f"{ephemerals} ephemeral, {containers} containers, {len(tree.kinds) - containers} with a TTL"
         yield "znodes", f"{len(tree.nodes)} ({kinds}), {tree.keyspace_bytes} bytes"
         yield "sessions", str(len(tree.sessions))

@@ -7,6 +7,7 @@ The replay therefore tolerates conflicts: transactions assign absolute values, a
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from zlib import crc32
 
 from znoded.jute.ops import Op
@@ -131,15 +132,25 @@ class ZooKeeperState:
 
     def remove_orphans(self) -> int:
         """Delete the ephemerals whose session is gone, as ZooKeeper does at its start. Returns their number."""
-        orphans = [
-            path
-            for owner, paths in self.owned.items()
-            if owner not in self.sessions and owner != CONTAINER_MARK and owner & ~TTL_MASK != TTL_MARK
-            for path in paths
-        ]
+        orphans = [path for owner, path in self._ephemerals() if owner not in self.sessions]
         for path in orphans:
             self._delete(path)
         return len(orphans)
+
+    def remove_children_of_ephemerals(self) -> int:
+        """Delete what a replay that ended early left below an ephemeral. Returns the number of deleted znodes.
+
+        These znodes belonged to an earlier znode at that path, and the txns that delete them are missing.
+        """
+        count = len(self.nodes)
+        for path in [child for _, parent in self._ephemerals() for child in self.children.get(parent, ())]:
+            self._delete(path)
+        return count - len(self.nodes)
+
+    def _ephemerals(self) -> Iterator[tuple[int, bytes]]:
+        for owner, paths in self.owned.items():
+            if owner != CONTAINER_MARK and owner & ~TTL_MASK != TTL_MARK:
+                yield from ((owner, path) for path in paths)
 
     def digest(self) -> int:
         """Compute the state's digest as ZooKeeper does (digest version 2)."""
@@ -150,12 +161,14 @@ class ZooKeeperState:
         parent_node = self.nodes.get(parent)
         if parent_node is None:
             return
-        if path not in self.nodes:
+        node = self.nodes.get(path)
+        if node is None:
             stat = STORED_STAT.pack(
                 txn.zxid, txn.zxid, txn.time_ms, txn.time_ms, 0, 0, 0, _owner(txn, create), txn.zxid
             )
             self.add(path, encode_buffer(create.data) + stat)
-        self.set_acl(path, create.acl)
+        if node is None or path in self.unknown_acls or not _has_later_acl(node, txn.zxid):
+            self.set_acl(path, create.acl)
         (creates,) = INT.unpack_from(parent_node, len(parent_node) + _CVERSION_AT)
         cversion = next_count(creates) if create.parent_cversion == NEXT_CVERSION else create.parent_cversion
         if cversion > creates:
@@ -215,6 +228,12 @@ def node_digest(path: bytes, node: bytes) -> int:
     stat = node[STAT_AT:]
     fields = stat[:16] + stat[52:] + stat[16:52]  # the digest has pzxid as its third field
     return crc32(fields, crc32(node[INT.size : STAT_AT], crc32(b"" if path == ROOT else path)))
+
+
+def _has_later_acl(node: bytes, create_zxid: int) -> bool:
+    """Return whether a snapshot's znode got its ACL after this create. If the log ends early, that ACL must stay."""
+    czxid, _, _, _, _, _, aversion, _, _ = STORED_STAT.unpack(node[STAT_AT:])
+    return bool(czxid > create_zxid or (czxid == create_zxid and aversion))
 
 
 def _owner(txn: Txn, create: Create) -> int:
