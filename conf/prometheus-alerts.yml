@@ -205,6 +205,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is stalled for more than a quarter of the time"
           runbook_url: docs/reference/runbooks.md#reactor-stalls
+      - alert: ZnodedLogLinesDropped
+        expr: increase(znoded_log_lines_dropped_total[10m]) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} drops lines of its {{ $labels.output }} output"
+          runbook_url: docs/reference/runbooks.md#log-lines-dropped
       - alert: ZnodedConnectionsRefused
         expr: rate(znoded_connection_rejected_total[5m]) > 0
         for: 10m

@@ -646,6 +646,22 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedReactorStalls", alertstate="firing", severity="warning", job="znoded", instance="bad"}'
             value: 1
+  - name: ZnodedLogLinesDropped
+    interval: 1m
+    input_series:
+      - series: 'znoded_log_lines_dropped_total{job="znoded", instance="good", output="log"}'
+        values: '7x20'
+      - series: 'znoded_log_lines_dropped_total{job="znoded", instance="bad", output="log"}'
+        values: '0x5 0+20x15'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedLogLinesDropped", alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedLogLinesDropped", alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedLogLinesDropped", alertstate="firing", severity="warning", job="znoded", instance="bad", output="log"}'
+            value: 1
   - name: ZnodedConnectionsRefused
     interval: 1m
     input_series:

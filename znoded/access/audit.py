@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
+from functools import cache
 from itertools import starmap
 from typing import Any, NamedTuple
 
@@ -21,6 +22,7 @@ from znoded.jute.ops import CreateFlags, EventType, Op, Perm
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest
 from znoded.process.log_file import LogFile
+from znoded.process.output_queue import AUDIT_LOG, OutputQueue
 from znoded.tree.acl import public_id
 from znoded.tree.commands import HEAD, HEAD_BYTES, TXN, Command
 from znoded.tree.reconfig import CONFIG
@@ -84,7 +86,7 @@ class AuditLog:
 
     def __init__(self, config: AuditConfig) -> None:
         """Open the audit file, if one is configured. Raises OSError."""
-        self._file = LogFile(config.file, ROTATE_BYTES, FILE_MODE) if config.file else None
+        self._file = _file_queue(config.file) if config.file else None
         self._lines: list[tuple[str, bool]] = []
         self._own_user = str(os.getuid())
         with suppress(KeyError, OSError):  # a container's user often has no name
@@ -123,15 +125,33 @@ class AuditLog:
         self._lines.append((_fields(**fields), fields["result"] == "failure"))
 
     def flush(self) -> None:
-        """Write the buffered lines. In the audit file, each gets the prefix that ZooKeeper's logback.xml defines."""
+        """Write the buffered lines. If their destination is slow or stalled, they stay in its queue."""
         lines, self._lines = self._lines, []
         if self._file is None:
-            for line, _ in lines:
-                log.info("{line}", line=line)
+            for number, (line, _) in enumerate(lines, 1):
+                log.info("{line}", line=line, log_more_follows=number < len(lines))
         elif lines:
-            now = datetime.now().isoformat(" ", "milliseconds").replace(".", ",")
-            heads = [f"{now} {level} audit.Slf4jAuditLogger: " for level in ("INFO", "ERROR")]
-            self._file.write("".join(f"{heads[has_failed]}{line}\n" for line, has_failed in lines))
+            self._file.put(_file_text(lines))
+            self._file.hand_over()
+
+
+@cache
+def _file_queue(path: str) -> OutputQueue:
+    """Open an audit file and return its queue, which outlives restarts within the process. Raises OSError."""
+
+    def notice(count: int) -> str:
+        return _file_text([(_fields(operation="auditLinesDropped", omitted=str(count), result="failure"), True)])
+
+    queue = OutputQueue(AUDIT_LOG, LogFile(path, ROTATE_BYTES, FILE_MODE).write, notice)
+    queue.start()
+    return queue
+
+
+def _file_text(lines: list[tuple[str, bool]]) -> str:
+    """Give each (line, whether it reports a failure) the prefix that ZooKeeper's logback.xml defines."""
+    now = datetime.now().isoformat(" ", "milliseconds").replace(".", ",")
+    heads = [f"{now} {level} audit.Slf4jAuditLogger: " for level in ("INFO", "ERROR")]
+    return "".join(f"{heads[has_failed]}{line}\n" for line, has_failed in lines)
 
 
 def _request_lines(client: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]:

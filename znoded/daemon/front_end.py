@@ -22,6 +22,7 @@ from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.process.exit import exit_in_failure
+from znoded.process.output_queue import output_metrics
 from znoded.server import metrics
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend, Uplink
@@ -172,6 +173,7 @@ class FrontEnd(Generic[BackendT]):
             partial(metrics.handshake_metrics, self.handshake, self.handshake.resumes),
             partial(metrics.backlog_metrics, backlog_of(self.reactor), self.sessions.hold),
             partial(metrics.session_metrics, self.sessions, self.leases),
+            output_metrics,
         )
         self.words.server.register(
             partial(metrics.batching_metrics, self.gate, self.coalescer, self.batch_policy),

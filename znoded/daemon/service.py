@@ -23,7 +23,13 @@ from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
 from znoded.net.blocking import use_threads
 from znoded.net.reactor.choice import set_up_reactor
 from znoded.net.reactor.interface import Reactor
-from znoded.process.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
+from znoded.process.exit import (
+    exit_in_failure,
+    exit_on_fatal_errors,
+    limit_stop,
+    limit_thread_pool_stop,
+    until_next_signal,
+)
 from znoded.process.garbage_collection import GarbageCollection
 from znoded.process.memory import MemoryLimit, process_limit, share_one_heap
 from znoded.process.supervisor import Supervisor
@@ -44,6 +50,7 @@ def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], 
     reactor = set_up_reactor()
     reactor.callWhenRunning(exit_on_fatal_errors)
     reactor.callWhenRunning(use_threads, reactor)
+    reactor.callWhenRunning(limit_thread_pool_stop, reactor)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     for note in options.notes:
         log.warn("{note}", note=note)

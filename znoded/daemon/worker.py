@@ -35,9 +35,9 @@ from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
-from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
+from znoded.process.exit import EXIT_STATUS, exit_after_output, exit_in_failure, exit_on_fatal_errors
 from znoded.process.garbage_collection import GarbageCollection
-from znoded.process.log_output import file_output
+from znoded.process.log_output import parent_output
 from znoded.proxy.cells.router import Router
 from znoded.proxy.link import Route
 from znoded.proxy.upstream import Upstream
@@ -83,8 +83,7 @@ def run() -> None:
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
     levels = LogLevelFilterPredicate(LogLevel.debug)
     levels.setLogLevelForNamespace("twisted", LogLevel.warn)
-    observer = file_output(None, "json")
-    globalLogBeginner.beginLoggingTo([FilteringLogObserver(observer, [levels])], redirectStandardIO=False)
+    globalLogBeginner.beginLoggingTo([FilteringLogObserver(parent_output(), [levels])], redirectStandardIO=False)
     reactor = set_up_reactor()
     exit_on_fatal_errors()
     use_threads(reactor)
@@ -224,7 +223,7 @@ class _Process:
         if self._router:
             self._router.stop()
         stopped = Deferred.fromCoroutine(stop_all(self._front_ends))
-        stopped.addBoth(lambda _stopped: self._reactor.callLater(EXIT_DELAY_S, os._exit, 0))
+        stopped.addBoth(lambda _stopped: self._reactor.callLater(EXIT_DELAY_S, exit_after_output, 0))
 
 
 def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: Relay, hosting: Hosting) -> Proxy:

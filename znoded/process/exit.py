@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import atexit
 import os
+import select
 import signal
 import sys
 import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, NoReturn
 
 from twisted.internet.defer import Deferred
@@ -20,12 +22,16 @@ from twisted.python.failure import Failure
 
 from znoded.net.reactor.interface import Reactor
 from znoded.process.journal import with_priority
+from znoded.process.output_queue import MAX_FINISH_S, finish_output
+from znoded.process.threads import briefly
 
 EXIT_STATUS = 1
 #: The time allowed for shutdown after a failure. The shutdown may be waiting for the very part that failed.
 GRACE_S = 5.0
 #: After this time, SIGALRM kills a process that can no longer run Python code.
 ALARM_S = 10
+#: How long an exit waits for the log while the reactor may still use half-changed state.
+LAST_LINES_S = 1.0
 #: How long an orderly stop may take. With `GRACE_S` it stays below the 30 s after which Kubernetes kills by default.
 STOP_LIMIT_S = 15.0
 OUT_OF_MEMORY = with_priority(
@@ -49,7 +55,7 @@ class _Deadline:
             self._thread.start()
 
     def arm(self) -> None:
-        """Start the exit countdown, from any thread. Call this before logging, which can block on a disk or pipe."""
+        """Start the exit countdown, from any thread. Call this before logging, which can fail or block."""
         if self._unarmed.locked():
             self._unarmed.release()
             signal.alarm(ALARM_S)
@@ -58,6 +64,7 @@ class _Deadline:
         try:
             self._unarmed.acquire()
             time.sleep(GRACE_S)
+            finish_output(ALARM_S - GRACE_S - 1)
         finally:
             os._exit(EXIT_STATUS)
 
@@ -72,7 +79,7 @@ def exit_in_failure(reactor: IReactorCore, reason: str) -> None:
     """
     _deadline.arm()
     _deadline.prepare()
-    atexit.register(_exit)
+    atexit.register(exit_after_output, EXIT_STATUS)
     log.critical("znoded is exiting: {reason}", reason=reason)
     with suppress(ReactorNotRunning):  # it is being stopped already
         reactor.stop()
@@ -89,6 +96,16 @@ def limit_stop(reactor: IReactorCore, drain_s: float = 0.0) -> Callable[[], None
     timer.daemon = True
     timer.start()
     return timer.cancel
+
+
+def limit_thread_pool_stop(reactor: Reactor) -> None:
+    """Keep a job that hangs in the reactor's thread pool, on a name or a volume, from holding up the exit.
+
+    Twisted joins the pool's threads after the services have stopped, when nothing needs their results any more.
+    """
+    pool: Any = reactor.getThreadPool()
+    pool.threadFactory = partial(threading.Thread, daemon=True)
+    pool.stop = partial(briefly, pool.stop)
 
 
 async def until_next_signal(reactor: Reactor, waiting: Deferred[Any]) -> None:
@@ -135,15 +152,19 @@ def _exit_if_exhausted(error: BaseException | None) -> None:
     if isinstance(error, MemoryError) or (isinstance(error, RuntimeError) and error.args == _NO_THREAD):
         try:
             _deadline.arm()
-            os.write(2, OUT_OF_MEMORY)
+            if select.select((), (2,), (), 0)[1]:
+                os.write(2, OUT_OF_MEMORY)
             log.critical("znoded is exiting: out of memory ({error!r})", error=error)
+            finish_output(MAX_FINISH_S if threading.current_thread() is threading.main_thread() else LAST_LINES_S)
         finally:
             os._exit(EXIT_STATUS)
 
 
-def _exit() -> NoReturn:
+def exit_after_output(status: int) -> NoReturn:
+    """Write the lines that are still queued, and exit without Python's cleanup."""
     try:
+        finish_output()
         sys.stdout.flush()
         sys.stderr.flush()
     finally:
-        os._exit(EXIT_STATUS)
+        os._exit(status)

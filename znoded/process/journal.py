@@ -13,13 +13,16 @@ PRIORITIES = {"debug": 7, "info": 6, "warn": 4, "error": 3, "critical": 2}
 
 def with_priority(text: str, level: str, descriptor: int = STDERR) -> str:
     """Put the level's prefix before each line, if the descriptor leads to the journal."""
-    if not text or not _is_journal(descriptor):
-        return text
+    return prefixed(text, level) if text and is_journal(descriptor) else text
+
+
+def prefixed(text: str, level: str) -> str:
+    """Put the level's prefix before each line of `text`, which is not empty."""
     prefix = f"<{PRIORITIES[level]}>"
     return prefix + text[:-1].replace("\n", "\n" + prefix) + text[-1]
 
 
-def _is_journal(descriptor: int) -> bool:
+def is_journal(descriptor: int) -> bool:
     """Return whether the descriptor is the journal. A redirected process inherits JOURNAL_STREAM, so compare inodes."""
     try:
         stream, status = os.environ["JOURNAL_STREAM"], os.fstat(descriptor)

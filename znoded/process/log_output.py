@@ -1,10 +1,14 @@
-"""Writes the events that `logging.level` allows, as text or JSON, to a file, standard output or syslog."""
+"""Writes the events that `logging.level` allows, as text or JSON, to a file, standard output or syslog.
+
+An event is formatted by the thread that logs it, and written by the thread of an `OutputQueue`.
+"""
 
 from __future__ import annotations
 
 import sys
 import syslog
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from twisted.logger import (
@@ -12,39 +16,58 @@ from twisted.logger import (
     ILogObserver,
     LegacyLogObserverWrapper,
     LogEvent,
+    Logger,
     LogLevel,
+    formatEvent,
     formatEventAsClassicLogText,
 )
 from twisted.python.syslog import SyslogObserver
 from zope.interface import implementer
 
 from znoded.net.log_level import threshold
-from znoded.process.journal import PRIORITIES, STDOUT, with_priority
+from znoded.process.journal import PRIORITIES, STDOUT, is_journal, prefixed
 from znoded.process.json_log import json_line
 from znoded.process.log_file import LogFile
+from znoded.process.output_queue import SERVER_LOG, OutputQueue, Work, Write, write_to_stream
+
+#: An estimate of the memory that a queued event takes, besides its text.
+EVENT_BYTES = 1024
 
 
 @implementer(ILogObserver)
 class LogOutput:
-    """A Twisted log observer that passes each event at or above the configured log level to a `write` function."""
+    """A Twisted log observer that queues each event for its destination. Call `queue.start` after any fork.
 
-    def __init__(self, write: Callable[[LogEvent], None]) -> None:
-        self._write = write
+    `render` returns the work that writes an event, and the memory that the work holds if it is a call. An event with
+    `log_more_follows` is handed over together with the next one.
+    """
+
+    def __init__(
+        self,
+        render: Callable[[LogEvent], tuple[Work, int]],
+        write: Write | None = None,
+        allows: Callable[[LogEvent], bool] = threshold.allows,
+    ) -> None:
+        self._render = render
+        self._allows = allows
+        self.queue = OutputQueue(SERVER_LOG, write, lambda count: render(_dropped_event(count))[0])
 
     def __call__(self, event: LogEvent) -> None:
-        if threshold.allows(event):
-            self._write(event)
+        if self._allows(event):
+            self.queue.put(*self._render(event))
+            if not event.get("log_more_follows"):
+                self.queue.hand_over()
 
 
 def file_output(file: LogFile | None, log_format: str) -> LogOutput:
-    """Return an observer that logs to `file` or stdout. Each event is one write, so no thread or rotation splits it."""
+    """Return an observer that logs to `file` or stdout. No thread or rotation splits an event."""
+    has_priorities = file is None and is_journal(STDOUT)
 
-    def text_of(event: LogEvent) -> str:
+    def render(event: LogEvent) -> tuple[Work, int]:
         text = json_line(event) + "\n" if log_format == "json" else formatEventAsClassicLogText(event) or ""
-        return text if file else with_priority(text, _level_of(event), STDOUT)
+        return prefixed(text, _level_of(event)) if has_priorities and text else text, 0
 
-    stream: Any = file or sys.stdout
-    return LogOutput(FileLogObserver(stream, text_of))
+    return LogOutput(render, file.write if file else partial(write_to_stream, sys.stdout))
 
 
 def syslog_output(prefix: str, log_format: str) -> LogOutput:
@@ -52,14 +75,42 @@ def syslog_output(prefix: str, log_format: str) -> LogOutput:
     opened: Any = SyslogObserver(prefix)
     send_text = LegacyLogObserverWrapper(opened.emit)
 
-    def send(event: LogEvent) -> None:
+    def render(event: LogEvent) -> tuple[Work, int]:
         priority = PRIORITIES[_level_of(event)]
         if log_format == "json":
-            syslog.syslog(priority, json_line(event))
-        else:
-            send_text({**event, "syslogPriority": priority})
+            line = json_line(event)
+            return partial(syslog.syslog, priority, line), EVENT_BYTES + len(line)
+        formatted = {"log_format": "{log_message}", "log_message": formatEvent(event)}  # its values may change later
+        return _later(send_text, {**event, **formatted, "syslogPriority": priority})
 
-    return LogOutput(send)
+    return LogOutput(render)
+
+
+def custom_output(observer: Any) -> LogOutput:
+    """Return an observer that passes all events to the one of twistd's --logger, which may be a legacy observer."""
+    observe = observer if ILogObserver.providedBy(observer) else LegacyLogObserverWrapper(observer)
+    return LogOutput(partial(_later, observe), allows=lambda _event: True)
+
+
+def parent_output() -> ILogObserver:
+    """Return a worker's observer, which writes JSON lines to the pipe that its parent reads.
+
+    It needs no queue. The parent never blocks on its own log, and a full pipe slows a worker instead of losing lines.
+    """
+    return FileLogObserver(sys.stdout, lambda event: json_line(event) + "\n" if threshold.allows(event) else None)
+
+
+def _later(observe: Callable[[LogEvent], None], event: LogEvent) -> tuple[Work, int]:
+    return partial(observe, dict(event)), EVENT_BYTES + len(formatEvent(event))
+
+
+def _dropped_event(count: int) -> LogEvent:
+    """Return the event that marks a gap in the log. It is not published, since it belongs at the gap."""
+    events: list[LogEvent] = []
+    observer: Any = events.append
+    text = "dropped {count} log lines here: the log's reader or disk was too slow, or the write failed"
+    Logger(__name__, observer=observer).error(text, event="log_lines_dropped", count=count)
+    return events[0]
 
 
 def _level_of(event: LogEvent) -> str:

@@ -5,15 +5,18 @@ from __future__ import annotations
 import os
 import socket
 import sys
-from collections.abc import MutableMapping
+from collections.abc import Callable, MutableMapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from twisted.logger import LogEvent, Logger, LogLevel, formatEvent, globalLogPublisher
 
 from znoded.process.exit import GRACE_S, STOP_LIMIT_S
+from znoded.process.output_queue import OutputQueue
 
-NOTIFY_TIMEOUT_S = 1.0
+#: How long a message waits for room in systemd's socket: the time that systemd allows for a start by default.
+NOTIFY_TIMEOUT_S = 90.0
 STDERR = 2
 
 log = Logger()
@@ -30,6 +33,7 @@ class Supervisor:
         self._stderr = os.dup(STDERR) if is_daemon else None
         self._status_pipe: int | None = None
         self._failure = "znoded was stopped while it started"
+        self._output = OutputQueue("supervisor") if is_daemon or self._notify_address else None
 
     def starting(self) -> None:
         """Make a daemon's parent process wait for `started`. Otherwise it exits with 0 before the service is up."""
@@ -50,8 +54,7 @@ class Supervisor:
         extension = f"\nEXTEND_TIMEOUT_USEC={(drain_s + STOP_LIMIT_S + GRACE_S) * 1e6:.0f}" if drain_s else ""
         self._notify(f"STOPPING=1{extension}")
         if self._stderr is not None:
-            with suppress(OSError):
-                os.write(self._stderr, f"{self._failure}\n".encode(errors="backslashreplace"))
+            self._send(partial(os.write, self._stderr, f"{self._failure}\n".encode(errors="backslashreplace")))
         self._release_parent(b"1 znoded did not start")
 
     def _remember_failure(self, event: LogEvent) -> None:
@@ -60,7 +63,7 @@ class Supervisor:
 
     def _release_parent(self, message: bytes) -> None:
         if self._stderr is not None:
-            os.close(self._stderr)
+            self._send(partial(os.close, self._stderr))
         if self._status_pipe is not None:
             globalLogPublisher.removeObserver(self._remember_failure)  # type: ignore[arg-type]
             with suppress(OSError):  # the parent was interrupted
@@ -68,14 +71,23 @@ class Supervisor:
             os.close(self._status_pipe)
         self._stderr = self._status_pipe = None
 
+    def _send(self, call: Callable[[], object]) -> None:
+        assert self._output is not None
+        self._output.start()
+        self._output.put(call)
+        self._output.hand_over()
+
     def _notify(self, state: str) -> None:
+        if self._notify_address:
+            self._send(partial(self._send_datagram, state))
+
+    def _send_datagram(self, state: str) -> None:
         """Send `state` to systemd in one sd_notify(3) datagram. An address starting with `@` is an abstract socket."""
         address = self._notify_address
-        if not address:
-            return
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
                 sender.settimeout(NOTIFY_TIMEOUT_S)
-                sender.sendto(state.encode(), "\0" + address[1:] if address.startswith("@") else address)
+                sender.connect("\0" + address[1:] if address.startswith("@") else address)
+                sender.send(state.encode())  # only a connected socket sleeps until there is room
         except OSError as error:
             log.warn("cannot notify systemd at {address}: {error}", address=address, error=error)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import TypeVar
 
 T = TypeVar("T")
+
+#: How long a start or an exit waits for a step that it can do without.
+STEP_TIMEOUT_S = 2.0
 
 
 def in_background(work: Callable[[], T]) -> Future[T]:
@@ -21,4 +24,11 @@ def in_background(work: Callable[[], T]) -> Future[T]:
             future.set_exception(error)
 
     threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+def briefly(work: Callable[[], T]) -> Future[T]:
+    """Run `work` in a daemon thread, and return its future once it is done, or after `STEP_TIMEOUT_S`."""
+    future = in_background(work)
+    wait([future], STEP_TIMEOUT_S)
     return future

@@ -7,12 +7,15 @@ import signal
 import sys
 from collections.abc import Callable, MutableMapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from twisted.application.service import MultiService
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.process import reapProcessHandlers
 from twisted.logger import ILogObserver, Logger
+from twisted.python.reflect import namedAny
+from twisted.python.usage import UsageError
 
 from znoded.config import Config, ConfigError
 from znoded.config.schema import LoggingConfig
@@ -22,22 +25,31 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.process.journal import exit_message_as_error
 from znoded.process.log_file import LogFile
-from znoded.process.log_output import LogOutput, file_output, syslog_output
+from znoded.process.log_output import LogOutput, custom_output, file_output, syslog_output
+from znoded.process.output_queue import finish_output
+from znoded.process.threads import briefly
 
 DEFAULT_PID_FILE = "twistd.pid"
 DEFAULT_LOG_FILE = "twistd.log"
 REAP_INTERVAL_S = 2.0
+#: The key in twistd's options to which the factory of --logger is moved, so that twistd does not call it.
+_LOGGER_FACTORY = "znoded-logger"
 
 log = Logger()
 
 
 def prepare_process(twistd_options: MutableMapping[str, Any]) -> None:
-    """Check the pid file and, as PID 1, install a SIGTERM handler. May raise SystemExit.
+    """Check the pid file, take over --logger and, as PID 1, install a SIGTERM handler. Raises SystemExit or UsageError.
 
     Call this while the command line is parsed, before twistd checks and writes its pid file.
     """
     if os.getpid() == 1:  # the kernel drops signals for which PID 1 has no handler; the reactor installs its own later
         signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
+    if isinstance(name := twistd_options.get("logger"), str):
+        try:
+            twistd_options[_LOGGER_FACTORY], twistd_options["logger"] = namedAny(name), None
+        except Exception as error:
+            raise UsageError(f"Logger '{name}' could not be imported: {error}") from error
     path = twistd_options.get("pidfile")
     if not path:
         return
@@ -69,6 +81,7 @@ class ProcessService(MultiService):
         self._logging = logging
         self._reread = reread and BlockingCall("the configuration file", reread)
         self._log_file: LogFile | None = None
+        self._output: LogOutput | None = None
         self._reaping = Periodic(reactor, reap_orphans)
 
     @exit_message_as_error()
@@ -82,16 +95,29 @@ class ProcessService(MultiService):
                 self._log_file = LogFile(path)
             except OSError as error:
                 sys.exit(f"cannot open the log file {os.path.abspath(path)}: {error.strerror}; see --logfile")
-        if observer := self._observer(self._options):
-            parent.setComponent(ILogObserver, observer)
+        self._output = self._observer(self._options)
+        if self._output:
+            parent.setComponent(ILogObserver, self._output)
+            if self._options["nodaemon"]:
+                self._output.queue.start()
+        self._reactor.addSystemEventTrigger("after", "shutdown", _clean_up, self._options)
         for number in (signal.SIGHUP, signal.SIGUSR1):
             signal.signal(number, lambda number, _frame: self._reactor.callFromThread(self._on_signal, number))
 
     def _observer(self, options: MutableMapping[str, Any]) -> LogOutput | None:
-        """Return the log observer, or None to use twistd's default. twistd's --logger option overrides either."""
+        """Return the log observer, or None to use twistd's default."""
+        if factory := options.get(_LOGGER_FACTORY):
+            return custom_output(factory())
         if options.get("syslog"):
             return syslog_output(options["prefix"], self._logging.format)
         return file_output(self._log_file, self._logging.format) if self._log_file or options["nodaemon"] else None
+
+    def privilegedStartService(self) -> None:
+        """Start writing a daemon's log, now that twistd has forked."""
+        super().privilegedStartService()  # type: ignore[no-untyped-call]
+        if self._output:
+            self._output.queue.start()
+            self._output.queue.hand_over()
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -103,8 +129,9 @@ class ProcessService(MultiService):
         return super().stopService()  # type: ignore[no-untyped-call]
 
     def _on_signal(self, number: int) -> None:
-        if self._log_file:
-            _renew(self._log_file, signal.Signals(number))
+        if self._log_file and self._output:
+            self._output.queue.put(partial(_renew, self._log_file, signal.Signals(number)))
+            self._output.queue.hand_over()
         elif number == signal.SIGUSR1:
             log.info("received SIGUSR1: there is no log file to rotate")
         if number == signal.SIGHUP:
@@ -130,6 +157,15 @@ class ProcessService(MultiService):
             log.warn(text, event="log_level_changed", old=old, new=threshold.name)
 
 
+def _clean_up(options: MutableMapping[str, Any]) -> None:
+    """Write the queued lines, and remove the pid file. twistd would wait for ever if the file's mount hangs."""
+    finish_output()
+    if path := options.get("pidfile"):
+        removal = briefly(partial(os.unlink, path))
+        if not (removal.done() and removal.exception()):  # twistd tries again, and logs the error
+            options["pidfile"] = ""
+
+
 def _renew(file: LogFile, received: signal.Signals) -> None:
     """Rotate the log file on SIGUSR1 or reopen it on SIGHUP, and log the outcome."""
     try:
@@ -145,7 +181,7 @@ def _renew(file: LogFile, received: signal.Signals) -> None:
 
 def _log_path(options: MutableMapping[str, Any]) -> str | None:
     """The file that twistd would log to, if any."""
-    if options.get("logger") or options.get("syslog") or options["logfile"] == "-":
+    if options.get("logger") or options.get(_LOGGER_FACTORY) or options.get("syslog") or options["logfile"] == "-":
         return None
     return options["logfile"] or (None if options["nodaemon"] else DEFAULT_LOG_FILE)
 

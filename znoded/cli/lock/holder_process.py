@@ -148,6 +148,7 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
             os.waitpid(holder, 0)
         if not report:
             watchdog.kill_descendants(spared)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, passed_on & {signal.SIGTERM})  # standard error may be stalled
         _print_warning(message)
         for number, is_from_terminal in received:
             # A shell goes on with its script after Ctrl-C unless its child dies of SIGINT.

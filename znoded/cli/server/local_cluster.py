@@ -6,16 +6,18 @@ import errno
 import itertools
 import os
 import socket
+import sys
 import time
 import tomllib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 import click
 
-from znoded.cli.output import print_line, printable, warn
+from znoded.cli.output import printable
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
 from znoded.common.addresses import MAX_PORT, Address
 from znoded.common.platforms import lock_file
@@ -25,6 +27,7 @@ from znoded.config.loading import read_toml
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import bind_address
 from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
+from znoded.process.output_queue import OutputQueue, write_to_stream
 from znoded.testing.local_cluster import LocalCluster, Ports
 from znoded.testing.ports import HOST, free_port
 from znoded.testing.process import Process
@@ -45,17 +48,30 @@ def run_cluster(count: int, config: Config, directory: Path) -> None:
         peers = _stored_peer_ports(directory, count) or _unused_ports(count, [*clients, *admins, *apis])
         _check_free({**listeners, "": peers})
         ports = [Ports(clients[n], admins[n], peers[n], apis[n] if apis else None) for n in range(count)]
-        print(f"Starting {counted(count, 'member')}...", flush=True)
+        say = _printer(sys.stdout)
+        say(f"Starting {counted(count, 'member')}...")
         try:
             with (
                 LocalCluster.on_ports(directory, ports, _common_settings(config)) as cluster,
                 suppress(KeyboardInterrupt),
             ):
-                _describe(cluster, apis, directory)
-                _watch(cluster)
+                _describe(cluster, apis, directory, say)
+                _watch(cluster, _printer(sys.stderr))
         except RuntimeError as error:
             reason, *log = str(error).splitlines()
             raise click.ClickException(printable("\n".join([reason, *log[-LOG_LINES:]]), keep="\n")) from error
+
+
+def _printer(stream: TextIO) -> Callable[[str], None]:
+    """Return a function that prints a line. Unlike `print`, it cannot hold up a stop."""
+    queue = OutputQueue("console", partial(write_to_stream, stream))
+    queue.start()
+
+    def say(line: str) -> None:
+        queue.put(printable(line) + "\n")
+        queue.hand_over()
+
+    return say
 
 
 def _common_settings(config: Config) -> dict[str, Any]:
@@ -166,17 +182,17 @@ def _check_free(ports_by_option: dict[str, list[int]]) -> None:
                     raise click.ClickException(f"cannot listen on {HOST}:{port}: {why}; {advice}") from error
 
 
-def _describe(cluster: LocalCluster[Process], apis: Sequence[int], directory: Path) -> None:
+def _describe(cluster: LocalCluster[Process], apis: Sequence[int], directory: Path, say: Callable[[str], None]) -> None:
     for number, member in enumerate(cluster, 1):
         api = f", API http://{HOST}:{apis[number - 1]}/" if apis else ""
-        print_line(f"member {number}: pid {member.pid}, clients {member.address}, page {member.admin_url}/{api}")
-    print_line(f"Data and logs are in {directory}")
-    print_line(f"Clients connect to {cluster.hosts}")
-    print_line(f"The web page is at {cluster[0].admin_url}/")
-    print("Ctrl-C stops the cluster.", flush=True)
+        say(f"member {number}: pid {member.pid}, clients {member.address}, page {member.admin_url}/{api}")
+    say(f"Data and logs are in {directory}")
+    say(f"Clients connect to {cluster.hosts}")
+    say(f"The web page is at {cluster[0].admin_url}/")
+    say("Ctrl-C stops the cluster.")
 
 
-def _watch(cluster: LocalCluster[Process]) -> None:
+def _watch(cluster: LocalCluster[Process], warn: Callable[[str], None]) -> None:
     """Report each member that exits, until all have. Members are not restarted, so that users can try a failover."""
     running = dict(enumerate(cluster, 1))
     while running:
