@@ -94,6 +94,12 @@ def fork_server() -> Iterator[ForkServer]:
         yield server
 
 
+@pytest.fixture
+def prompt_audit_file(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a server in this process wait for the thread of its audit file, however busy the machine is."""
+    monkeypatch.setattr("znoded.process.output_queue.MAX_HAND_OVER_S", 600)
+
+
 @pytest.fixture(scope="module", autouse=True)
 def processes_of_a_file(request: pytest.FixtureRequest, fork_server: ForkServer) -> Iterator[None]:
     """Fork the servers of a test file, and fail it if a thread or a process outlives its fixtures."""

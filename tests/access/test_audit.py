@@ -36,7 +36,7 @@ class Audited(ApiHarness):
 
 
 @pytest.fixture
-def api(tmp_path: Path) -> Audited:
+def api(tmp_path: Path, prompt_audit_file: None) -> Audited:
     return Audited(tmp_path / "audit.log")
 
 

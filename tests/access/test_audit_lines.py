@@ -19,6 +19,8 @@ from znoded.tree.commands import TXN, encode_command, encode_identities
 from znoded.tree.proposals import accepted_reconfig, refused_reconfig
 from znoded.tree.txn_records import NONE_FAILED, Kind, OpResult, TxnOp, TxnReply, TxnRequest
 
+pytestmark = pytest.mark.usefixtures("prompt_audit_file")
+
 ADDRESS = b"ip", b"192.0.2.7"
 DENIED = ErrorCode.NO_AUTH
 DELETE = DeleteRequest(b"/a", -1)

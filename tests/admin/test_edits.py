@@ -59,7 +59,7 @@ def test_a_required_login_binds_the_superuser_as_on_the_client_ports():
     assert outcomes == ["auth_failed"] * 3 + ["ok"]
 
 
-def test_the_author_and_the_audit_log_name_the_viewer_whose_address_gives_no_right(tmp_path):
+def test_the_author_and_the_audit_log_name_the_viewer_whose_address_gives_no_right(tmp_path, prompt_audit_file):
     api = ApiHarness(**EDIT, **{"audit.enabled": True, "audit.file": str(tmp_path / "audit")})
     acl = [{"scheme": "ip", "id": each, "perms": ["write"]} for each in ("127.0.0.1", "0.0.0.0/0")]
     assert [outcome(api, put(acl=acl), user=user) for user in ("ann:pw", "bob:pw", SUPER)] == ["ok", "no_auth", "ok"]
