@@ -64,6 +64,15 @@ groups:
         annotations:
           summary: "The lock probe at {{ $labels.instance }} does not answer"
           runbook_url: docs/reference/runbooks.md#lock-probe-down
+      # A member beside a healthy quorum heals before this fires.
+      - alert: ZnodedFilesLost
+        expr: znoded_files_lost == 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "The data files of {{ $labels.instance }} are gone: take a backup before any restart"
+          runbook_url: docs/reference/runbooks.md#files-lost
       - alert: ZnodedDiskFull
         expr: znoded_writes_accepted == 0
         labels:

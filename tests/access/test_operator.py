@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import os
 import re
+import sys
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
@@ -14,6 +15,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.access.callers import Request
 from tests.admin.harness import Admin
+from znoded.access import token_in_memory
 from znoded.access.operator import TOKEN_FILE, OperatorAccess, is_still_operator_token, read_token
 from znoded.config import AuthConfig, parse
 from znoded.member.routes import Members
@@ -77,6 +79,29 @@ def test_only_another_token_withdraws_a_login(tmp_path: Path) -> None:
     for content, stays in ("", True), ("a" * 16, True), ("b" * 16, False):
         (tmp_path / TOKEN_FILE).write_text(content)
         assert is_still_operator_token(str(tmp_path), b"a" * 16) == stays
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
+@pytest.mark.parametrize("was_revoked", [False, True])
+def test_a_server_without_its_files_offers_its_last_token(tmp_path, monkeypatch, was_revoked):
+    access = OperatorAccess(str(tmp_path), AuthConfig())
+    access.create_token()
+    old = b"Bearer " + read_token(str(tmp_path))
+    (tmp_path / TOKEN_FILE).unlink()
+    monkeypatch.setattr("znoded.access.operator.REVOKED_AFTER_S", -1 if was_revoked else 3600)
+    access.remember_token()
+    assert not access.is_token(old)
+    access.offer_token()
+    offered = b"Bearer " + token_in_memory.find(str(tmp_path))
+    assert (access.is_token(offered), access.is_token(old), access.is_token(b"Bearer ")) == (
+        True,
+        not was_revoked,
+        False,
+    )
+    assert not token_in_memory.find(str(tmp_path / "other"))
+    access.withdraw_token()
+    assert not access.is_token(offered)
+    assert not token_in_memory.find(str(tmp_path))
 
 
 def test_a_token_is_at_least_sixteen_printable_characters(tmp_path):

@@ -223,6 +223,22 @@ tests:
             value: 1
           - labels: 'ALERTS{alertname="ZnodedLockProbeDown", alertstate="firing", severity="warning", job="znoded", instance="labelled", role="probe"}'
             value: 1
+  - name: ZnodedFilesLost
+    interval: 1m
+    input_series:
+      - series: 'znoded_files_lost{job="znoded", instance="healed"}'
+        values: '0x4 1 0x3'
+      - series: 'znoded_files_lost{job="znoded", instance="bad"}'
+        values: '0x4 1x4'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedFilesLost", alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedFilesLost", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedFilesLost", alertstate="firing", severity="critical", job="znoded", instance="bad"}'
+            value: 1
   - name: ZnodedDiskFull
     interval: 1m
     input_series:

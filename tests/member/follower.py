@@ -28,7 +28,7 @@ class FollowingReplica(HandReplica):
     leads = False
     has_leader = True
     reaches_leader = True
-    stall = disk_fault = lacks_role = sync_fault = ""
+    stall = disk_fault = lost_files = lacks_role = sync_fault = ""
     waits_for_peers = False
     obstacles = ()
 

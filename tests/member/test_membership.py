@@ -227,6 +227,7 @@ class TwoOfThree:
 
     leader = 2
     term = 7
+    lost_files = ""
 
     def members(self) -> list[MemberStatus]:
         return statuses(THREE, VOTERS, {}, 0, 2, lambda raft_id: raft_id != 3)

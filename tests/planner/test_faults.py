@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 import pytest
@@ -13,6 +14,7 @@ from tests.planner.invariants import footprint
 from tests.planner.operator import Operator
 from tests.planner.world import EMPTY, RESTORED, StepFailed, World
 from znoded.installer.facts import LEARNER, InstallError
+from znoded.rollout.state import LiveMember
 from znoded.rollout.steps import Action
 
 
@@ -35,6 +37,14 @@ def servers_of(action: Action, operator: Operator) -> list[str]:
 def kill_after(action: Action, operator: Operator) -> None:
     assert any(step.action is action for step in operator.steps())
     advice.wait_for_claims(operator)
+
+
+def test_no_member_is_restarted_while_one_runs_without_its_files(monkeypatch):
+    operator = deployed()
+    with monkeypatch.context() as patch:
+        patch.setattr("tests.planner.playbook.LiveMember", partial(LiveMember, has_lost_files=True))
+        assert_refused(operator, "could lose the last copy")
+    operator.finish()
 
 
 @pytest.mark.parametrize("release", [histories.nothing, histories.leave_as_last_release])

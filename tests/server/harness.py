@@ -33,7 +33,7 @@ class HandReplica:
     """A log that commits by hand."""
 
     mode = "standalone"
-    stall = disk_fault = unfit_cause = ""
+    stall = disk_fault = lost_files = unfit_cause = ""
     grade = 0
     disk_slack_ms = backlog_bytes = backlog_limit_bytes = unstored_bytes = unstored_limit_bytes = 0
     has_backpressure = is_overloaded = False

@@ -1,8 +1,8 @@
 """Authenticates operators, who may export data or change the cluster: superusers and holders of the operator token.
 
 The token is a file in the data directory that only its owner can read. It is read for each request, so replacing the
-file revokes the old token at once. While the disk hangs, the last token stays valid. A proxy has no data directory and
-so no token.
+file revokes the old token at once. While the disk hangs, the last token stays valid. So it does at a server that has
+lost its data files, so that its memory can still be backed up. A proxy has no data directory and so no token.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from functools import lru_cache, partial
 
 from twisted.logger import Logger
 
+from znoded.access import token_in_memory
 from znoded.access.kerberos import KerberosFailure, accept_negotiate
 from znoded.access.logins import sasl_identities, with_superuser
 from znoded.access.tls import certificate_identities
@@ -35,6 +36,8 @@ TOKEN_BYTES = 32
 #: A shorter token, as from an emptied file, is never accepted.
 MIN_TOKEN_CHARACTERS = 16
 MAX_TOKEN_CHARACTERS = 1024
+#: A token whose file has been missing for this long, beside intact data files, was revoked and not lost with them.
+REVOKED_AFTER_S = 10.0
 
 log = Logger()
 
@@ -92,7 +95,11 @@ class OperatorAccess:
         """Create the checker. At a proxy `auth` is a callable, as a proxy learns its superusers after it starts."""
         self.has_token = data_dir is not None
         self._data_dir = data_dir
+        self._real_dir = os.path.realpath(data_dir) if data_dir else ""
         self._auth = auth
+        self._last_token, self._last_seen_s = b"", 0.0
+        self._offered_token = b""
+        self._offer: int | None = None
         self._refusal_log = ClientLog(lambda: int(time.monotonic() * 1000))
 
     @property
@@ -112,7 +119,9 @@ class OperatorAccess:
     def _create_token(self) -> None:
         assert self._data_dir is not None
         path = os.path.join(self._data_dir, TOKEN_FILE)
-        if self._token():
+        if self._offered_token:
+            return  # the directory is no longer this server's
+        if self.remember_token():
             with suppress(OSError):  # the file may be a read-only mounted secret
                 os.chmod(path, TOKEN_MODE)  # Kubernetes' fsGroup opens every file of a volume to the group
             return
@@ -123,6 +132,27 @@ class OperatorAccess:
                 file.write(secrets.token_hex(TOKEN_BYTES) + "\n")
         except OSError as error:
             log.warn("cannot create the operator token {path}: {error}; the next start retries", path=path, error=error)
+        self.remember_token()
+
+    def remember_token(self) -> bytes:
+        """Read and return the token, and keep it for `offer_token`. Blocks."""
+        if token := self._token():
+            self._last_token, self._last_seen_s = token, time.monotonic()
+        elif time.monotonic() - self._last_seen_s > REVOKED_AFTER_S:
+            self._last_token = b""
+        return token
+
+    def offer_token(self) -> None:
+        """Accept the last token, or else a new one, without its file. Commands on this machine can then find it."""
+        if not self._offered_token:
+            self._offered_token = self._last_token or secrets.token_hex(TOKEN_BYTES).encode()
+            self._offer = token_in_memory.publish(self._real_dir, self._offered_token)
+
+    def withdraw_token(self) -> None:
+        """Undo `offer_token`: only the token's file counts again."""
+        if self._offer is not None:
+            os.close(self._offer)
+        self._offered_token, self._offer = b"", None
 
     def allows(self, authorization: bytes) -> bool:
         """Return whether an Authorization header holds the operator token or a superuser's password."""
@@ -136,6 +166,8 @@ class OperatorAccess:
         scheme, _, value = authorization.strip().partition(b" ")
         user, _, password = password_credentials(authorization).partition(b":")
         candidate = value.strip() if scheme.lower() == b"bearer" else b"" if user else password
+        if self._offered_token and not self._has_token_file():
+            return hmac.compare_digest(self._offered_token, candidate)
         return is_operator_token(self._data_dir, candidate)
 
     def certificate_identities(self, request: LimitedRequest) -> tuple[Identity, ...]:
@@ -166,6 +198,12 @@ class OperatorAccess:
         if digest is not None and hmac.compare_digest(digest_id(user_password), digest.encode()):
             return True
         return SUPER in sasl_identities(user_password, self.auth)
+
+    def _has_token_file(self) -> bool:
+        try:
+            return bool(_token_file(self._data_dir).latest())
+        except OSError:
+            return False
 
     def _token(self) -> bytes:
         try:

@@ -154,7 +154,11 @@ class Backups:
     def _require_space(self, prefix: str, counts_copies: bool) -> None:
         folder = os.path.dirname(os.path.abspath(prefix))
         sizes = _copies_bytes(prefix) if counts_copies else []
-        needed_bytes = 2 * os.path.getsize(os.path.join(self._replica.directory.state_path, DATA_FILE)) + sum(sizes)
+        try:
+            size_bytes = os.path.getsize(os.path.join(self._replica.directory.state_path, DATA_FILE))
+        except FileNotFoundError:
+            size_bytes = self._replica.checkpoint_bytes()
+        needed_bytes = 2 * size_bytes + sum(sizes)
         advice = "move earlier backups away, or use `znoded backup FILE`, which needs no room there"
         if len(sizes) >= MAX_COPIES:
             raise NoSpaceForBackup(f"{folder} holds {len(sizes)} backups; {advice}")

@@ -38,13 +38,14 @@ from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
 from znoded.member.membership import ReconfigPlanner, members_report, membership_command
 from znoded.member.metrics import disk_metrics
-from znoded.member.monitors import StartMarker, VolumeWatch
+from znoded.member.monitors import StartMarker
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.peer_messages import SessionReportReceiver, member_neighbour, other_members
-from znoded.member.replication import make_replica
+from znoded.member.replication import make_replica, replica_options
 from znoded.member.routes import Leader, Members, Rebalance
 from znoded.member.status import ReplicaStatus
 from znoded.member.tree_machine import TreeMachine
+from znoded.member.volume_watch import VolumeWatch
 from znoded.member.voter_memory import VoterMemory
 from znoded.migrate.files.first_start import take_over_zookeeper_data
 from znoded.migrate.in_place.handover import BoardAccess, Handover, InPlace
@@ -68,6 +69,7 @@ from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.held_files import HeldFiles
 
 #: A session lease of this many election timeouts safely outlasts a failover from an unresponsive leader.
 LONG_LEASE_ELECTIONS = 3
@@ -207,7 +209,9 @@ def member_features(
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
-    make = partial(make_replica, environment=Environment(cpu_s=workers.cpu_s), is_installed=is_installed)
+    files = HeldFiles()
+    environment = Environment(files, cpu_s=workers.cpu_s, on_loaded=files.hold)
+    make = partial(make_replica, environment=environment, is_installed=is_installed)
     assembled = assemble_member(config, reactor, make, process.restart, workers.hosting())
     server, member = assembled.server, assembled.server.front_end
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)
@@ -216,6 +220,7 @@ def member_features(
     member.words.server.register(partial(disk_metrics, replica), partial(unimported_metric, config, member.tree))
     memory = memory_monitor(process, [member])
     voter_memory = VoterMemory(member.tree, replica, reactor, lambda: memory.capacity_bytes)
+    volume = VolumeWatch(replica, files, access, reactor, replica_options(config).time_scale)
     features = [
         Feature(start=partial(take_over_zookeeper_data, config, reactor)),
         *workers.features([member], assembled.start, api_connections),
@@ -224,13 +229,14 @@ def member_features(
         Feature(routes=[Rebalance(reads_of(member), server.survey)]),
         _migration(member, server.migration),
         _backups(member),
-        _membership(member, zoo_cfg),
+        _membership(member, zoo_cfg, files),
         slow_log(reactor, lambda: measured_operations(replica.timings, member.stats, config)),
         proxy_port(server),
         api,
     ]
     first = [
         *process_features(process, memory),
+        Feature(volume.start, volume.stop),
         *([*_startup_features(process, assembled), *extra(replica)] if config.cell.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
@@ -251,7 +257,6 @@ def _startup_features(process: Process, member: Member) -> list[Feature]:
     replica, health, guard = member.server.front_end.backend, member.health, member.guard
     on_waiting = partial(process.supervisor.started, "waiting for the other members of the cluster")
     marker = StartMarker(process.config.data_dir, replica, process.reactor, guard, on_waiting)
-    volume = VolumeWatch(replica, process.reactor)
 
     def check_peer_port() -> None:
         """Warn if the peer port is on loopback. The check runs in a thread, since DNS may hang."""
@@ -261,7 +266,6 @@ def _startup_features(process: Process, member: Member) -> list[Feature]:
     return [
         Feature(check_peer_port),
         Feature(marker.start, marker.stop, may_wait=lambda: not replica.has_joined or bool(guard.why_waiting)),
-        Feature(volume.start, volume.stop),
     ]
 
 
@@ -292,11 +296,11 @@ def _backups(member: FrontEnd[Replica]) -> Feature:
     return replace(on_request, start=schedule.start, stop=schedule.stop)
 
 
-def _membership(member: FrontEnd[Replica], zoo_cfg: str | None) -> Feature:
+def _membership(member: FrontEnd[Replica], zoo_cfg: str | None, files: Files) -> Feature:
     state, replica = member.state, member.backend
     changes = OperatorChanges(state, member.availability, replica, member.connections, member.reactor)
     routes = [Members(partial(members_report, state.config, replica), changes)]
     if not state.config.cell.members:
         return Feature(routes=routes)
-    files = FileMembership(state, replica, changes, member.reactor, zoo_cfg and os.path.abspath(zoo_cfg))
-    return Feature(files.start, files.stop, routes=routes)
+    edits = FileMembership(state, replica, changes, member.reactor, zoo_cfg and os.path.abspath(zoo_cfg), files)
+    return Feature(edits.start, edits.stop, routes=routes)

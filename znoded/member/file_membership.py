@@ -27,6 +27,7 @@ from znoded.zab_raft.membership.file_changes import FileReport, Members, decide,
 from znoded.zab_raft.membership.file_record import FileRecord, decode_report, encode_report, next_report
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.storage.files import Files
 
 log = Logger()
 
@@ -57,7 +58,13 @@ class FileMembership:
     """Keeps a member's configuration file and the membership in step, both ways. `zoo_cfg` is None for a TOML file."""
 
     def __init__(
-        self, state: ServerState, replica: Replica, changes: OperatorChanges, reactor: Reactor, zoo_cfg: str | None
+        self,
+        state: ServerState,
+        replica: Replica,
+        changes: OperatorChanges,
+        reactor: Reactor,
+        zoo_cfg: str | None,
+        files: Files | None = None,
     ) -> None:
         config = state.config
         self._state = state
@@ -65,7 +72,7 @@ class FileMembership:
         self._changes = changes
         self._reactor = reactor
         self._file: Members = configured_membership(config).by_number
-        self._record = FileRecord(config.data_dir)
+        self._record = FileRecord(config.data_dir, files)
         self._dynamic = DynamicFile(zoo_cfg if config.tree.reconfig else None, config.cell.dynamic_file)
         self._writing = BlockingCall(self._dynamic.path, self._write)
         self._rewriting: Deferred[None] | None = None

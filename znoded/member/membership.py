@@ -132,7 +132,8 @@ def members_report(config: Config, cluster: Replica) -> dict[str, object]:
         members = [asdict(status) | {"zone": _zone_of(status, config)} for status in cluster.members()]
     except core_errors.Refused as refused:
         return {"error": f"{refused}; its log names the members that it is waiting for"}
-    return {"member": config.member, "leader": cluster.leader, "term": cluster.term, "members": members}
+    report = {"member": config.member, "leader": cluster.leader, "term": cluster.term, "members": members}
+    return report | {"files_lost": True} if cluster.lost_files else report
 
 
 def _zone_of(status: MemberStatus, config: Config) -> str:

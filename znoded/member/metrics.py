@@ -27,6 +27,7 @@ def log_metrics(replica: Replica) -> Iterator[Metric]:
     yield gauge("writes_accepted", int(replica.writable), "", "0 while the disk is full", PARENT)
     is_stalled = bool(replica.stall or replica.disk_fault)
     yield gauge("stalled", int(is_stalled), "", "1 while the disk hangs, or it is stalled or under repair", PARENT)
+    yield gauge("files_lost", int(bool(replica.lost_files)), "", "1 while a restart would not find the data", PARENT)
     yield gauge("backpressure", int(replica.has_backpressure), "", "1 while writes wait for a checkpoint", PARENT)
     yield gauge("log_backlog_bytes", replica.backlog_bytes, "bytes", "The log after the checkpoint", PARENT)
     yield gauge("log_backlog_limit_bytes", replica.backlog_limit_bytes, "bytes", "At which writes stop", PARENT)

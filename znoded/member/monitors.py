@@ -1,57 +1,21 @@
-"""Monitors that run from early in a member's startup: one watches its data volume, the other its catch-up."""
+"""Marks the data directory of a member that is catching up after its start."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
-
-from twisted.internet.threads import deferToThreadPool
 
 from znoded.common.volume import CATCHING_UP_FILE
 from znoded.member.empty_tree_guard import EmptyTreeGuard
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
-from znoded.zab_raft.errors import FilesChanged
 from znoded.zab_raft.replica.replica import Replica
-from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 
-VOLUME_CHECK_S = 0.25
 MARKER_CHECK_S = 0.1
 #: How long a member tries to reach its cluster before it assumes that the cluster is down.
 SEARCH_S = 3.0
-
-
-class VolumeWatch:
-    """Restarts the member if a volume is mounted over its data directory, so that it cannot damage the files there.
-
-    It also restarts a member that is waiting to rejoin after losing data, if the files change, as when its missing log
-    reappears. The checks run in a thread, because a volume can hang.
-    """
-
-    def __init__(self, replica: Replica, reactor: Reactor) -> None:
-        self._replica = replica
-        self._reactor = reactor
-        self._timer = Periodic(reactor, self._check)
-
-    def start(self) -> None:
-        self._timer.start(VOLUME_CHECK_S, now=False)
-
-    def stop(self) -> None:
-        self._timer.stop()
-
-    def _check(self) -> Any:
-        if not (self._replica.has_joined or self._replica.waits_for_peers):
-            return None
-        directory = self._replica.directory
-        checking = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), directory.has_other_files)
-        return checking.addCallback(self._restart_if_changed, directory, directory.has_old_files)
-
-    def _restart_if_changed(self, has_other_files: bool, directory: DataDirectory, had_old_files: bool) -> None:
-        if has_other_files and self._timer.running and had_old_files == directory.has_old_files:
-            self._replica.fail(FilesChanged(f"other files have appeared in {directory.path}; starting again on them"))
 
 
 class StartMarker:

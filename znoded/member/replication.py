@@ -24,6 +24,7 @@ from znoded.zab_raft.replica.options import (
     bootstrap_table,
 )
 from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.options import StorageOptions
 
 log = Logger()
@@ -69,6 +70,7 @@ def make_peers(
     directory: str,
     handler: PeerHandler,
     proxies: Proxies | None,
+    files: Files | None = None,
 ) -> Peers:
     """Build the connections to the other members. A standalone server never opens them."""
     cluster = config.cell
@@ -85,6 +87,7 @@ def make_peers(
         cluster.members[config.member].peer if cluster.members else "",
         identity=identity,
         directory=directory,
+        files=files,
         handler=handler,
         secret=cluster_secret(config) if cluster.members else b"",
         random=random.SystemRandom().random,
@@ -107,4 +110,5 @@ def make_replica(
     config: Config, reactor: Reactor, environment: Environment | None = None, is_installed: bool = False
 ) -> Replica:
     """Build the Raft replica for `config`, without starting it. `is_installed`: the installer set this member up."""
-    return Replica(reactor, replica_options(config, is_installed), partial(make_peers, config, reactor), environment)
+    peers = partial(make_peers, config, reactor, files=environment.files if environment else None)
+    return Replica(reactor, replica_options(config, is_installed), peers, environment)

@@ -176,9 +176,9 @@ def _bytes_in_both(state_path: str, log_path: str) -> tuple[int, int]:
 
 
 def _bytes_in(path: str) -> int:
-    """Return the disk usage of a directory's files, skipping any that are deleted during the scan."""
+    """Return the disk usage of a directory's files, skipping any that are deleted. 0 if the directory is gone."""
     total_bytes = 0
-    with os.scandir(path) as entries:
+    with suppress(FileNotFoundError, NotADirectoryError), os.scandir(path) as entries:
         for entry in entries:
             with suppress(FileNotFoundError):
                 total_bytes += entry.stat().st_blocks * BLOCK_BYTES

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from znoded.installer.changes import Options, has_data_error
 from znoded.installer.facts import InstallError
-from znoded.rollout.state import Server, State
+from znoded.rollout.state import Membership, Server, State
 
 
 def find_cluster(state: State) -> str:
@@ -19,6 +19,15 @@ def find_cluster(state: State) -> str:
     if state.deployment and cluster_id:
         state.deployment.check(min(ids), cluster_id, _present_peers(state, cluster_id))
     return cluster_id
+
+
+def check_lost_files(live: Membership) -> None:
+    """Raise InstallError if a running member has lost its files. It looks empty, but may hold the last copy."""
+    if lost := [f"member-{number}" for number, each in live.items() if each.has_lost_files]:
+        raise InstallError(
+            f"The data files of {', '.join(lost)} are gone, and a restart could lose the last copy. Do what "
+            "`znoded status` says, and roll out once the cluster is healthy."
+        )
 
 
 def check_servers_without_data(state: State, cluster_id: str) -> None:

@@ -37,6 +37,7 @@ class _Planner:
         self._cluster_id = identity.find_cluster(state)
         self._has_leader = self._cluster_id in state.clusters
         self._live = state.clusters[self._cluster_id] if self._has_leader else membership.forecast(state)
+        identity.check_lost_files(self._live)
         self._start = identity.start_options(state, self._cluster_id)
         identity.check_servers_without_data(state, self._cluster_id)
         self._servers = {each.name: each for each in state.listed if each.machine}

@@ -67,6 +67,8 @@ class LiveMember:
     has_role: bool = True
     #: Whether the member is connected and serving.
     is_up: bool = True
+    #: Whether the member runs on although its data files are gone.
+    has_lost_files: bool = False
 
 
 Membership = Mapping[int, LiveMember]

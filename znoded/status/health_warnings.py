@@ -72,6 +72,7 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
     """Return warnings of problems that an operator should fix before an outage. `servers` must not be empty."""
     newest = max(servers, key=lambda each: (each.leads, each.number("tree_memory_bytes")))
     messages = {
+        "files": _lost_files(servers),
         "backup": [*_scheduled_backups(servers), *_requested_backups(servers, now_s)],
         "certificate": [message for each in servers for message in _certificates(each, now_s)],
         "revocation": [*_revocations(servers), *_missing_lists(servers)],
@@ -83,6 +84,26 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
         "unchecked": [f"{each.name} {each.error}" for each in servers if each.error],
     }
     return [HealthWarning(kind, message) for kind, found in messages.items() for message in found]
+
+
+def way_out_of_lost_files(is_alone: bool) -> str:
+    """Return the advice for a server whose data files are gone. `is_alone`: it is a standalone server."""
+    backup = "Put the files back or, before any restart, run `znoded backup FILE --data-dir DIRECTORY` on its machine"
+    if is_alone:
+        return f"{backup}; then stop it, and run `znoded restore FILE --data-dir DIRECTORY --replace`"
+    return (
+        f"Unless the member rejoins by itself within seconds, its memory may be the last copy. {backup}; "
+        "then restart one such member at a time, or restore the backup if there are fewer than three voters"
+    )
+
+
+def _lost_files(servers: Sequence[ServerMetrics]) -> Iterator[str]:
+    if lost := [each for each in servers if each.number("files_lost")]:
+        way_out = way_out_of_lost_files(lost[0].values.get("server_state") == "standalone")
+        yield (
+            f"the data directory, or a file in it, was removed, replaced or unmounted at "
+            f"{', '.join(each.name for each in lost)}; a restart would not find the data. {way_out}"
+        )
 
 
 def _scheduled_backups(servers: Sequence[ServerMetrics]) -> Iterator[str]:

@@ -147,6 +147,7 @@ def test_increment_that_was_cut_short_is_finished_at_the_next_start(
     with pytest.raises(CheckpointFailed, match="Input/output error"):
         store.write(changes, 30, 4)
     assert (store.index, store.term) == (9, 1)
+    store.close()
     store = Checkpoint(str(tmp_path))
     assert (store.index, store.term) == (30, 4)
     assert table(store, b"nodes") == {b"/%02d" % number: b"2" for number in range(50) if number % 3}
@@ -336,6 +337,7 @@ def test_loose_items_leave_an_increment_alone_that_failed_when_it_was_stored(
     monkeypatch.setattr(store.files, "create", fail)  # the next try ends behind what goes ahead
     with pytest.raises(CheckpointFailed):
         store.write({**changes, LOOSE: blocks(1, 2)}, 40, 4)
+    store.close()
     store = loose(tmp_path)
     assert (store.index, store.term, table(store, b"nodes")) == (30, 4, changes[b"nodes"])
     store.write({}, 31, 4)

@@ -33,6 +33,7 @@ _SRVR_KEYS = {
 }
 #: The default reason why a member is missing from the member list. Releases up to 0.6.0 report no reason.
 _UNLISTED = "it waits to join its cluster or for a snapshot, or was removed; its log and /readyz say more"
+FILES_LOST = "files of its data directory are gone: back up before a restart"
 
 
 @dataclass(slots=True)
@@ -447,6 +448,8 @@ def _is_proxy(connection: Connection, address: tuple[str, int], metrics: dict[st
 
 
 def _problem_in(metrics: dict[str, str]) -> str:
+    if metrics.get("files_lost") == "1":
+        return FILES_LOST
     if metrics.get("writes_accepted") == "0":
         return "refuses writes: disk full, or stopping"
     if metrics.get("stalled") == "1":

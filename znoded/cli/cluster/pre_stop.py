@@ -57,6 +57,7 @@ def _get(path: str, account: Path) -> dict[str, Any]:
 POLL_S = 0.5
 #: After this time without a leader the pod may stop, because there is no quorum to protect.
 NO_LEADER_S = 5.0
+_LAST_COPY = "this member's data files are gone, and its memory may be the last copy: run `znoded backup` now"
 
 #: A `GET /members` response.
 View = Mapping[str, Any]
@@ -77,6 +78,8 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
     own = members.pop(view["member"], None)
     if own is None:
         return None
+    if view.get("files_lost") and sum(each["phase"] == "voter" for each in members.values()) < 2:
+        return Step(_LAST_COPY)
     # An uninstall deletes the Role and the Service that resolves the other pods. A pod's own name stays in /etc/hosts.
     if replicas is None and all(state_at(each["peer"]) is State.DOWN for each in members.values()):
         return None
@@ -150,6 +153,8 @@ def wait_until_spare(
             leader_seen_s = time.monotonic()
             if (step := next_step(view, stateful_set, wanted, state_at)) is None:
                 return
+        elif view.get("files_lost"):
+            step = Step(_LAST_COPY)
         elif time.monotonic() - leader_seen_s > NO_LEADER_S:
             return
         else:

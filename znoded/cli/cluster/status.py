@@ -14,6 +14,7 @@ from rich.filesize import decimal
 
 from znoded.cli.cluster.address_checks import probe_addresses, published_at_hosts
 from znoded.cli.cluster.cluster_view import (
+    FILES_LOST,
     CellView,
     ClusterView,
     MemberView,
@@ -364,9 +365,9 @@ def why_unavailable(view: ClusterView) -> str:
 
 
 def _can_vote(member: MemberView) -> bool:
-    """Return whether a member can vote in Raft: it is healthy, or its only problem is that it serves no clients."""
+    """Return whether a member can vote in Raft: it is healthy, or it merely serves no clients or lacks files."""
     is_sound = not member.count("stalled") and member.count("writes_accepted") != 0
-    return not member.problem or (is_sound and member.problem == f"not serving: {member.not_serving}")
+    return not member.problem or (is_sound and member.problem in (FILES_LOST, f"not serving: {member.not_serving}"))
 
 
 def _why_no_host_leads(hosts: list[MemberView]) -> str:

@@ -36,7 +36,8 @@ def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
 
 
 def operator_token(data_dir: str) -> str:
-    """Read the operator token from a member's data directory. Raises ClickException."""
+    """Read the operator token from a member's data directory or, if that is lost, its memory. Raises ClickException."""
+    from znoded.access import token_in_memory
     from znoded.access.operator import TOKEN_FILE, read_token  # it loads Twisted, which most commands do not need
 
     path = os.path.join(data_dir, TOKEN_FILE)
@@ -45,9 +46,10 @@ def operator_token(data_dir: str) -> str:
     except PermissionError as error:
         raise click.ClickException(f"cannot read {path}: run this as the user that runs the member") from error
     except OSError as error:
-        raise click.ClickException(
-            f"cannot read {path}: {error.strerror}; --data-dir names the data directory of the running member"
-        ) from error
+        if not (token := token_in_memory.find(data_dir)):
+            raise click.ClickException(
+                f"cannot read {path}: {error.strerror}; --data-dir names the data directory of the running member"
+            ) from error
     if not token:
         raise click.ClickException(f"{path} holds no token: delete it and restart the member")
     return token.decode()

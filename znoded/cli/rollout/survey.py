@@ -73,10 +73,13 @@ class Survey:
 
     def members(self, cluster_id: str) -> dict[int, dict[str, Any]]:
         """Return the rows of `znoded members --json` by number. Raises ClickException unless there is a leader."""
-        rows = connection_of(self.flags(cluster_id)).admin.json("GET", "/cluster").get("members", ())
+        report = connection_of(self.flags(cluster_id)).admin.json("GET", "/cluster")
+        rows = report.get("members", ())
+        lost = {each["name"] for each in report.get("servers", ()) if each.get("metrics", {}).get("files_lost")}
         if not any(each["leads"] for each in rows):
             raise click.ClickException("the cluster has no leader")
-        return {each["number"]: each for each in rows if each["phase"] != "leaving"}
+        staying = (each for each in rows if each["phase"] != "leaving")
+        return {each["number"]: each | {"files_lost": f"member {each['number']}" in lost} for each in staying}
 
     def membership(self, cluster_id: str) -> Membership:
         """Fetch the cluster's current members, and return them in the planner's format."""
@@ -86,6 +89,7 @@ class Survey:
                 Member(number, row["peer"], row["role"], row["client"]),
                 has_role=row["phase"] == row["role"],
                 is_up=number in serving or (row["connected"] and not row.get("not_serving")),
+                has_lost_files=row["files_lost"],
             )
             for number, row in self.members(cluster_id).items()
         }

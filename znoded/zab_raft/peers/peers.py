@@ -70,6 +70,7 @@ from znoded.zab_raft.peers.wire import (
     decode_frame,
     encode_frame,
 )
+from znoded.zab_raft.storage.files import Files
 
 log = Logger()
 
@@ -155,6 +156,7 @@ class Peers:
         *,
         identity: Identity,
         directory: str,
+        files: Files | None = None,
         handler: PeerHandler,
         secret: SupportsBytes,
         random: Callable[[], float],
@@ -185,7 +187,7 @@ class Peers:
         self._snapshot_bytes_per_second = snapshot_bytes_per_second
         self._incoming_path = os.path.join(directory, "incoming")
         self._refusals = RefusalLog(reactor.seconds)
-        self.incarnations = Incarnations(directory, unjoined=identity.unjoined)
+        self.incarnations = Incarnations(directory, files, unjoined=identity.unjoined)
         addresses = {number: listing.address for number, listing in self._configured.items()}
         self.placement = Placement(address, addresses)
         self._probe: Deferred[Dialled] | None = None

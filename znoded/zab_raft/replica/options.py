@@ -17,6 +17,7 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import parse_members
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.storage.checkpointer import checkpoint_pool
+from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log_thread import LogThread
 from znoded.zab_raft.storage.options import StorageOptions
@@ -129,3 +130,5 @@ class Environment(NamedTuple):
     make_pool: Callable[[], ThreadPool] = checkpoint_pool
     random_below: Callable[[int], int] = random.SystemRandom().randrange
     cpu_s: Callable[[], float] = time.process_time
+    #: Called when the start has finished changing and loading the data directory.
+    on_loaded: Callable[[DataDirectory], None] = lambda directory: None

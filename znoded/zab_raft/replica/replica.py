@@ -20,7 +20,7 @@ from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
 from znoded.zab_raft.replica.driver import Driver
-from znoded.zab_raft.replica.fitness.ranking import FAR, FIT, is_overloaded
+from znoded.zab_raft.replica.fitness.ranking import FAR, FIT, can_spare, is_overloaded
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.options import Environment, ReplicaOptions
@@ -240,6 +240,37 @@ class Replica:
         """Record whether this member has too little memory for the state, for its health report."""
         self._joined.meter.lacks_memory = is_lacking
 
+    def note_files(self, loss: str) -> None:
+        """Record the result of a check of the data files: what has happened to them, or "" if they are in place."""
+        running = self._joined
+        running.checkpoints.lost_files = loss
+        running.meter.files_seen_s = None if loss or self.lacks_role else self._driver.reactor.seconds()
+
+    @property
+    def lost_files(self) -> str:
+        """What has happened to the data files, if a start would not find them; otherwise empty."""
+        return self._running.checkpoints.lost_files if self._running else ""
+
+    @property
+    def is_spare(self) -> bool:
+        """Whether this member could start again without its data: the others do not need it, and would replace it."""
+        running = self._joined
+        reports = {
+            each: report for each, report in running.fitness.reports.items() if running.members.is_connected(each)
+        }
+        is_replaceable = self._application.membership_command is not None and self.reaches_leader
+        return is_replaceable and can_spare(running.node.id, reports, running.node.configuration)
+
+    @property
+    def is_unused(self) -> bool:
+        """Whether the state machine holds nothing that a client wrote."""
+        return self._application.machine.is_unused
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the replica has failed, or `stop` was called."""
+        return self._driver.closed
+
     @property
     def outstanding(self) -> int:
         """How many of the proposals made here are not applied yet."""
@@ -322,6 +353,7 @@ class Replica:
                 raise self._driver.error
 
     def _run(self, recovered: Recovered) -> None:
+        self._environment.on_loaded(recovered.directory)
         self._running = RunningReplica(
             recovered,
             self._application,
@@ -400,6 +432,10 @@ class Replica:
         """
         yield self._store_applied()
         yield self._joined.checkpointer.in_thread(copy_checkpoint, self.directory, self._startup.store, path)
+
+    def checkpoint_bytes(self) -> int:
+        """Return the size of the checkpoint's data, even if its file is gone. Blocks; raises `CheckpointFailed`."""
+        return self._startup.store.used_bytes()
 
     def backup_source(self) -> Deferred[CheckpointSource]:
         """Store a checkpoint and verify its checksums. Fires with a read view to close, or `CheckpointFailed`."""

@@ -147,7 +147,7 @@ class RunningReplica:
             events=events,
         )
         self.meter = Meter(node, reactor, options, log, checkpointer, environment.cpu_s)
-        self._log_reads = LogReads(node, driver, directory.log_path, environment.make_pool(), events)
+        self._log_reads = LogReads(node, driver, directory, environment.make_pool(), events)
         applier = Applier(
             driver,
             application,

@@ -112,7 +112,11 @@ class Checkpoint:
         self.files = files or Files()
         self._loose_tables = loose_tables
         self._increment_path = os.path.join(path, INCREMENT_FILE)
+        self._data_path = os.path.join(path, DATA_FILE)
         self._environment: Any = None
+        #: Some failures leave LMDB unusable. A reopened environment starts from the last good transaction.
+        self._needs_reopening = False
+        self._is_half_written = False
         self._tables: dict[bytes, Any] = {}
         self._sources: WeakSet[CheckpointSource] = WeakSet()
         self._lock = threading.Lock()
@@ -123,7 +127,7 @@ class Checkpoint:
             self._open()
             with suppress(FileNotFoundError):
                 self.files.remove(self._increment_path + UNFINISHED)  # left by a crash; the log may need the space
-            shutil.rmtree(os.path.join(path, SCRATCH), ignore_errors=True)
+            shutil.rmtree(self.files.locate(os.path.join(path, SCRATCH)), ignore_errors=True)
             self._sync_name()  # LMDB syncs a new file, but not its directory entry
             self._load_position()
             self._finish_increment()
@@ -161,9 +165,8 @@ class Checkpoint:
                 self._sync_name()
                 self._write(changes, index, term)
             except (lmdb.Error, OSError, StructError) as error:
-                # Some failures leave LMDB unusable. A reopened environment starts from the last good transaction.
                 self._release_sources()
-                self._close()
+                self._suspend()
                 raise self._failure("was not written", error) from error
             self.index, self.term = index, term
 
@@ -173,7 +176,7 @@ class Checkpoint:
         Return None if the checkpoint is unreadable, or is not at `index`, the log index that the changes are based on.
         """
         with self._lock:
-            if self._environment is None or self.damage or self.index != index or os.path.exists(self._increment_path):
+            if not self._is_usable or self.damage or self.index != index or self._has_increment():
                 return None
             try:
                 with self._environment.begin(buffers=True) as transaction:
@@ -188,11 +191,11 @@ class Checkpoint:
     def get(self, table: bytes, key: bytes, part: slice = WHOLE) -> bytes | None:
         """Return the slice `part` of the value stored under `key`, or None. Safe in any thread, even during a write.
 
-        Keys over KEY_BYTES_LIMIT are not found. Nor is any key while the checkpoint is closed, as it is between a
-        failed write and the next one.
+        Keys over KEY_BYTES_LIMIT are not found. Nor is any key while the checkpoint is closed, or between a failed
+        write and the next one.
         """
         with self._map_lock:
-            if self._environment is None or table not in self._tables:
+            if not self._is_usable or table not in self._tables:
                 return None
             with self._environment.begin(buffers=True) as transaction:
                 value: memoryview | None = transaction.get(key, db=self._tables[table])
@@ -207,11 +210,11 @@ class Checkpoint:
             self._verified_source().close()
             self.files.make_directory(path)
             try:
-                self._environment.copy(path, compact=True)
+                self._environment.copy(self.files.locate(path), compact=True)
             except lmdb.Error as error:
                 raise self._failure("cannot be copied", error) from error
             copied_path = os.path.join(path, DATA_FILE)
-            os.chmod(copied_path, FILE_MODE)  # LMDB creates the copy world-readable
+            os.chmod(self.files.locate(copied_path), FILE_MODE)  # LMDB creates the copy world-readable
             descriptor = self.files.open(copied_path)
             try:
                 self.files.sync(descriptor)
@@ -259,10 +262,10 @@ class Checkpoint:
                 self._sync_name()
                 self._load_position()
                 self.damage = None
-                if os.path.exists(self._increment_path):
+                if self._has_increment():
                     self._remove_increment()  # it belonged to the replaced checkpoint
             except (lmdb.Error, OSError) as error:
-                self._close()
+                self._suspend()
                 raise CheckpointFailed(f"the checkpoint in {path} cannot be installed: {error}") from error
 
     def close(self) -> None:
@@ -272,7 +275,7 @@ class Checkpoint:
 
     def _move_in(self, source: str) -> None:
         """Replace the data file atomically with the file `source`, which may be on another file system."""
-        target = os.path.join(self.path, DATA_FILE)
+        target = self._data_path
         try:
             self.files.rename(source, target)
         except OSError as error:
@@ -285,7 +288,7 @@ class Checkpoint:
                 self.files.remove(source)
                 self.files.rename(os.path.join(scratch, DATA_FILE), target)
             finally:
-                shutil.rmtree(scratch, ignore_errors=True)
+                shutil.rmtree(self.files.locate(scratch), ignore_errors=True)
 
     def _sync_name(self) -> None:
         if not self._is_name_durable:
@@ -293,7 +296,7 @@ class Checkpoint:
             self._is_name_durable = True
 
     def _verified_source(self) -> CheckpointSource:
-        if os.path.exists(self._increment_path):
+        if self._has_increment():
             raise CheckpointFailed(f"the checkpoint in {self.path} cannot be completed until disk space is freed")
         try:
             self._open()
@@ -323,7 +326,7 @@ class Checkpoint:
         return CheckpointFailed(f"the checkpoint in {self.path} {what}: {error}")
 
     def _record_damage(self, how: object) -> CheckpointDamaged:
-        self.damage = CheckpointDamaged(f"{os.path.join(self.path, DATA_FILE)} is damaged, {how}")
+        self.damage = CheckpointDamaged(f"{self._data_path} is damaged, {how}")
         return self.damage
 
     def _write(self, changes: Changes, index: int, term: int) -> None:
@@ -332,7 +335,7 @@ class Checkpoint:
         # Startup replays only an increment with a higher index, so one with the same index must be one transaction.
         groups = iter([list(_as_stored(parts))]) if 0 < index == self.index else _transactions(_as_stored(parts))
         first, second = next(groups, []), next(groups, [])
-        if second or os.path.exists(self._increment_path):
+        if second or self._has_increment():
             everything = itertools.chain(first, second, itertools.chain.from_iterable(groups))
             write_increment(self.files, self._increment_path, everything, index, term)
             self._apply_increment(
@@ -385,17 +388,23 @@ class Checkpoint:
 
     def _apply_increment(self, groups: Iterable[list[Chunk]], index: int, term: int) -> None:
         """Write a large update in one transaction per group, then delete the file that backs it. Safe to repeat."""
+        self._is_half_written = True
         for group in groups:
             self._commit(group, self.index, self.term)
         self._commit([], index, term)
         self._remove_increment()
 
+    def _has_increment(self) -> bool:
+        """Return whether a large update is unfinished. Its file alone does not tell: it may have been removed."""
+        return self._is_half_written or os.path.exists(self.files.locate(self._increment_path))
+
     def _remove_increment(self) -> None:
+        self._is_half_written = False
         self.files.remove(self._increment_path)
         self.files.sync_directory(self.path)
 
     def _finish_increment(self) -> None:
-        if not os.path.exists(self._increment_path):
+        if not self._has_increment():
             return
         increment = IncrementReader(self._increment_path)
         if increment.index > self.index:
@@ -501,13 +510,30 @@ class Checkpoint:
             self._tables[name] = self._environment.open_db(name)
         return self._tables[name]
 
+    @property
+    def _is_usable(self) -> bool:
+        return self._environment is not None and not self._needs_reopening
+
+    def _suspend(self) -> None:
+        """Stop using the environment after a failure. It stays open, since its file may lose its name meanwhile."""
+        self._close_sources()
+        self._needs_reopening = True
+
     def _open(self) -> None:
+        if self._is_usable:
+            return
+        is_lost = self.files.is_lost(self._data_path)
+        if not is_lost:
+            self._close()
+        self._needs_reopening = False
         if self._environment is not None:
             return
+        if is_lost:
+            raise lmdb.Error(f"{self._data_path} was removed or replaced")
         with suppress(FileExistsError):  # LMDB would create it with FILE_MODE, and only root could enter it
-            os.mkdir(self.path, DIRECTORY_MODE)
+            os.mkdir(self.files.locate(self.path), DIRECTORY_MODE)
         self._environment = open_environment(
-            os.path.join(self.path, DATA_FILE), map_size=FIRST_MAP_BYTES, max_readers=_READERS_LIMIT
+            self.files.locate(self._data_path), map_size=FIRST_MAP_BYTES, max_readers=_READERS_LIMIT
         )
         with self._environment.begin() as transaction:
             names = table_names(transaction)

@@ -356,6 +356,9 @@ def compact_if_sparse(store: Checkpoint) -> int:
     Raises `CheckpointFailed`.
     """
     path = os.path.join(store.path, DATA_FILE)
+    if store.files.is_lost(path):
+        return 0
+    path = store.files.locate(path)
     size_bytes = os.path.getsize(path)
     if size_bytes <= SLACK_BYTES or store.is_being_read:
         return 0
@@ -371,7 +374,7 @@ def compact_if_sparse(store: Checkpoint) -> int:
 def _replacement(store: Checkpoint) -> Iterator[str]:
     """Yield an empty directory in which to build a durable checkpoint. On exit, verify it and install it as `store`."""
     path = os.path.join(store.path, SCRATCH)
-    shutil.rmtree(path, ignore_errors=True)
+    shutil.rmtree(store.files.locate(path), ignore_errors=True)
     try:
         store.files.make_directory(path)
         yield path
@@ -381,7 +384,7 @@ def _replacement(store: Checkpoint) -> Iterator[str]:
     except OSError as error:
         raise CheckpointFailed(f"the checkpoint in {store.path} cannot be rebuilt: {error}") from error
     finally:
-        shutil.rmtree(path, ignore_errors=True)
+        shutil.rmtree(store.files.locate(path), ignore_errors=True)
 
 
 def _find_malloc_trim() -> Callable[[int], object] | None:

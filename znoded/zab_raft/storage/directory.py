@@ -185,7 +185,8 @@ class DataDirectory:
                 ) from error
         self._descriptors = [take_lock(self.path)]
         self._has_log_lock = False
-        self._folders: dict[str, os.stat_result] = {}
+        #: The open descriptor and the status of each folder, by path.
+        self.folders: dict[str, tuple[int, os.stat_result]] = {}
         try:
             self._hold(self.path, self.log_path, self.state_path)
             self.meta = empty_member(member)
@@ -219,8 +220,8 @@ class DataDirectory:
 
         That is so if a volume was mounted over it, or if it is locked but not yet opened and its files have changed.
         """
-        for path, held in tuple(self._folders.items()):
-            with suppress(OSError):  # a folder that is merely missing makes the log fail instead
+        for path, (_, held) in tuple(self.folders.items()):
+            with suppress(OSError):
                 if not os.path.samestat(os.stat(path), held):
                     return True
         return self.has_old_files and self._list_files() != self._old_files
@@ -287,7 +288,7 @@ class DataDirectory:
         for path in paths:
             with suppress(FileNotFoundError):  # recovery reports a missing log
                 self._descriptors.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
-                self._folders[path] = os.fstat(self._descriptors[-1])
+                self.folders[path] = self._descriptors[-1], os.fstat(self._descriptors[-1])
 
     def _list_files(self) -> list[str]:
         """Return a fingerprint of the directory: its id, then the paths of its data files. Ignores read errors."""

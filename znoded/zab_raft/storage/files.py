@@ -29,6 +29,14 @@ class Files:
     A call that the system does not support falls back to a portable one with the same guarantee.
     """
 
+    def locate(self, path: str) -> str:
+        """Return the path by which other code, such as LMDB, reaches the file that these methods know as `path`."""
+        return path
+
+    def is_lost(self, path: str) -> bool:
+        """Return whether the open data file `path` is known to be removed or replaced, and so cannot be reopened."""
+        return False
+
     def create(self, path: str) -> int:
         """Create or truncate a file, and return its descriptor, open for writing."""
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)

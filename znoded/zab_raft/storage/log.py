@@ -195,7 +195,7 @@ class Log:
     def _remove_before(self, sequence: int) -> None:
         self._sealed.clear()
         with suppress(DiskFull), self._detect_disk_full():  # leftovers are ignored, and removed at the next start
-            for name in sorted(os.listdir(self._path)):
+            for name in sorted(os.listdir(self._files.locate(self._path))):
                 number = sequence_of(name)
                 if number is not None and number < sequence:
                     self._files.remove(os.path.join(self._path, name))
@@ -257,7 +257,11 @@ class Log:
 
     def _copy_segment(self) -> None:
         """Replace the current segment, after a failed write or sync, with a new file that holds its durable records."""
-        with closing(SegmentReader(self._segment_path(self._header.sequence))) as reader:
+        path = self._segment_path(self._header.sequence)
+        if self._files.is_lost(path):
+            self._needs_copy = False  # no start will read it
+            return
+        with closing(SegmentReader(self._files.locate(path))) as reader:
             end = max((each.end for each in reader.records() if each.end <= self._offset), default=HEADER_BYTES)
             if end != self._offset:
                 raise LogDamaged(f"{reader.path} is damaged at offset {end}: the record there was durable")
@@ -362,7 +366,7 @@ class Log:
     def _make_spare(self, size_bytes: int) -> None:
         self._use_next_spare()
         if self._spare is not None:
-            if self._spare_bytes >= size_bytes:
+            if self._spare_bytes >= size_bytes and os.fstat(self._spare).st_nlink:  # else a clean-up has removed it
                 return
             self._files.close(self._spare)
             self._spare = None

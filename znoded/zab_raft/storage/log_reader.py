@@ -10,6 +10,7 @@ import os
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry
 from znoded.zab_raft.errors import LogDamaged
@@ -38,13 +39,17 @@ class LogReader:
     terms as (first index, term) pairs from the Raft core.
     """
 
-    def __init__(self, path: str, first_index: int) -> None:
+    def __init__(self, path: str, first_index: int, files: Files | None = None) -> None:
         #: The index of the next entry to return.
         self.next_index = first_index
-        self._path = path
+        self._locate = partial((files or Files()).locate, path)
         self._position: tuple[int, int] | None = None  # the segment and the offset of the next record
         self._log_end = first_index  # the index after the last record read, whose entries may have been replaced
         self._unread: deque[Entry] = deque()  # the remaining entries of the last record read
+
+    @property
+    def _path(self) -> str:
+        return self._locate()
 
     def read(self, end_index: int, max_bytes: int, term_runs: list[tuple[int, int]]) -> list[Entry]:
         """Return the next entries before `end_index`: as many as fit in `max_bytes`, but at least one.

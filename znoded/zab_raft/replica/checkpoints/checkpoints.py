@@ -54,6 +54,8 @@ class Checkpoints:
         self.checkpointer = checkpointer
         #: The received snapshot that is about to replace the checkpoint, if any.
         self.arrival: ReceivedSnapshot | None = None
+        #: What has happened to the data files, if a start would not find them. No snapshot can be installed then.
+        self.lost_files = ""
         self._node = node
         self._driver = driver
         self._directory = directory
@@ -164,7 +166,7 @@ def keep_evidence(directory: DataDirectory, store: Checkpoint) -> str:
     The first copy, which is closest to the cause, and the latest are kept. Returns a sentence for the operator: where
     the copy is, or why there is none.
     """
-    folder = os.path.join(directory.path, EVIDENCE_FOLDER)
+    folder = directory.files.locate(os.path.join(directory.path, EVIDENCE_FOLDER))
     first, latest, partial = (os.path.join(folder, name) for name in ("first", "latest", "partial"))
     path = latest if os.path.exists(first) else first
     try:

@@ -165,7 +165,7 @@ class SnapshotTransfer:
         if self._driver.failed or self._checkpoints.arrival or message.sender in node.raft.conflicts:
             return False
         if message.term >= node.term and message.snapshot.index > node.committed_index:
-            return True
+            return not self._checkpoints.lost_files
         self._driver.guarded(node.step, message)  # the response shows the leader what this member already has
         self._driver.wake()
         return False

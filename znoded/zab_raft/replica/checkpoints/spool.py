@@ -7,6 +7,7 @@ data still to be read is copied (spooled) to an unnamed temporary file, and the 
 from __future__ import annotations
 
 import errno
+import os
 import shutil
 import sys
 import tempfile
@@ -76,9 +77,10 @@ class SpoolingSource:
         """
         path = self._source.path
         try:
+            path = path if os.path.isdir(path) else tempfile.gettempdir()  # the data directory may have been removed
             free_bytes = shutil.disk_usage(path).free
             if 2 * self._left_bytes <= free_bytes:
-                self._move_to(_Spool(self._source, self._needed_after))
+                self._move_to(_Spool(self._source, self._needed_after, path))
             elif grown_bytes > free_bytes:
                 raise OSError(errno.ENOSPC, f"{self._left_bytes} bytes are left to send and {free_bytes} are free")
             else:
@@ -97,11 +99,11 @@ class SpoolingSource:
 class _Spool:
     """A temporary file with the part of a checkpoint that a slow reader has yet to read. It has checksums."""
 
-    def __init__(self, source: CheckpointSource, after: tuple[bytes, bytes]) -> None:
+    def __init__(self, source: CheckpointSource, after: tuple[bytes, bytes], folder: str) -> None:
         self._ends: list[tuple[bytes, bytes]] = []  # the last table and key of each chunk
         self._offsets = [0]
         self._loaded: tuple[int, Items] = -1, []
-        self._file: BinaryIO = tempfile.TemporaryFile(dir=source.path)  # noqa: SIM115
+        self._file: BinaryIO = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115
         with ExitStack() as on_error:
             on_error.callback(self.close)
             reader = ChunkReader(source)

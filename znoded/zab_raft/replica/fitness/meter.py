@@ -43,6 +43,8 @@ class Meter:
         #: Whether this member has stopped applying committed entries. Stays true until it has caught up.
         self.is_stalled = False
         self.lacks_memory = False
+        #: When the data files were last seen in place; None if they are lost, or were not checked yet.
+        self.files_seen_s: float | None = None
         self._node = node
         self._reactor = reactor
         self._options = options
@@ -109,7 +111,12 @@ class Meter:
             lacks_memory=self.lacks_memory,
             is_behind=is_late or self.is_stalled or (self.hangs and node.is_far_ahead_of_disk),
             zone=self._options.zone,
+            has_files=self._has_files(),
         )
+
+    def _has_files(self) -> bool:
+        seen_s = self.files_seen_s
+        return seen_s is not None and self._reactor.seconds() - seen_s < WINDOW_S * self._options.time_scale
 
     def _stuck_ticks(self, work: str, position: object) -> int:
         """Return for how many ticks in a row the task named `work` has been at `position`; 0 if None (idle)."""

@@ -127,6 +127,16 @@ def is_overloaded(report: Report) -> bool:
     return is_throttled or report.cpu_percent >= BUSY_PERCENT or report.high_lag_ms > MARGIN_MS
 
 
+def can_spare(raft_id: int, reports: Mapping[int, Report], configuration: Configuration) -> bool:
+    """Return whether the voters other than `raft_id` that have their files, and can store more, form a quorum."""
+    sound = {
+        each
+        for each, report in reports.items()
+        if report.has_files and not (report.is_full or report.hangs or report.cannot_checkpoint or report.is_behind)
+    }
+    return bool(configuration.voters) and configuration.is_quorum(sound - {raft_id})
+
+
 def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[int, Rank]:
     """Compare the members' health reports, and rate how suited each is to lead and serve clients, by raft id."""
     unfit: dict[int, tuple[str, str]] = {}

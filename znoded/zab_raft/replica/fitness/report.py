@@ -21,7 +21,7 @@ MAX_PAUSE_S = 120
 
 #: The first three fields of a report, which are all that znoded 0.5 sends and reads.
 RATES = Struct(">3q")
-#: The last field is the length of the zone, which follows. A later release may add more.
+#: The last field is the length of the zone, which follows. Then comes `has_files`; a later release may add more.
 _FIELDS = Struct(">13q2B5?B")
 
 
@@ -59,10 +59,12 @@ class Report(NamedTuple):
     #: Whether the sender applies commits late, or is about to.
     is_behind: bool = False
     zone: str = ""
+    #: Whether the sender has just seen that its data files are in place. Releases up to 0.8 never say so.
+    has_files: bool = False
 
     def encode(self) -> bytes:
         zone = self.zone.encode()
-        return _FIELDS.pack(*self[:-1], len(zone)) + zone
+        return _FIELDS.pack(*self[:-2], len(zone)) + zone + bytes([self.has_files])
 
     @classmethod
     def decode(cls, payload: bytes) -> Report | None:
@@ -70,4 +72,5 @@ class Report(NamedTuple):
         if len(payload) < _FIELDS.size:
             return None
         *fields, zone_bytes = _FIELDS.unpack_from(payload)
-        return cls._make([*fields, payload[_FIELDS.size :][:zone_bytes].decode(errors="replace")])
+        rest = payload[_FIELDS.size :]
+        return cls._make([*fields, rest[:zone_bytes].decode(errors="replace"), rest[zone_bytes:][:1] == b"\1"])

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
@@ -12,6 +14,7 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log_reader import LogReader
 
 #: Append messages filled per disk read. A read takes at least one reactor iteration, in which a busy leader appends
@@ -26,12 +29,14 @@ class LogReads:
     It has its own thread pool, because the checkpoint's pool may verify for minutes, or hang with its disk.
     """
 
-    def __init__(self, node: Node, driver: Driver, log_path: str, pool: ThreadPool, events: EventLog) -> None:
+    def __init__(
+        self, node: Node, driver: Driver, directory: DataDirectory, pool: ThreadPool, events: EventLog
+    ) -> None:
         self.pool = pool
         self._reactor = driver.reactor
         self._node = node
         self._driver = driver
-        self._log_path = log_path
+        self._reader_from = partial(LogReader, directory.log_path, files=directory.files)
         self._events = events
         self._readers: dict[int, LogReader] = {}
         self._reading: set[int] = set()
@@ -44,7 +49,7 @@ class LogReads:
         if self._is_replaying or self._driver.failed or not (wanted := log.wanted_from_disk):
             return
         self._is_replaying = True
-        reader = self._replay_reader or LogReader(self._log_path, wanted.start)
+        reader = self._replay_reader or self._reader_from(wanted.start)
         arguments = wanted.stop, self._node.raft.options.message_bytes, log.stored.term_runs
         reading = deferToThreadPool(self._reactor, self.pool, reader.read, *arguments)
         reading.addBoth(self._unapplied_read_done, reader)
@@ -81,7 +86,7 @@ class LogReads:
                 continue
             reader = self._readers.get(raft_id)
             if reader is None or reader.next_index != progress.next_index:
-                reader = self._readers[raft_id] = LogReader(self._log_path, progress.next_index)
+                reader = self._readers[raft_id] = self._reader_from(progress.next_index)
             self._reading.add(raft_id)
             options = self._node.raft.options
             free_slots = (options.window_bytes - progress.window.bytes) // options.message_bytes

@@ -141,7 +141,7 @@ def begin_repair(directory: DataDirectory, due: Repair) -> Repair:
 
 def _remove_kept(directory: DataDirectory) -> None:
     for path, folder in product((directory.log_path, directory.state_path), KEPT_FOLDERS):
-        shutil.rmtree(os.path.join(path, folder), ignore_errors=True)
+        shutil.rmtree(directory.files.locate(os.path.join(path, folder)), ignore_errors=True)
 
 
 def is_intact(directory: DataDirectory) -> bool:

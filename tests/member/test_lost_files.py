@@ -1,0 +1,191 @@
+"""Real servers whose files are removed, moved or replaced while they run."""
+
+import json
+import os
+import shutil
+import urllib.request
+
+import pytest
+from kazoo.exceptions import ConnectionLoss
+
+from tests.cli.running import Znoded, connected
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
+from tests.support.waiting import wait_until
+from znoded.member.volume_watch import SETTLE_S
+
+FAST = "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n"
+SMALL = "[log]\nsegment_bytes = 65536\ncheckpoint_bytes = 65536\n"
+VALUE = os.urandom(20_000)
+
+
+def remove_contents(path):
+    for each in path.iterdir():
+        shutil.rmtree(each) if each.is_dir() else each.unlink()
+
+
+def remove_files(path):
+    for each in [each for each in path.rglob("*") if each.is_file()]:
+        each.unlink()
+
+
+def replace_by_copy(path):
+    shutil.copytree(path, path.with_name("copy"))
+    shutil.rmtree(path)
+    path.with_name("copy").rename(path)
+
+
+LOSSES = {
+    "directory": shutil.rmtree,
+    "contents": remove_contents,
+    "files": remove_files,
+    "log": lambda path: shutil.rmtree(path / "log"),
+    "state": lambda path: shutil.rmtree(path / "state"),
+    "meta": lambda path: (path / "meta").unlink(),
+    "segment": lambda path: max(path.glob("log/*.log")).unlink(),
+    "renamed": lambda path: path.rename(path.with_name("moved")),
+    "copy": replace_by_copy,
+}
+
+
+def lose(kind, *servers):
+    for server in servers:
+        server.pause()
+        LOSSES[kind](server.data_dir)
+        server.resume()
+
+
+def monitor(server):
+    with urllib.request.urlopen(f"{server.admin_url}/commands/monitor") as response:
+        return json.load(response)
+
+
+def reports_loss(server):
+    return monitor(server)["files_lost"] == 1
+
+
+def uptime_ms(server):
+    return monitor(server)["uptime"]
+
+
+def write(server, parent, count=30):
+    """Writes enough for several segments and checkpoints."""
+    with connected(server.address) as client:
+        for number in range(count):
+            client.create(f"{parent}/{number}", VALUE, makepath=True)
+
+
+def assert_has(server, *parents):
+    with connected(server.address) as client:
+        for parent in parents:
+            assert len(wait_until(lambda at=parent: client.get_children(at), ignoring=ConnectionLoss)) == 30
+            assert client.get(f"{parent}/29")[0] == VALUE
+
+
+def contents(path):
+    return {each: each.is_file() and each.read_bytes() for each in path.rglob("*")}
+
+
+def assert_healed(server):
+    wait_until(lambda: "this member starts again" in server.log())
+    wait_until(lambda: server.probe("/readyz") == 200)
+    assert not reports_loss(server)
+    assert (server.data_dir / "meta").exists()
+
+
+@pytest.mark.parametrize("kind", sorted(LOSSES.keys() - {"segment"}))
+def test_a_standalone_server_says_so_serves_on_and_is_restored_from_its_memory(tmp_path, kind):
+    with ServerProcess(tmp_path, SMALL) as server:
+        znoded, backup = Znoded(server.address), tmp_path / "backup"
+        write(server, "/before")
+        assert znoded("status").status == 0
+        lose(kind, server)
+        left = contents(server.data_dir)
+        write(server, "/after")
+        wait_until(lambda: reports_loss(server))
+        status = znoded("status")
+        assert (status.status, "znoded backup" in status.out) == (1, True), status
+        assert "data files lost" in server.log()
+        assert (server.probe("/healthz"), server.probe("/readyz")) == (200, 200)
+        znoded.ok("backup", backup, "--data-dir", server.data_dir)
+        with urllib.request.urlopen(f"{server.admin_url}/backup", b"") as response:
+            assert os.path.exists(json.load(response)["path"])
+        server.stop()
+        assert "Traceback" not in server.log()
+        if kind in ("directory", "contents", "renamed", "copy"):
+            assert contents(server.data_dir) == left
+        znoded.ok("restore", backup, "--data-dir", server.data_dir, "--replace")
+        server.start()
+        assert_has(server, "/before", "/after")
+
+
+def test_a_directory_that_is_put_back_has_every_write(tmp_path):
+    with ServerProcess(tmp_path, SMALL) as server:
+        write(server, "/before")
+        moved = server.data_dir.rename(tmp_path / "moved")
+        server.data_dir.mkdir()
+        wait_until(lambda: reports_loss(server))
+        write(server, "/after")
+        server.data_dir.rmdir()  # nothing was written there
+        moved.rename(server.data_dir)
+        wait_until(lambda: not reports_loss(server))
+        server.kill()
+        server.start()
+        assert_has(server, "/before", "/after")
+
+
+@pytest.mark.parametrize("kind", LOSSES)
+def test_a_member_heals_beside_a_quorum_that_has_its_files(tmp_path, kind):
+    with CellProcesses(tmp_path, lambda _number: SMALL + FAST) as cell:
+        write(cell[0], "/before")
+        leader = cell.leader()
+        member = leader if kind in ("directory", "state") else next(each for each in cell if each is not leader)
+        lose(kind, member)
+        if kind == "segment":  # the next segment would end the loss
+            assert_healed(member)
+        write(member, "/after")
+        assert_healed(member)
+        assert_has(member, "/before", "/after")
+        wait_until(lambda: Znoded(member.address)("status").status == 0)
+        assert "Traceback" not in member.log()
+
+
+def test_a_member_heals_after_its_separate_log_was_removed(tmp_path):
+    with CellProcesses(tmp_path, lambda number: f'{SMALL}dir = "{tmp_path}/log-{number}"\n{FAST}') as cell:
+        write(cell[0], "/before")
+        shutil.rmtree(tmp_path / "log-1")
+        write(cell[0], "/after")
+        assert_healed(cell[0])
+        assert_has(cell[0], "/before", "/after")
+
+
+@pytest.mark.parametrize(("kind", "count"), [("directory", 2), ("directory", 3), ("copy", 3)])
+def test_a_majority_keeps_its_memory_until_it_is_restarted_in_turn(tmp_path, kind, count):
+    with CellProcesses(tmp_path, lambda _number: SMALL + FAST) as cell:
+        write(cell[0], "/before")
+        lost = list(cell)[:count]
+        lose(kind, *lost)
+        wait_until(lambda: all(map(reports_loss, lost)))
+        write(cell[0], "/after")
+        znoded, settled_ms = Znoded(cell[0].address), uptime_ms(cell[0]) + 1200 * SETTLE_S
+        wait_until(lambda: uptime_ms(cell[0]) > settled_ms)
+        znoded.ok("backup", tmp_path / "backup", "--data-dir", cell[0].data_dir)
+        znoded.ok("backup", "--verify", tmp_path / "backup")
+        assert znoded("status").status == 1
+        for member in lost[: count - 1]:
+            assert not any("starts again" in each.log() for each in cell)
+            member.stop()
+            member.start()
+        assert_healed(lost[-1])
+        for member in cell:
+            member.kill()
+        cell.start()
+        assert_has(cell[0], "/before", "/after")
+
+
+def test_with_workers_a_member_heals(tmp_path):
+    with CellProcesses(tmp_path, lambda _number: "[client]\nworkers = 1\n" + FAST) as cell:
+        write(cell[0], "/before")
+        lose("directory", cell[0])
+        assert_healed(cell[0])
+        assert_has(cell[0], "/before")

@@ -1,0 +1,220 @@
+"""The log and the checkpoint of a running server, whose directories are removed, moved or replaced."""
+
+import errno
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import closing, contextmanager
+
+import lmdb
+import pytest
+
+from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
+from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.storage.checkpoint import TRANSACTION_ITEMS, Checkpoint
+from znoded.zab_raft.storage.checkpointer import compact_if_sparse, rewrite
+from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.held_files import HeldFiles
+from znoded.zab_raft.storage.log import Batch, Log
+from znoded.zab_raft.storage.log_reader import LogReader
+from znoded.zab_raft.storage.segment import encode_entries
+
+STATE = HardState(1, 1, 0)
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
+
+
+class Storage:
+    def __init__(self, path, log_dir=None):
+        self.files, self.index = HeldFiles(), 0
+        self.directory = DataDirectory(str(path), 1, self.files, standalone=True, log_dir=log_dir and str(log_dir))
+        self.store = Checkpoint(self.directory.state_path, self.files)
+        self.log = Log(self.directory.log_path, 4096, self.files)
+        self.log.begin(1, STATE, 1, 0, ())
+        self.files.hold(self.directory)
+
+    def append(self, count):
+        for _ in range(count):
+            self.index += 1
+            payload = encode_entries(
+                self.index, STATE, [Entry(term=1, index=self.index, kind=EntryKind.COMMAND, data=bytes(1000))]
+            )
+            self.log.append(Batch(self.index, self.index, STATE, payload))
+            self.log.prepare()
+
+    def work(self):
+        """Rolls and recycles segments, and writes a checkpoint that needs an increment file."""
+        for _ in range(2):
+            self.append(12)
+            items = {b"%d" % key: b"%d" % self.index for key in range(2 * TRANSACTION_ITEMS)}
+            self.store.write({b"table": items}, self.index, 1)
+            compact_if_sparse(self.store)
+            self.log.forget(self.index)
+            self.log.note_file.write(self.log.durable)
+            self.directory.set_initialised()
+        self.assert_readable()
+
+    def assert_readable(self):
+        with closing(self.store.source()) as source:
+            assert (source.index, dict(source.read(b"table"))[b"7"]) == (self.index, b"%d" % self.index)
+
+    def close(self):
+        self.log.close()
+        self.store.close()
+        self.directory.close()
+
+
+@pytest.fixture
+def data(tmp_path):
+    return tmp_path / "data"
+
+
+@pytest.fixture
+def storage(data):
+    with closing(Storage(data)) as storage:
+        storage.work()
+        yield storage
+
+
+def contents(path):
+    return {each: each.is_file() and each.read_bytes() for each in path.rglob("*")}
+
+
+def test_ordinary_changes_are_no_loss(storage, data):
+    rewrite(storage.store, {b"table": {b"key": b"value"}}, storage.index, 1, ())
+    for each in data.rglob("*"):
+        each.touch()
+        each.chmod(0o700)
+    for name in ("lock", "log/spare", "log/spare.next", "log/synced", "state/lock.mdb"):
+        (data / name).unlink(missing_ok=True)
+    for _ in range(12):
+        storage.append(1)
+        assert storage.files.find_loss() is None
+    storage.work()
+    assert storage.files.find_loss() is None
+
+
+def test_a_linked_directory_is_lost_only_with_its_target(tmp_path, data):
+    (tmp_path / "target").mkdir()
+    data.symlink_to("target")
+    with closing(Storage(data)) as storage:
+        storage.work()
+        assert storage.files.find_loss() is None
+        shutil.rmtree(tmp_path / "target")
+        assert storage.files.find_loss().obstacle == f"{data} cannot be written"
+
+
+def test_a_file_that_cannot_be_examined_is_not_absent(storage, monkeypatch):
+    def fail(*_arguments, **_options):
+        raise OSError(errno.EIO, "input/output error")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "stat", fail)
+        storage.append(12)
+        with pytest.raises(OSError, match="input/output"):
+            storage.files.find_loss()
+    assert storage.files.find_loss() is None
+
+
+@pytest.mark.parametrize("name", ["", "log", "state", "state/data.mdb"])
+def test_work_goes_on_after_a_removal_and_recreates_nothing(storage, data, name):
+    path = data / name
+    shutil.rmtree(path) if path.is_dir() else path.unlink()
+    storage.work()
+    assert storage.files.find_loss() == (str(path), False, "", False)
+    assert not path.exists()
+
+
+def test_a_removed_segment_is_a_loss_until_the_next_one(storage, data):
+    segment = max(data.glob("log/*.log"))
+    segment.unlink()
+    assert storage.files.find_loss().path == str(segment)
+    storage.work()
+    assert storage.files.find_loss() is None
+
+
+@pytest.mark.parametrize("name", ["", "znoded/owner"])
+def test_a_separate_log_is_watched(tmp_path, data, name):
+    with closing(Storage(data, tmp_path / "logs")) as storage:
+        (data / "log").rmdir()
+        assert storage.files.find_loss() is None
+        (tmp_path / "logs" / name).rename(tmp_path / "moved")
+        storage.work()
+        assert storage.files.find_loss().path.startswith(str(tmp_path / "logs"))
+
+
+def test_the_files_of_another_server_in_the_emptied_directory_are_left_alone(storage, data, tmp_path):
+    with closing(Storage(tmp_path / "other")) as other:
+        other.work()
+    for each in [each for each in data.rglob("*") if each.is_file()]:
+        each.unlink()
+    shutil.copytree(tmp_path / "other", data, dirs_exist_ok=True)
+    before = contents(data)
+    storage.work()
+    storage.directory.require_level(2)
+    assert contents(data) == before
+    assert storage.files.find_loss().is_foreign
+
+
+@on_linux
+def test_writes_and_reads_follow_a_moved_directory(storage, data, tmp_path):
+    moved = data.rename(tmp_path / "moved")
+    shutil.copytree(moved, data)
+    before = contents(data)
+    storage.work()
+    rewrite(storage.store, {b"table": {b"key": b"value"}}, storage.index, 1, ())
+    storage.append(12)
+    reader = LogReader(storage.directory.log_path, storage.index - 11, storage.files)
+    assert len(reader.read(storage.index + 1, 1 << 20, [(1, 1)])) == 12
+    assert storage.files.find_loss() == (str(data), True, "", False)
+    assert contents(data) == before
+    shutil.rmtree(data)
+    moved.rename(data)
+    assert storage.files.find_loss() is None
+
+
+def test_a_checkpoint_that_failed_before_its_removal_is_still_the_whole_state(storage, data, monkeypatch):
+    def fail(*_arguments):
+        raise lmdb.Error("no space left on device")
+
+    storage.store.write({b"old": {b"key": b"value"}}, storage.index, 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(storage.store, "_commit", fail)
+        with pytest.raises(CheckpointFailed):
+            storage.work()
+    shutil.rmtree(data)
+    with pytest.raises(CheckpointFailed, match="cannot be completed"):
+        storage.store.source()
+    storage.work()
+    assert storage.store.get(b"old", b"key") == b"value"
+
+
+@contextmanager
+def volume_at(path):
+    path.mkdir(exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", path], check=True)
+    yield
+    subprocess.run(["umount", "--lazy", path], check=True)
+
+
+def use_volumes(point):
+    """Runs in a mount namespace of its own."""
+    with volume_at(point):
+        storage = Storage(point)
+        with volume_at(point):
+            storage.work()
+            assert storage.files.find_loss() == (str(point), True, "", False)
+            assert not contents(point)
+        assert storage.files.find_loss() is None
+    storage.work()
+    assert storage.files.find_loss().obstacle == f"the volume of {point} is unmounted"
+    assert not contents(point)
+
+
+@on_linux
+def test_nothing_is_written_to_a_volume_on_top_or_to_a_bare_mount_point(data):
+    unshare = ["unshare", "--map-root-user", "--mount"]
+    if not shutil.which("unshare") or subprocess.run([*unshare, "true"], check=False).returncode:
+        pytest.skip("mount namespaces are not available")
+    program = f"import pathlib, runpy; runpy.run_path({__file__!r})['use_volumes'](pathlib.Path({str(data)!r}))"
+    assert subprocess.run([*unshare, sys.executable, "-c", program], check=False).returncode == 0
