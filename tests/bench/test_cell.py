@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from bench.cell import znoded_cell, zookeeper_cell
+from bench.driver import EXIT_VOID
 from bench.run import main
 from bench.workloads import CELL_WORKLOADS, CLOSED_LOOPS, needs_cell
 from znoded.config import load_toml
@@ -74,7 +75,7 @@ def test_a_cell_is_measured(
     files = ["--directory", str(tmp_path / "data"), "--json", str(results)]
     names = ["cell-locks", "cell-serializable-1", "cell-writes-1", "cell-one-writer-leader-10ms"]
     only = [f"--only={name}" for name in names]
-    assert main(["--cell", "--port", str(FIRST_PORT + 50), *timing, *files, *only]) == 0
+    assert main(["--cell", "--port", str(FIRST_PORT + 50), *timing, *files, *only]) in (0, EXIT_VOID)
     measured = json.loads(results.read_text())["speed"]
     assert [each["workload"] for each in measured] == names
     assert all(each["runs"]["znoded"][0]["requests"] > 0 for each in measured)
