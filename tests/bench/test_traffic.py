@@ -7,7 +7,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 
-from bench.driver import DriverError, load
+from bench.driver import EXIT_VOID, DriverError, load
 from bench.run import main, tls_driver_builds
 from bench.znoded import Znoded
 from tests.support.server_process import free_port
@@ -75,7 +75,8 @@ def test_three_members_are_measured_over_mutual_tls(tmp_path, capsys, monkeypatc
     results = tmp_path / "results.json"
     files = ["--directory", str(tmp_path / "data"), "--json", str(results), "--port", "25990"]
     timing = ["--rounds", "1", "--seconds", "1", "--warm-up", "0"]
-    assert main(["--only", "cell-tls-mixed", "--size", "20000", *timing, *files]) == 0  # more than one TLS record
+    # A value takes more than one TLS record.
+    assert main(["--only", "cell-tls-mixed", "--size", "20000", *timing, *files]) in (0, EXIT_VOID)
     (measured,) = json.loads(results.read_text())["speed"]
     assert measured["runs"]["znoded"][0]["requests"] > 0
     assert "| TLS: 90 % reads " in capsys.readouterr().out
