@@ -38,6 +38,8 @@ MIN_TOKEN_CHARACTERS = 16
 MAX_TOKEN_CHARACTERS = 1024
 #: A token whose file has been missing for this long, beside intact data files, was revoked and not lost with them.
 REVOKED_AFTER_S = 10.0
+#: The interval at which an idle server reads the token, to have a recent one if the disk hangs.
+TOKEN_POLL_S = 5.0
 
 log = Logger()
 
@@ -52,7 +54,7 @@ def read_token(data_dir: str) -> bytes:
 @lru_cache(1)
 def _token_file(data_dir: str) -> BlockingCall[bytes]:
     call = BlockingCall(os.path.join(data_dir, TOKEN_FILE), partial(read_token, data_dir))
-    call.poll()  # a slow read must not bring back a token that was replaced long ago
+    call.poll(TOKEN_POLL_S)  # a slow read must not bring back a token that was replaced long ago
     return call
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from functools import lru_cache, partial
 from typing import Any, Generic, TypeVar
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 from twisted.internet._resolver import GAIResolver
 from twisted.internet.defer import CancelledError, Deferred, execute
@@ -79,10 +79,10 @@ class BlockingCall(Generic[T]):
                 self._execute(self._run, arguments, pipe_timeout_s.get())
         return self._run
 
-    def poll(self) -> None:
-        """Have a server process start this call every `POLL_S`, for as long as the object lives."""
+    def poll(self, interval_s: float = POLL_S) -> None:
+        """Have a server process start this call at this multiple of `POLL_S`, for as long as the object lives."""
         with _polled_lock:
-            _polled.add(self)
+            _polled[self] = round(interval_s / POLL_S)
 
     def deferred(self, *arguments: object) -> Deferred[T]:
         """Start the call, and fire with its result. A stop of the process cancels the Deferred."""
@@ -154,6 +154,7 @@ class _Threads:
         #: The Deferreds of running calls, and when each was made.
         self._awaited: dict[Deferred[Any], float] = {}
         self._is_stopping = False
+        self._tick_count = 0
         self._waited_s, self._period_end_s = 0.0, 0.0
         names = _daemon_pool("names")
         reactor.installNameResolver(GAIResolver(reactor, lambda: names))
@@ -196,8 +197,9 @@ class _Threads:
         return result
 
     def _tick(self) -> None:
+        self._tick_count += 1
         with _polled_lock:
-            polled = list(_polled)
+            polled = [call for call, ticks in _polled.items() if self._tick_count % ticks == 0]
         for call in polled:
             call.start()
         self._started = {call for call in self._started if call.warn_if_stuck()}
@@ -210,7 +212,8 @@ class _Threads:
 
 
 _threads: _Threads | None = None
-_polled: WeakSet[BlockingCall[Any]] = WeakSet()
+#: The polled calls, each with the number of ticks between its runs.
+_polled: WeakKeyDictionary[BlockingCall[Any], int] = WeakKeyDictionary()
 _polled_lock = threading.Lock()
 
 
