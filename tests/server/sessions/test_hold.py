@@ -8,6 +8,7 @@ from twisted.logger import capturedLogs
 from tests.member.follower import FollowerHarness
 from tests.server.harness import ping
 from tests.server.sessions.process import SERVER_ID, START_MS, Process
+from tests.support.codec import Session, connect_request
 from znoded.server.sessions.expiry_log import ADDRESSES
 from znoded.server.sessions.live import SessionTracker
 from znoded.server.sessions.reports import END_OF_TIME_MS, read_report, report_of
@@ -145,6 +146,7 @@ def test_a_new_leader_is_told_of_api_sessions_that_have_not_called_lately():
 
 
 def orphans_of(server):
+    server.now_ms += 750  # an orphan that was just reported is repeated then
     server.member.leases.renew()
     return read_report(server.replica.sent_to_leader[-1])[3]
 
@@ -160,3 +162,25 @@ def test_a_server_gives_up_a_client_that_it_did_not_serve_to_the_end(how):
         server.member.leases.confirmed_ms = server.now_ms - 60_000
     client.drop()
     assert orphans_of(server) == ([] if how == "leaves" else [client.session_id])
+
+
+@pytest.mark.parametrize(
+    ("leaves", "is_orphan"),
+    [("before the commit", True), ("at the response", True), ("a second later", False), ("after a ping", False)],
+)
+def test_a_client_that_gives_up_on_its_resume_has_no_server(leaves, is_orphan):
+    server = FollowerHarness()
+    first = server.client()
+    first.drop()
+    second = server.connect()
+    second.connection.dataReceived(connect_request(10_000, Session(first.session_id, first.password)))
+    if leaves == "before the commit":
+        second.drop()
+    server.replica.commit()
+    if leaves == "after a ping":
+        second.send(ping())
+    server.now_ms += 1_000 * (leaves == "a second later")
+    if leaves != "before the commit":
+        assert second.connection.live
+        second.drop()
+    assert orphans_of(server) == [first.session_id] * is_orphan

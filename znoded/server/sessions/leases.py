@@ -27,6 +27,7 @@ from typing import Any
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
+from znoded.jute.ops import Op
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend, Uplink
@@ -91,6 +92,8 @@ MIN_LEASE_MS = 4 * MIN_REPORT_MS
 SLACK_MS = 25
 #: With this many confirmations in flight, reports are still sent, but no further confirmation is requested.
 MAX_OUTSTANDING = 64
+#: A client's close that arrives within this time of a connect response may have crossed it.
+CROSSING_MS = 1_000
 LOG_LINES_PER_MINUTE = 10
 _NEVER = sys.maxsize
 
@@ -248,9 +251,19 @@ class Leases:
         return has_lease
 
     def disconnected(self, connection: ClientConnection, live: LiveSession) -> None:
-        """Give up the session of a closed connection, unless its client was served until it left or fell silent."""
-        is_silent = self._clock_ms() >= silent_at_ms(live, self._backend.standalone)
-        if not self.covers(live.timeout_ms) or not (connection.was_dropped or is_silent):
+        """Give up the session of a closed connection, unless its client was served until it left or fell silent.
+
+        A client that closes right after a resume may have given up just before the response reached it.
+        """
+        now_ms = self._clock_ms()
+        is_just_resumed = (
+            connection.last_op == Op.CREATE_SESSION
+            and connection.attach >> SERVER_BITS > 1  # the session's first connection has the number 1
+            and now_ms - live.contact_ms < CROSSING_MS
+        )
+        has_left = connection.was_dropped and not is_just_resumed
+        is_silent = now_ms >= silent_at_ms(live, self._backend.standalone)
+        if not (self.covers(live.timeout_ms) and (has_left or is_silent)):
             self.orphans.add(live)
 
     def covers(self, timeout_ms: int) -> bool:
