@@ -39,8 +39,15 @@ PRIVATE_NAMES = {
     "kazoo.protocol.paths": {"_prefix_root"},
     "OpenSSL": {"_util"},
     "OpenSSL.SSL": {"_from_ssl", "_into_ssl", "_raise_ssl_error"},  # and `_ssl`: see the last test
+    "twisted.internet": {"_resolver"},
     "twisted.internet.abstract": {"_tempDataBuffer"},
-    "twisted.internet.base": {"_insertNewDelayedCalls", "_justStopped", "_newTimedCalls", "_pendingTimedCalls"},
+    "twisted.internet.base": {
+        "_exitSignal",
+        "_insertNewDelayedCalls",
+        "_justStopped",
+        "_newTimedCalls",
+        "_pendingTimedCalls",
+    },
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
     "twisted.internet.posixbase": {"_disconnectSelectable", "_doReadOrWrite"},
     "twisted.internet.tcp": {"_addressType"},

@@ -40,8 +40,8 @@ SIMULATED = [
     Mutant(
         "failed-checkpoint-ends-a-transfer",
         "storage/checkpoint.py",
-        "transaction.\n                self._release_sources()",
-        "transaction.",
+        "self._release_sources()\n                self._suspend()",
+        "self._suspend()",
     ),
     Mutant(
         "log-goes-with-the-connection",

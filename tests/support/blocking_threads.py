@@ -9,6 +9,8 @@ from znoded.net import blocking
 
 
 class Reactor(MemoryReactorClock):
+    _exitSignal = None
+
     def __init__(self):
         super().__init__()
         self.from_threads = SimpleQueue()

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from functools import lru_cache, partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from twisted.internet._resolver import GAIResolver
@@ -164,7 +164,7 @@ class _Threads:
     @property
     def has_stop_signal(self) -> bool:
         """Whether SIGTERM or SIGINT has arrived, even if the reactor has not acted on it yet."""
-        return getattr(self._reactor, "_exitSignal", None) is not None
+        return cast(Any, self._reactor)._exitSignal is not None
 
     def submit(self, call: BlockingCall[Any], run: Callable[[], None]) -> bool:
         """Hand a run to the pool. Return False if the caller is not the reactor, or if no thread can be started."""
