@@ -108,6 +108,7 @@ def test_a_standalone_server_says_so_serves_on_and_is_restored_from_its_memory(t
         assert "data files lost" in server.log()
         assert (server.probe("/healthz"), server.probe("/readyz")) == (200, 200)
         znoded.ok("backup", backup, "--data-dir", server.data_dir)
+        znoded.ok("stat", "/after", "--data-dir", server.data_dir)  # the token is valid at the client port too
         with urllib.request.urlopen(f"{server.admin_url}/backup", b"") as response:
             assert os.path.exists(json.load(response)["path"])
         server.stop()

@@ -16,7 +16,7 @@ MUTANTS = [
         "http-login-accepts-a-wrong-password", "logins.py", " or not hmac.compare_digest(known.encode(), password)", ""
     ),
     Mutant("any-identity-is-the-required-login", "logins.py", "scheme.decode() in config.require", "True"),
-    Mutant("empty-operator-token-is-accepted", "operator.py", " and bool(candidate)", ""),
+    Mutant("empty-operator-token-is-accepted", "operator.py", " or not candidate", ""),
     Mutant(
         "every-sasl-user-is-an-operator",
         "operator.py",

@@ -42,6 +42,8 @@ REVOKED_AFTER_S = 10.0
 TOKEN_POLL_S = 5.0
 
 log = Logger()
+#: By data directory: the token that stands in for the file while the server's data files are lost.
+_offered_tokens: dict[str | None, bytes] = {}
 
 
 def read_token(data_dir: str) -> bytes:
@@ -65,12 +67,13 @@ def follow_token(data_dir: str) -> None:
 
 def is_operator_token(data_dir: str | None, candidate: bytes) -> bool:
     """Return whether `candidate` is the operator token. Always False at a proxy, whose `data_dir` is None."""
-    try:
-        return (
-            data_dir is not None and bool(candidate) and hmac.compare_digest(_token_file(data_dir).latest(), candidate)
-        )
-    except OSError:
+    if data_dir is None or not candidate:
         return False
+    try:
+        token = _token_file(data_dir).latest()
+    except OSError:
+        token = b""
+    return hmac.compare_digest(token or _offered_tokens.get(data_dir, b""), candidate)
 
 
 def is_still_operator_token(data_dir: str, accepted: bytes) -> bool:
@@ -100,7 +103,6 @@ class OperatorAccess:
         self._real_dir = os.path.realpath(data_dir) if data_dir else ""
         self._auth = auth
         self._last_token, self._last_seen_s = b"", 0.0
-        self._offered_token = b""
         self._offer: int | None = None
         self._refusal_log = ClientLog(lambda: int(time.monotonic() * 1000))
 
@@ -121,7 +123,7 @@ class OperatorAccess:
     def _create_token(self) -> None:
         assert self._data_dir is not None
         path = os.path.join(self._data_dir, TOKEN_FILE)
-        if self._offered_token:
+        if self._data_dir in _offered_tokens:
             return  # the directory is no longer this server's
         if self.remember_token():
             with suppress(OSError):  # the file may be a read-only mounted secret
@@ -146,15 +148,16 @@ class OperatorAccess:
 
     def offer_token(self) -> None:
         """Accept the last token, or else a new one, without its file. Commands on this machine can then find it."""
-        if not self._offered_token:
-            self._offered_token = self._last_token or secrets.token_hex(TOKEN_BYTES).encode()
-            self._offer = token_in_memory.publish(self._real_dir, self._offered_token)
+        if self._data_dir not in _offered_tokens:
+            token = _offered_tokens[self._data_dir] = self._last_token or secrets.token_hex(TOKEN_BYTES).encode()
+            self._offer = token_in_memory.publish(self._real_dir, token)
 
     def withdraw_token(self) -> None:
         """Undo `offer_token`: only the token's file counts again."""
         if self._offer is not None:
             os.close(self._offer)
-        self._offered_token, self._offer = b"", None
+        self._offer = None
+        _offered_tokens.pop(self._data_dir, None)
 
     def allows(self, authorization: bytes) -> bool:
         """Return whether an Authorization header holds the operator token or a superuser's password."""
@@ -168,8 +171,6 @@ class OperatorAccess:
         scheme, _, value = authorization.strip().partition(b" ")
         user, _, password = password_credentials(authorization).partition(b":")
         candidate = value.strip() if scheme.lower() == b"bearer" else b"" if user else password
-        if self._offered_token and not self._has_token_file():
-            return hmac.compare_digest(self._offered_token, candidate)
         return is_operator_token(self._data_dir, candidate)
 
     def certificate_identities(self, request: LimitedRequest) -> tuple[Identity, ...]:
@@ -200,12 +201,6 @@ class OperatorAccess:
         if digest is not None and hmac.compare_digest(digest_id(user_password), digest.encode()):
             return True
         return SUPER in sasl_identities(user_password, self.auth)
-
-    def _has_token_file(self) -> bool:
-        try:
-            return bool(_token_file(self._data_dir).latest())
-        except OSError:
-            return False
 
     def _token(self) -> bytes:
         try:
