@@ -88,12 +88,17 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
 
 def way_out_of_lost_files(is_alone: bool) -> str:
     """Return the advice for a server whose data files are gone. `is_alone`: it is a standalone server."""
-    backup = "Put the files back or, before any restart, run `znoded backup FILE --data-dir DIRECTORY` on its machine"
+    backup = (
+        "If the files were only moved or unmounted, put them back; a copy will not do. Otherwise, before any restart, "
+        "run `znoded backup FILE --data-dir DIRECTORY` on its machine"
+    )
     if is_alone:
-        return f"{backup}; then stop it, and run `znoded restore FILE --data-dir DIRECTORY --replace`"
+        restore = "`znoded restore FILE --data-dir DIRECTORY --replace`"
+        return f"{backup}, and again once the writers are stopped; then stop the server, and run {restore}"
     return (
         f"Unless the member rejoins by itself within seconds, its memory may be the last copy. {backup}; "
-        "then restart one such member at a time, or restore the backup if there are fewer than three voters"
+        "then restart one such member at a time, and only while all other voters are ready. With fewer than three "
+        "voters, stop the writers, back up again, and restore that"
     )
 
 
