@@ -33,6 +33,8 @@ TIMEOUT_S = 1.5
 EXPIRY_S = 1.5 * TIMEOUT_S + TICK_MS / 1000
 #: The storm's handshakes take twice the timeout and more.
 CLIENTS, COST_S = 24, 0.15
+#: What a storm adds to the length of a run: up to 25 s of the largest cluster.
+EVENTS = 150_000
 #: Above the numbers of all other clients.
 FIRST_HOLDER = 100
 
@@ -68,6 +70,7 @@ class Storms:
 
     def run(self, fault: str, victim: Server, target: Server, is_flooded: bool) -> None:
         simulation, world, handshakes = self._simulation, self._simulation.world, self._handshakes
+        world.max_events += EVENTS
         dead, *waiting = self._holders_at(victim, 1 + CLIENTS)
         early, late = self._holders_at(target, 2)
         sessions, late_line = {each: each.session_id for each in waiting}, late.line
@@ -84,12 +87,16 @@ class Storms:
         def are_back() -> bool:
             return all(each.is_idle and each.line is not line for each, line in zip(waiting, lines, strict=True))
 
+        def is_target_healthy() -> bool:
+            """It has neither restarted nor lost its lease."""
+            return late.line is late_line and late_line.is_served
+
         simulation._await("backlog", lambda: any(each.is_idle and each.line not in lines for each in waiting))
         handshakes.wasted.clear()
         self._flood_after(are_back, target)  # strangers keep the backlog up
-        if late.line is late_line:  # the target has kept its lease
+        if is_target_healthy():
             self._require_end(early, began_s, EXPIRY_S, "sessions end in time")
-        if late.line is late_line:
+        if is_target_healthy():
             simulation.reached["death during a storm"] += 1
             unserved.dies(simulation, late)
         simulation._await("end of the storm", lambda: self._floods)
@@ -115,16 +122,17 @@ class Storms:
         for holder in holders:
             holder.timeout_ms, holder.only_server = round(TIMEOUT_S * 1000), server
             holder.start()
-        self._simulation._await("new holders", lambda: all(each.is_idle for each in holders))
+        simulation = self._simulation
+        simulation._await("new holders", lambda: all(each.is_idle for each in holders) and simulation.leader())
         return holders
 
     def _strike(self, fault: str, victim: Server) -> None:
         simulation, world = self._simulation, self._simulation.world
-        members = simulation._running()
+        members, voters = simulation._running(), simulation.leader().replica.configuration.voters
         if fault == "pause":
             victim.pause()
             world.at(TIMEOUT_S, "goes on", victim.resume)
-        elif fault == "lost quorum" and len(members) > 1 and isinstance(victim, Machine):
+        elif fault == "lost quorum" and len(voters) > 1 and isinstance(victim, Machine):
             simulation.network.cut(*((a.number, b.number) for a in members for b in members if a is not b))
             world.at(TIMEOUT_S, "heals", simulation.network.heal)
         else:

@@ -42,6 +42,7 @@ class World:
         #: Whose event it is; None: one of the network, the clients or the trouble.
         self.current: Process | None = None
         self.event_count = 0
+        self.max_events = EVENTS_LIMIT
         #: What the product itself found wrong with it.
         self.fault = ""
         self.digest = hashlib.blake2b(digest_size=16)
@@ -71,7 +72,7 @@ class World:
         self.digest.update(event.label.encode())
         event.call()
         require(not self.fault, "fault", self.fault)
-        require(self.event_count < EVENTS_LIMIT, "liveness", "it comes to no end")
+        require(self.event_count < self.max_events, "liveness", "it comes to no end")
 
     def note(self, text: str, data: bytes = b"") -> None:
         """Put down what happened; `data` counts for the run's digest, and is not shown."""
