@@ -217,3 +217,5 @@ class Clusters:
         simulation.reference.bootstrapped(tree, is_after_loss=source.kind != "growth")
         if source.kind != "growth":
             simulation.history_lost(before, State.of(tree))
+        elif not simulation.reference.has_client_write:  # it begins at the lowest feature level, as empty members do
+            simulation.features.memory.forget()
