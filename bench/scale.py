@@ -68,7 +68,8 @@ STANDARD = (
     Run(50_000, 0, ("idle", "load", "events"), zookeeper=True),
     Run(50_000, 0, ("idle", "load", "events")),
     Run(50_000, 3, ("idle",)),
-    Run(100_000, 6, PHASES),
+    Run(80_000, 6, ("kill",)),
+    Run(100_000, 6, ("idle", "load", "events")),
     Run(200_000, 12, ("idle", "events")),
 )
 

@@ -31,7 +31,7 @@ def test_the_standard_runs_fit_the_open_file_limit() -> None:
 
 
 def test_only_the_runs_with_a_chosen_phase_are_made() -> None:
-    assert scale.chosen_runs(scale.parse(["--only", "kill"])) == [scale.Run(100_000, 6, ["kill"])]
+    assert scale.chosen_runs(scale.parse(["--only", "kill"])) == [scale.Run(80_000, 6, ["kill"])]
 
 
 def test_a_fault_is_reported_with_its_run_and_phase() -> None:
