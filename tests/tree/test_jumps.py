@@ -10,7 +10,7 @@ from tests.tree.tables import Checkpoint
 from tests.tree.world import TreeHarness
 from znoded.tree import tree as tree_module
 from znoded.tree.commands import encode_command
-from znoded.tree.jumps import GAPS_LIMIT, Jumps
+from znoded.tree.jumps import GAPS_LIMIT, Gap, Jumps
 from znoded.tree.tree import Tree
 from znoded.tree.znode import mzxid_of
 
@@ -101,3 +101,11 @@ def test_a_cell_that_was_recovered_in_format_1_still_knows_of_its_loss() -> None
     assert again.jumps.precedes_loss(130)
     assert again.jumps.skipped_to(100) is None
     assert not again.jumps.precedes_loss(tree.zxid)
+
+
+def test_the_gap_of_a_partial_import_ends_at_the_clusters_first_zxid() -> None:
+    kept = 3 << 32 | 500
+    first, jumps = Jumps.of_partial_import(kept).after_import(kept + 20, NOW_US)
+    assert first > kept + 20
+    assert jumps.gaps == (Gap(kept, first),)
+    assert not Jumps().after_import(kept, NOW_US)[1].gaps
