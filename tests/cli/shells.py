@@ -12,7 +12,12 @@ from multiprocessing.connection import wait
 from tests.cli.running import connected
 
 #: Each has its own first character, and a value that tells whether it arrived as one argument.
-NAMES = ("a$(touch RAN)`touch RAN`;touch RAN", "b c'd\"e\\f*!g", "c:1,é=[x]{y,z}#~>RAN")
+NAMES = (
+    "a$(touch RAN)`touch RAN`;touch RAN",
+    "b c'd\"e\\f*!g",
+    "c:1,é=[x]{y,z}#~>RAN",
+    "d\u00a0\u5728\u3000\u0645\u200c\u062e\u0915\u094d\u200d\u00ad\u2003",
+)
 _START = {
     "bash": (["--norc", "--noprofile", "-i"], 'eval "$(_ZNODED_COMPLETE=bash_source znoded)"'),
     "zsh": (["-f", "-i"], 'autoload compinit; compinit -u; eval "$(_ZNODED_COMPLETE=zsh_source znoded)"'),

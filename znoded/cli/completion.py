@@ -9,6 +9,8 @@ from collections.abc import Iterable
 from click.shell_completion import BashComplete, CompletionItem, FishComplete, add_completion_class, split_arg_string
 
 _SPECIAL = re.compile(r"[^\w/.+@%-]")
+#: Wide and no-break spaces, the soft hyphen and the joiners: not `isprintable`, but harmless on a terminal.
+_SPACES_AND_JOINERS = re.compile(r"[^\S\0-\x9f\u2028\u2029]|[\xad\u200b-\u200d\u2060]")
 #: The shells for which an inserted completion is quoted.
 _QUOTING_SHELLS = ("bash_complete", "zsh_complete", "fish_complete")
 
@@ -59,6 +61,7 @@ def register_shells() -> None:
 
 
 def safe_to_offer(paths: Iterable[str]) -> list[str]:
-    """Return the paths that are safe as completions, sorted: printable, and quoted by the shell if they need it."""
+    """Return the paths that are safe as completions, sorted: harmless on a terminal, and quoted if they need it."""
     is_quoted = os.environ.get("_ZNODED_COMPLETE") in _QUOTING_SHELLS
-    return sorted(path for path in paths if path.isprintable() and (is_quoted or not _SPECIAL.search(path)))
+    harmless = (path for path in paths if _SPACES_AND_JOINERS.sub("", path).isprintable())
+    return sorted(path for path in harmless if is_quoted or not _SPECIAL.search(path))

@@ -1,6 +1,7 @@
 """Output helpers for subcommands: coloured tables on a terminal, tab-separated lines in a pipe, or JSON.
 
 Names and values are printed literally: rich markup and terminal escape sequences in them have no effect.
+In a pipe, the names of znodes are exact, so that the next command takes them. None has a control character.
 """
 
 from __future__ import annotations
@@ -15,11 +16,13 @@ import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from functools import reduce
+from functools import cache, reduce
 from itertools import islice
 from typing import Any, NamedTuple
 
 import click
+
+from znoded.tree.paths import check_name
 
 PREVIEW_CHARACTERS = 60
 #: Cells up to this width are aligned. One longer cell does not widen its whole column.
@@ -40,6 +43,10 @@ class Coloured(NamedTuple):
     colour: str
 
 
+class Name(str):
+    """A table cell with the name of a znode. A path needs no such mark: it begins with a slash."""
+
+
 def is_terminal() -> bool:
     return sys.stdout.isatty()
 
@@ -51,9 +58,27 @@ def printable(text: str, keep: str = "") -> str:
     return "".join(each if each.isprintable() or each in keep else ascii(each)[1:-1] for each in text)
 
 
+def _with_names(text: str) -> str:
+    """Escape `text` for standard output: as `printable` does, except in a pipe for what a znode's name may have."""
+    if text.isascii() or is_terminal():
+        return printable(text)
+    if not text.isprintable():
+        text = printable(text, "".join(each for each in set(text) if check_name(each.encode(errors="surrogatepass"))))
+    try:
+        text.encode(sys.stdout.encoding or "utf-8")
+    except UnicodeEncodeError:
+        _warn_of_encoding(sys.stdout.encoding)
+    return text
+
+
+@cache
+def _warn_of_encoding(encoding: str) -> None:
+    warn(f"warning: characters that {encoding} lacks are escaped, so no command takes such a path; set PYTHONUTF8=1")
+
+
 def print_line(text: str, colour: str = "") -> None:
-    """Print one line, with control characters escaped."""
-    print(_styled(printable(text), colour))
+    """Print one line, with control characters escaped. Pass a value in it through `preview` or `printable` first."""
+    print(_styled(_with_names(text), colour))
 
 
 def print_json(value: object, *, one_line: bool = False) -> None:
@@ -103,7 +128,7 @@ def print_wrapped(text: str, colour: str = "") -> None:
     """Print text with control characters escaped, word-wrapped if the output is a terminal."""
     width = shutil.get_terminal_size().columns
     for line in textwrap.wrap(text, width, subsequent_indent="  ", break_on_hyphens=False) if is_terminal() else [text]:
-        print_line(line, colour)
+        print_line(printable(line), colour)
 
 
 def print_fitted(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
@@ -129,7 +154,8 @@ def print_fitted(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> N
 
 def _cell(value: object) -> tuple[str, str]:
     value, colour = value if isinstance(value, Coloured) else (value, "")
-    return "-" if value is None else printable(str(value)), colour
+    text = "-" if value is None else str(value)
+    return _with_names(text) if isinstance(value, Name) or text.startswith("/") else printable(text), colour
 
 
 def _styled(text: str, colour: str) -> str:
@@ -155,19 +181,19 @@ def value_fields(value: bytes | None) -> dict[str, str | None]:
 
 
 def preview(value: bytes | None) -> str:
-    """Return a short form of a znode's value for a table cell: truncated text, or the size of binary data."""
+    """Return a short form of a znode's value for a table cell: truncated, escaped text, or the size of binary data."""
     if value is None:
         return "(null)"
     text = as_text(value)
     if text is None:
         return f"(binary, {len(value)} bytes)"
-    return text if len(text) <= PREVIEW_CHARACTERS else text[: PREVIEW_CHARACTERS - 3] + "..."
+    return printable(text if len(text) <= PREVIEW_CHARACTERS else text[: PREVIEW_CHARACTERS - 3] + "...")
 
 
 def print_diff(old: bytes, new: bytes) -> None:
     """Print a unified diff of two znode values. Binary values are shown in hexadecimal."""
     for line in islice(difflib.unified_diff(_lines(old), _lines(new), lineterm=""), 2, None):
-        print_line(line.expandtabs(), {"+": "green", "-": "red"}.get(line[0], ""))
+        print_line(printable(line.expandtabs()), {"+": "green", "-": "red"}.get(line[0], ""))
 
 
 def _lines(value: bytes) -> list[str]:

@@ -86,7 +86,7 @@ def test_a_pipe_gets_escaped_lines_with_paths_below_the_chroot(tier):
     options = "-n", 1, "--interval", 0.2, "--data-dir", tier.cell[0].data_dir
     text = wait_for_value(lambda: znoded.ok("top", *options), lambda found: "client" in found)
     total, path, client = (line.split("\t") for line in text.splitlines())
-    assert (total[0], path[0], path[-1], client[0]) == ("total", "path", "/[bold]a\\u202e b", "client")
+    assert (total[0], path[0], path[-1], client[0]) == ("total", "path", "/[bold]a\u202e b", "client")
 
 
 def test_it_says_what_it_hides_from_one_who_is_no_operator(tier):

@@ -44,7 +44,7 @@ class TestInAChroot(Chrooted):
         whole = int(newest[0]) - 1
         assert newest[2:6] == ["deleted", "/p", "-", f"7 znodes, all there at revision {whole}"]
         assert newest[6].startswith("digest:\\x1b[2Jeve 127.0.0.1 0x")
-        assert (others[0][3], others[0][6].split()[0], len(others)) == ("/p/\\u202e5", "anonymous", 7)
+        assert (others[0][3], others[0][6].split()[0], len(others)) == ("/p/\u202e5", "anonymous", 7)
         assert len(znoded.json("ls", "/p", "--at", whole)) == 6
         assert len(znoded.json("history", "-r", "/p", "--no-fold")) == 14
         assert "  by digest:" in znoded.ok("history", "-r", "/p", "-n", 1, "--diff", *operator)

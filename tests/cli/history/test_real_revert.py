@@ -64,7 +64,7 @@ def test_it_shows_and_makes_every_kind_of_change_and_can_be_undone(znoded, clien
     command = "revert", "/a", "--to", then, *ANN
     rows = [line.split("\t") for line in znoded.ok(*command, "--dry-run").splitlines()]
     assert [row[:2] for row in rows[:-1]] == [
-        *(["delete", "/a/new"], ["delete", "/a/new/child"], ["create", "/a/b"], ["create", "/a/b/secret\\u202e"]),
+        *(["delete", "/a/new"], ["delete", "/a/new/child"], ["create", "/a/b"], ["create", "/a/b/secret\u202e"]),
         *(["value", "/a/null"], ["acl", "/a/binary"]),
     ]
     assert (rows[3][2], rows[4][2]) == ("\\x1b[2J", "(empty) -> (null)")

@@ -66,7 +66,7 @@ class TreeCommands(Chrooted):
     def test_names_stay_text(self, znoded, client):
         for name in "-r", "[bold]x", "a\u202eb":
             client.create(f"/n/{name}", makepath=True)
-        assert znoded.ok("ls", "/n/") == "-r\n[bold]x\na\\u202eb\n"
+        assert znoded.ok("ls", "/n/") == "-r\n[bold]x\na\u202eb\n"
         assert znoded.json("ls", "/n") == ["-r", "[bold]x", "a\u202eb"]
         assert znoded.ok("tree", "/n", terminal=True) == "/n\n├── -r\n├── [bold]x\n└── a\\u202eb\n"
         assert znoded.ok("ls", "-l", "/n", terminal=True).splitlines()[2].startswith("[bold]x   0")

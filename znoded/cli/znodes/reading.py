@@ -9,6 +9,7 @@ import click
 from znoded.cli.connection.options import path_argument
 from znoded.cli.output import (
     Coloured,
+    Name,
     as_text,
     is_terminal,
     json_option,
@@ -39,7 +40,7 @@ def ls(tree: TreeReader, path: str, is_long: bool, as_json: bool) -> None:
         if as_json:
             print_json(names)
         else:
-            print_table((), ([name] for name in names))
+            print_table((), ([Name(name)] for name in names))
         return
     znodes = tree.read(child_path(path, name) for name in names)
     if as_json:
@@ -49,7 +50,7 @@ def ls(tree: TreeReader, path: str, is_long: bool, as_json: bool) -> None:
 
 
 def _long_row(znode: Znode) -> tuple[object, ...]:
-    name, stat = Coloured(znode.name, _colour(znode)), znode.stat
+    name, stat = Coloured(Name(znode.name), _colour(znode)), znode.stat
     if stat is None:
         return name, None, None, None, None, None
     owner = session_text(stat.ephemeral_owner)
@@ -137,6 +138,5 @@ def stat(tree: TreeReader, path: str, as_json: bool) -> None:
     if as_json:
         print_json(stat_fields(found))
     else:
-        print_table(
-            (), (stat_fields(found) | {"ctime": time_text(found.ctime), "mtime": time_text(found.mtime)}).items()
-        )
+        times = {"ctime": time_text(found.ctime), "mtime": time_text(found.mtime)}
+        print_table((), (stat_fields(found) | times).items())
