@@ -7,12 +7,12 @@ from tests.mutants.mutant import Mutant
 CHECKOUT, DIRECTORY, SOURCE = "znodes/source_checkout.py", "znodes/source_directory.py", "znodes/source.py"
 
 MUTANTS = [
-    Mutant("apply-prunes-a-gap", SOURCE, "kept = excluded | unknown", "kept = set(excluded)"),
-    Mutant("apply-prunes-an-excluded-znode", SOURCE, "kept = excluded | unknown", "kept = unknown"),
+    Mutant("apply-prunes-a-gap", SOURCE, "(excluded | unknown)", "(excluded)"),
+    Mutant("apply-prunes-an-excluded-znode", SOURCE, "(excluded | unknown)", "(unknown)"),
     Mutant("dump-forgets-a-denied-znode", "znodes/dump.py", "yield znode, False", "pass"),
     Mutant("temporary-dump-looks-complete", "subtree/dump_writer.py", "is_partial=True", "is_partial=False"),
     Mutant("sparse-checkout-looks-complete", CHECKOUT, ' or tag != "H"', ""),
-    Mutant("sparse-checkout-looks-complete-without-git", CHECKOUT, "if _is_sparse(directory):", "if False:"),
+    Mutant("sparse-checkout-looks-complete-without-git", CHECKOUT, "(git.is_sparse or ", "("),
     Mutant("empty-submodule-looks-complete", CHECKOUT, "set(os.listdir(directory)) <= {GIT}", "False"),
     Mutant("apply-writes-a-placeholder", DIRECTORY, "not self._assume_complete and", "False and"),
     Mutant("apply-follows-a-link-to-an-untracked-file", DIRECTORY, "not self._checkout.is_listed(real)", "False"),

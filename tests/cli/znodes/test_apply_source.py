@@ -117,11 +117,114 @@ def test_submodules_are_gaps_until_they_are_checked_out(clone, tracked):
     assert (source.gaps, values(source)["/shared lib/inner/file"]) == ({}, b"5")
 
 
-def test_committed_files_that_the_index_lacks_are_named(repository, tmp_path):
-    git(tmp_path, "clone", "--no-checkout", repository, "part")
-    git(tmp_path / "part", "checkout", "HEAD", "--", "conf/eu")
-    assert "1 committed file, such as conf/us/db" in read(tmp_path / "part/conf").warnings[0]
-    assert not read(tmp_path / "part/conf/eu").warnings
+def test_committed_files_that_the_index_lacks_are_named(repository):
+    git(repository, "rm", "conf/us/db")
+    assert "1 committed file, such as conf/us/db" in read(repository / "conf").warnings[0]
+    assert not read(repository / "conf/eu").warnings
+
+
+@either_way
+@pytest.mark.parametrize("start", ["clone --no-checkout . ../part", "worktree add --no-checkout ../part"])
+def test_a_checkout_of_some_paths_lacks_the_others(repository, tmp_path, start, tracked):
+    git(repository, *start.split())
+    for step in "checkout HEAD -- conf/eu", "status", "add conf/eu", "gc":
+        git(part := tmp_path / "part", *step.split())
+        assert list(read(part, tracked).gaps) == ["/conf/us", "/top"]
+    assert (list(read(part / "conf", tracked).gaps), read(part / "conf/eu", tracked).gaps) == (["/us"], {})
+    git(part, "reset", "--hard")
+    git(part, "rm", "top")
+    assert not read(part, tracked).gaps
+
+
+@either_way
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "rm top; status; add .; gc",
+        "rm top; commit -m less",
+        "rm top; stash; stash pop --index",
+        "rm top; write-tree",
+        "rm -r .",
+        "mv top moved",
+        "update-index --split-index --index-version 4; rm top",
+        "read-tree --empty; reset; rm top",
+    ],
+)
+def test_what_git_removed_is_no_gap(repository, steps, tracked):
+    git(repository, "update-index", "--refresh")
+    for step in steps.split(";"):
+        git(repository, *step.split())
+    source = read(repository, tracked)
+    assert (source.gaps, "/top" in source.entries) == ({}, False)
+
+
+def test_an_index_that_a_reset_rebuilt_is_complete(repository):
+    (repository / ".git/index").unlink()
+    git(repository, "reset")
+    git(repository, "rm", "top")
+    assert not read(repository).gaps
+
+
+def test_a_failed_checkout_has_gaps_until_its_files_are_restored(repository, tmp_path):
+    commit(repository, {".gitattributes": b"conf/us/db filter=big"})
+    failing = "-c", "filter.big.smudge=false", "-c", "filter.big.required=true"
+    git(tmp_path, *failing, "clone", repository, failed := tmp_path / "failed", check=False)
+    assert list(read(failed).gaps) in (["/conf/us/db", "/top"], ["/conf/us", "/top"])
+    source = read(failed, tracked=True)
+    assert (list(source.gaps), values(source)) == (["/"], {})
+    git(failed, "restore", "--source=HEAD", ":/")
+    assert not read(failed).gaps
+
+
+def test_a_submodule_is_a_gap_if_either_repository_has_no_index(clone):
+    git(clone, "submodule", "update", "--init")
+    for name in ".git/modules/conf/shared lib/index", "conf/shared lib/file", ".git/index":
+        (clone / name).unlink()
+    assert list(read(clone / "conf").gaps) == ["/shared lib/file", "/shared lib/inner"]
+
+
+@pytest.mark.parametrize("path", [os.environ["PATH"], ""], ids=["with git", "without git"])
+def test_a_repository_without_an_index_is_a_gap_once_it_has_fetched(repository, tmp_path, path):
+    git(fresh := write_files(tmp_path / "fresh", {"file": b""}), "init")
+    with patch.dict(os.environ, PATH=path):
+        assert not read(fresh).gaps
+    git(fresh, "fetch", repository)
+    with patch.dict(os.environ, PATH=path):
+        assert list(read(fresh).gaps) == ["/"]
+
+
+def test_a_missing_file_is_a_gap_while_the_index_is_locked(repository, monkeypatch):
+    (repository / "top").unlink()
+    assert not read(repository).gaps
+    lock = write_files(repository, {".git/index.lock": b""}) / ".git/index.lock"
+    assert list(read(repository).gaps) == ["/top"]
+    with patch.dict(os.environ, PATH=""):
+        assert list(read(repository).gaps) == ["/"]
+    monkeypatch.setenv("GIT_INDEX_FILE", str(lock))  # as in the hooks of `git commit --all`
+    assert not read(repository).gaps
+
+
+def test_nothing_is_fetched_for_a_partial_clone(repository, tmp_path):
+    git(commit(repository, {".gitignore": b"build"}), "config", "uploadpack.allowFilter", "true")
+    for name, lacking in ("treeless", "tree:0"), ("blobless", "blob:none"):
+        git(tmp_path, "clone", "--no-checkout", f"--filter={lacking}", repository.as_uri(), name)
+    git(tmp_path / "blobless", "sparse-checkout", "set", "--no-cone", "/conf")
+    git(tmp_path / "blobless", "checkout")
+    objects = set(tmp_path.glob("*/.git/objects/*/*"))
+    assert list(read(tmp_path / "treeless").gaps) == ["/"]
+    assert list(read(tmp_path / "blobless").gaps) == ["/.gitignore", "/top"]
+    assert set(tmp_path.glob("*/.git/objects/*/*")) == objects
+
+
+@either_way
+@pytest.mark.parametrize("algorithm", ["sha1", "sha256"])
+def test_a_link_that_is_checked_out_as_text_is_a_gap_until_it_is_replaced(tmp_path, algorithm, tracked):
+    git(origin := write_files(tmp_path / "origin", {"eu/db": b"1"}), "init", f"--object-format={algorithm}")
+    (origin / "current").symlink_to("eu")
+    git(tmp_path, "clone", "-c", "core.symlinks=false", commit(origin, {"text": b"eu"}), flat := tmp_path / "flat")
+    source = read(flat, tracked)
+    assert (list(source.gaps), values(source)) == (["/current"], {"/eu/db": b"1", "/text": b"eu"})
+    assert values(read(write_files(flat, {"current": b"a copy"}), tracked))["/current"] == b"a copy"
 
 
 def test_a_pattern_may_begin_with_the_source_and_an_idle_one_is_named(hosts, tmp_path):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from znoded.cli.subtree.access_rights import has_no_other_readers
 from znoded.cli.subtree.dump_format import Entry
 from znoded.cli.subtree.plan import State, without_subtrees
-from znoded.cli.subtree.tree_reader import parent_path
+from znoded.cli.subtree.tree_reader import parent_path, with_ancestors
 from znoded.cli.znodes.exclusions import Exclusions
 
 #: The source's znodes by path, parents first. None means that the znode must exist, with any value.
@@ -44,13 +44,9 @@ class Scope(NamedTuple):
 def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Collection[str], *, prune: bool) -> Scope:
     """Decide which existing znodes (`before`) `apply` may change. `--exclude` beats `--delete`, which beats a file."""
     entries, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
-    known = without_subtrees(before, source.gaps)
     excluded = {path for path in before if path not in entries and exclusions.covers_children(path)}
-    unknown = {path for path in staying if path not in entries and path not in known}
-    kept = excluded | unknown
-    for path in list(kept):
-        while (path := parent_path(path)) in before and path not in kept:
-            kept.add(path)
+    unknown = staying.keys() - entries - without_subtrees(before, source.gaps).keys()
+    kept = before.keys() & with_ancestors(excluded | unknown)
     parents = kept.intersection(map(parent_path, before))
     entries |= {path: None for path in before if path in parents and path not in entries}
     candidates = {path: znode for path, znode in before.items() if path in entries or path not in kept}

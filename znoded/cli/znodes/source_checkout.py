@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import subprocess
@@ -16,10 +17,13 @@ from znoded.common.units import counted
 GIT = ".git"
 GITMODULES = ".gitmodules"
 NOT_CHECKED_OUT = "not checked out"
-_SUBMODULE_MODE = "160000"
+UNFINISHED = "git has not finished the checkout"
+_SUBMODULE_MODE, _LINK_MODE = "160000", "120000"
 #: Git sets these variables in a hook. They point to the hook's repository, which may not be the source's.
 _LOCATION_VARIABLES = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR", "GIT_OBJECT_DIRECTORY")
 _LFS_POINTER = re.compile(rb"version https://git-lfs\.github\.com/spec/v1\r?\n(ext-.*\n)*oid sha256:\w+\s+size \d+\s*")
+_CACHE_TREE = re.compile(rb"TREE.{4}\0-?\d+ \d+\n", re.DOTALL)
+_LISTED_FILE = re.compile(r"(?:(?:(\S) )?(\d{6}) (?:[a-z]+ )?(\w{40,})(?: \d)?\t)?([^\0]+)\0")
 _SUBMODULE_PATH = re.compile(r'^[ \t]*path[ \t]*=[ \t]*(?:"(.+)"|([^#;\r\n]+))', re.MULTILINE | re.IGNORECASE)
 _SPARSE_SETTING = re.compile(r"^[ \t]*sparseCheckout[ \t]*=[ \t]*(\w+)", re.MULTILINE | re.IGNORECASE)
 
@@ -34,7 +38,7 @@ class Checkout:
         self._top = top
         self._tracked_only = tracked_only
         self._visited: set[str] = set()
-        self._unmerged: set[str] = set()
+        self._entries: dict[str, tuple[str, ...]] = {}
         #: By directory, the names that must not be pruned if missing on disk. With `tracked_only`, all tracked names.
         self.expected: defaultdict[str, set[str]] = defaultdict(set)
         #: Directory -> reason, for directories that may not be fully checked out.
@@ -56,16 +60,20 @@ class Checkout:
             return
         self._visited.add(directory)
         if _is_work_tree(directory):
+            git, is_listed = _Git(directory, max(directory, self._top, key=len)), False
             try:
-                self._read_index(directory)
+                self._read_index(git)
+                is_listed = True
+                if not self._tracked_only:  # this fails if a partial clone has not fetched a .gitignore
+                    self.ignored.update(git.files("ls-files", "--others", "--ignored", "--exclude-standard"))
                 return
             except OSError as error:
                 cause = f"git cannot list the files of {directory}: {error}"
                 if self._tracked_only:
                     raise Refusal(cause, "--tracked needs that list") from error
                 self.warnings.append(f"ignored and skip-worktree files go unnoticed, since {cause}")
-            if _is_sparse(directory):
-                self.incomplete[max(directory, self._top, key=len)] = "a sparse checkout that git cannot list"
+            if not is_listed and (git.is_sparse or git.lacks_index or git.is_locked):
+                self.incomplete[git.part] = "a sparse checkout that git cannot list" if git.is_sparse else UNFINISHED
         if not self._tracked_only:
             for quoted, plain in _SUBMODULE_PATH.findall(_text(directory, GITMODULES)):
                 self._add_submodule(os.path.normpath(os.path.join(directory, quoted or plain.strip())))
@@ -76,35 +84,35 @@ class Checkout:
         return name in self.expected[directory]
 
     def placeholder(self, file: str, content: bytes) -> str | None:
-        """Return a description if the file holds conflict markers or an LFS pointer instead of content, else None."""
-        if file in self._unmerged and re.search(rb"(?m)^<{7}", content):
+        """Return a description if the file holds conflict markers, a link's target or an LFS pointer, else None."""
+        tag, mode, blob = self._entries.get(file, ("", "", ""))
+        if tag == "M" and re.search(rb"(?m)^<{7}", content):
             return "an unresolved merge conflict"
+        digest = hashlib.sha1 if len(blob) == 40 else hashlib.sha256
+        if mode == _LINK_MODE and digest(b"blob %d\0%b" % (len(content), content)).hexdigest() == blob:
+            return "a link that git checked out as a text file"
         return "a Git LFS pointer that is not fetched" if _LFS_POINTER.fullmatch(content) else None
 
-    def _read_index(self, root: str) -> None:
-        part = os.path.relpath(max(root, self._top, key=len), root)
-        lines = _list_files(root, "--stage", "-v", "--", part)
-        with suppress(OSError):  # there is no commit yet
-            committed = set(_list_files(root, "--with-tree=HEAD", "--", part))
-            if missing := committed.difference(line.partition("\t")[2] for line in lines):
-                which = f"{counted(len(missing), 'committed file')}, such as {min(missing)}"
-                self.warnings.append(f"git's index lacks {which}; --prune takes that for a deletion")
-        for line in lines:
-            fields, _, name = line.partition("\t")
-            tag, mode, _, stage = fields.split()
-            file = os.path.normpath(os.path.join(root, name))
-            if self._tracked_only or tag != "H":  # skip-worktree, assume-unchanged or unmerged
+    def _read_index(self, git: _Git) -> None:
+        entries, committed = git.files("ls-files", "--stage", "-v"), None
+        with suppress(OSError):  # there is no commit yet, or a partial clone lacks its trees
+            committed = git.files("ls-tree", "-r", "HEAD")
+        if git.lacks_index and (committed is None or self._tracked_only):
+            self.incomplete[git.part] = UNFINISHED
+        elif committed and git.is_partial:
+            entries = committed | entries
+        elif committed and (missing := committed.keys() - entries):
+            which = f"{counted(len(missing), 'committed file')}, such as {os.path.relpath(min(missing), git.root)}"
+            self.warnings.append(f"git's index lacks {which}; --prune takes that for a deletion")
+        self._entries |= entries
+        for file, (tag, mode, _) in entries.items():
+            if self._tracked_only or git.is_locked or tag != "H":  # H is an ordinary file of the index
                 self._expect(file)
-            if stage != "0":
-                self._unmerged.add(file)
             if mode == _SUBMODULE_MODE:
                 self._add_submodule(file)
                 self.visit(file)
                 if not _is_work_tree(file):
                     self.incomplete[file] = NOT_CHECKED_OUT
-        if not self._tracked_only:
-            names = _list_files(root, "--others", "--ignored", "--exclude-standard", "--", part)
-            self.ignored.update(os.path.normpath(os.path.join(root, name)) for name in names)
 
     def _add_submodule(self, directory: str) -> None:
         self._expect(directory)
@@ -118,35 +126,45 @@ class Checkout:
             self.expected[file].add(name)
 
 
+class _Git:
+    """Git's records of the directory `part` in the work tree `root`. The attributes are read without running git."""
+
+    def __init__(self, root: str, part: str) -> None:
+        self.root, self.part, self._variables = root, part, _hook_variables(root)
+        linked = _text(root, GIT).removeprefix("gitdir:").strip()  # in a linked worktree or a submodule, .git is a file
+        own = self._variables.get("GIT_DIR", os.path.join(root, linked or GIT))
+        common = os.path.join(own, _text(own, "commondir").strip())
+        values = _SPARSE_SETTING.findall(f"{_text(common, 'config')}\n{_text(own, 'config.worktree')}")
+        self.is_sparse = bool(values) and values[-1].lower() in ("true", "yes", "on", "1")
+        file = self._variables.get("GIT_INDEX_FILE", f"{own}/index")
+        index = Path(file).read_bytes() if os.path.isfile(file) and os.access(file, os.R_OK) else b""
+        self.lacks_index = not index and os.path.isdir(common) and any(Path(common).glob("objects/*/*"))
+        # `git rm` keeps the index's cache tree. It has none before the first whole checkout, commit or reset.
+        self.is_partial = not index or not (_CACHE_TREE.search(index) or os.path.exists(f"{own}/ORIG_HEAD"))
+        self.is_locked = os.path.exists(f"{file}.lock") and "GIT_INDEX_FILE" not in os.environ  # set in a commit's hook
+
+    def files(self, *arguments: str) -> dict[str, tuple[str, ...]]:
+        """Return the tag, mode and object id of each file that a git command lists. Raises OSError with its message."""
+        environment = {name: value for name, value in os.environ.items() if name not in _LOCATION_VARIABLES}
+        # Reading a directory must neither fetch what a partial clone lacks, nor run a program that .git/config names.
+        environment |= self._variables | {"GIT_NO_LAZY_FETCH": "1", "GIT_ALLOW_PROTOCOL": "none"}
+        command = ["git", "-C", self.root, "-c", "core.fsmonitor=", "--literal-pathspecs", *arguments, "-z"]
+        command += ["--", os.path.relpath(self.part, self.root)]
+        done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+        if done.returncode:
+            raise OSError(" ".join(done.stderr.decode(errors="replace").split()))
+        lines = _LISTED_FILE.findall(os.fsdecode(done.stdout))
+        return {os.path.normpath(os.path.join(self.root, line[-1])): line[:-1] for line in lines}
+
+
 def _is_work_tree(directory: str) -> bool:
-    return os.path.lexists(os.path.join(directory, GIT)) or _is_named_work_tree(directory)
+    return os.path.lexists(os.path.join(directory, GIT)) or bool(_hook_variables(directory))
 
 
-def _is_named_work_tree(directory: str) -> bool:
-    """Return whether GIT_DIR and GIT_WORK_TREE make this directory a work tree, as in a bare repository's hook."""
-    named = os.environ.get("GIT_WORK_TREE")
-    return named is not None and "GIT_DIR" in os.environ and os.path.realpath(named) == directory
-
-
-def _list_files(root: str, *arguments: str) -> list[str]:
-    """Return the lines of `git ls-files`. Raises OSError with git's message."""
-    environment = {name: value for name, value in os.environ.items() if name not in _LOCATION_VARIABLES}
-    if _is_named_work_tree(root):
-        environment |= {name: os.path.abspath(os.environ[name]) for name in _LOCATION_VARIABLES if name in os.environ}
-    # Reading a directory must not run a program that its .git/config names.
-    command = ["git", "-C", root, "-c", "core.fsmonitor=", "--literal-pathspecs", "ls-files", "-z", *arguments]
-    done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, check=False)
-    if done.returncode:
-        raise OSError(" ".join(done.stderr.decode(errors="replace").split()))
-    return os.fsdecode(done.stdout).split("\0")[:-1]
-
-
-def _is_sparse(root: str) -> bool:
-    """Read core.sparseCheckout without git. In a linked worktree or a submodule, .git is a file with a path."""
-    own = os.path.join(root, _text(root, GIT).removeprefix("gitdir:").strip() or GIT)
-    common = os.path.join(own, _text(own, "commondir").strip())
-    values = _SPARSE_SETTING.findall(f"{_text(common, 'config')}\n{_text(own, 'config.worktree')}")
-    return bool(values) and values[-1].lower() in ("true", "yes", "on", "1")
+def _hook_variables(directory: str) -> dict[str, str]:
+    """Return git's location variables if they make this directory a work tree, as in a bare repository's hook."""
+    found = {name: os.path.realpath(os.environ[name]) for name in _LOCATION_VARIABLES if name in os.environ}
+    return found if "GIT_DIR" in found and found.get("GIT_WORK_TREE") == directory else {}
 
 
 def _text(directory: str, name: str) -> str:
