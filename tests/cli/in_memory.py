@@ -32,6 +32,8 @@ HOST = "127.0.0.1"
 #: 2026-03-01T13:00:00Z
 START_MS = 1_772_370_000_000
 ALWAYS = 1 << 30
+#: The requests that create, delete or set a value. A command sends a batch of one write without a multi.
+WRITES = (Op.MULTI, Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL, Op.DELETE, Op.SET_DATA)
 ZOOKEEPER_SRVR = b"Zookeeper version: 3.9.3\nMode: standalone\n"
 
 
@@ -51,16 +53,17 @@ class Clock:
 
 @dataclass
 class Hook:
-    """Acts on requests of one type or to one route: `times` times, after `skip` of those that contain a text."""
+    """Acts on requests of some types or to one route: `times` times, after `skip` of those that contain a text."""
 
-    kind: Op | str
+    kind: Op | tuple[Op, ...] | str
     action: object
     containing: str = ""
     skip: int = 0
     times: int = 1
 
     def is_due(self, kind, body):
-        if kind != self.kind or self.containing.encode() not in body:
+        kinds = self.kind if isinstance(self.kind, tuple) else (self.kind,)
+        if kind not in kinds or self.containing.encode() not in body:
             return False
         self.skip -= 1
         return -self.times <= self.skip < 0

@@ -8,12 +8,13 @@ from typing import NamedTuple
 from kazoo.security import make_digest_acl_credential
 
 from tests.cli.running import Znoded
-from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.acl_text import entry_text, parse_entries
-from znoded.cli.subtree.conditional_writes import multi
+from znoded.jute.multi import MultiReply, MultiRequest
 from znoded.jute.ops import CreateFlags, Op
-from znoded.jute.records import CreateRequest
+from znoded.jute.primitives import Reader
+from znoded.jute.records import CreateRequest, ErrorReply
+from znoded.recipes.connection import send_request
 
 CHROOT = "/chroot"
 ANN, BOB = (("--auth", f"digest:{name}:pw") for name in ("ann", "bob"))
@@ -61,6 +62,13 @@ def facts(text):
 def commands(text):
     """Return the arguments of each printed command."""
     return [shlex.split(line)[1:] for line in text.splitlines() if line.startswith("  znoded ")]
+
+
+def multi(client, operations):
+    """Send a multi, and return whether it succeeded. Unlike Kazoo's, it can create containers and TTL znodes."""
+    body = MultiRequest(operations).encode()
+    results = send_request(client, Op.MULTI, body, lambda data, at: MultiReply.decode(Reader(data, at)).results).get()
+    return not any(isinstance(each, ErrorReply) for _, each in results)
 
 
 class Outcome(NamedTuple):
@@ -122,7 +130,7 @@ class Scene:
 
     def container(self, path):
         request = CreateRequest((CHROOT + path).encode(), b"", stored_acl(acl("all")), CreateFlags.CONTAINER)
-        multi(Connection(), self.client, ((Op.CREATE_CONTAINER, request),))
+        multi(self.client, ((Op.CREATE_CONTAINER, request),))
 
     def delete(self, *paths):
         for path in paths:

@@ -10,9 +10,8 @@ import pytest
 from kazoo.exceptions import ConnectionDropped, ConnectionLoss, NoNodeError
 from kazoo.retry import ForceRetryError
 
-from tests.cli.in_memory import ALWAYS
+from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.running import Znoded
-from tests.cli.scene import CHROOT
 from znoded.cli.backup.replacement import when_unlocked
 from znoded.cli.cluster import top
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
@@ -23,7 +22,6 @@ from znoded.cli.connection.servers import Server, parse_server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.retries import Retrier
 from znoded.cli.subtree.plan import Refusal
-from znoded.cli.znodes.removal import BATCH_CHILDREN
 from znoded.cli.znodes.source_directory import read_directory
 from znoded.cli.znodes.watch import Watcher
 from znoded.common.addresses import Address
@@ -132,10 +130,10 @@ def test_a_handshake_is_no_progress_but_an_answered_request_is(memory_server, pa
     ("command", "op", "error"),
     [
         ("get /a", Op.GET_DATA, ConnectionDropped),
-        ("create --parents /b/c", Op.CREATE, ConnectionDropped),
+        ("create --parents /b/c", WRITES, ConnectionDropped),
         ("rm -r /a", Op.DELETE, ConnectionDropped),
         ("find / --name a --delete", Op.DELETE, ConnectionDropped),
-        ("cp /a /b", Op.MULTI, ConnectionDropped),
+        ("cp /a /b", WRITES, ConnectionDropped),
         ("drill --probe --count 1 --listen 127.0.0.1:0", Op.CREATE, NoNodeError),
     ],
 )
@@ -153,26 +151,14 @@ def test_a_request_that_always_fails_is_repeated_a_few_times_with_pauses(
     assert znoded(*command.split()).status == 1
     gaps_ms = [later - earlier for earlier, later in pairwise(sorted(set(sent_ms)))]
     assert gaps_ms[:4] == pytest.approx([25, 50, 100, 200] if containing else [50, 100, 200, 400], abs=2)
-    assert len(gaps_ms) == (4 if command.startswith(("find", "drill")) else 5)
+    assert len(gaps_ms) == (4 if command.startswith("drill") else 5)
 
 
-def test_rm_gives_up_transactions_that_always_lose_the_connection_but_not_after_single_losses(scene, pauses_ms):
-    server = scene.server
-    for root, lost in ("/always", range(1000)), ("/sometimes", range(0, 14, 2)):
-        scene.client.create(root)
-        for number in range(BATCH_CHILDREN):
-            scene.client.create(f"{root}/{number}")
-        pauses_ms.clear()
-        server.requests.clear()
-        server.clear_hooks()
-        server.before(
-            Op.MULTI, lambda lost=lost: len(server.sent(Op.MULTI)) - 1 in lost and ConnectionDropped(), times=ALWAYS
-        )
-        assert Znoded(server.address + CHROOT).json("rm", "-r", root) == {"deleted": BATCH_CHILDREN + 1}
-        if root == "/always":
-            assert (pauses_ms, len(server.sent(Op.MULTI))) == ([50, 100, 200, 400, 500], 6)
-        else:
-            assert set(pauses_ms) == {50}
+def test_rm_sends_the_deletions_of_a_lost_transaction_one_by_one(scene, pauses_ms):
+    scene.fill("/a", 30)
+    scene.server.before(Op.MULTI, ConnectionDropped, times=ALWAYS)
+    assert scene.znoded.json("rm", "-r", "/a") == {"deleted": 31}
+    assert (pauses_ms, len(scene.server.sent(Op.MULTI))) == ([50] * 4, 4)
 
 
 @pytest.mark.parametrize("op", [Op.GET_CHILDREN, Op.SYNC])

@@ -14,7 +14,7 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.output import time_text
-from znoded.cli.znodes import removal
+from znoded.cli.subtree.writer import Writer
 from znoded.testing.certificates import make_certificates
 
 
@@ -113,7 +113,7 @@ def test_what_is_too_large_for_a_proxy_is_undone_at_a_member(start_server, tmp_p
         assert state(client) == was
 
         client.create("/small", b"kept")
-        with before(removal, "write_each", lambda: [client.set("/a", bytes(100_000)) for _ in range(25)]):
+        with before(Writer, "run", lambda: [client.set("/a", bytes(100_000)) for _ in range(25)]):
             _, dropped, message = znoded("rm", "-r", "/small").err.partition("this proxy's history no longer has")
         assert dropped
         Znoded(proxy.address, member.admin_port).ok(*printed(message), "-y")

@@ -16,14 +16,13 @@ from kazoo.security import make_acl, make_digest_acl
 
 from tests.cli.history.reverting import backup_of, before, create_all, get, now, printed, state
 from tests.cli.running import Znoded, connected
+from tests.cli.scene import multi
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.servers import Server
-from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history import deletions, revert
-from znoded.cli.subtree import conditional_writes, history_limit, tree_reader
-from znoded.cli.subtree.conditional_writes import Writer, multi
-from znoded.cli.znodes import removal
+from znoded.cli.subtree import history_limit, tree_reader, writer
+from znoded.cli.subtree.writer import Writer
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 from znoded.tree.acl import OPEN_ACL
@@ -156,7 +155,7 @@ def test_ephemerals_are_left_alone(znoded, client):
 def test_containers_and_ttl_znodes_come_back_as_such(server, znoded, client):
     root = f"{client.chroot}/a".encode()
     container = Op.CREATE_CONTAINER, CreateRequest(root, b"", OPEN_ACL, 4)
-    multi(Connection(), client, (container, (Op.CREATE_TTL, CreateTtlRequest(root + b"/t", b"", OPEN_ACL, 5, 10**7))))
+    multi(client, (container, (Op.CREATE_TTL, CreateTtlRequest(root + b"/t", b"", OPEN_ACL, 5, 10**7))))
     znoded.ok(*printed(znoded("rm", "-r", "/a").err), "-y")
     assert get(server, f"/znode?path={root.decode()}")["container"]
     assert get(server, f"/znode?path={root.decode()}/t")["ttl_ms"] == 10**7
@@ -409,7 +408,7 @@ class TestHistoryLimit:
 
     def test_rm_withdraws_its_command_after_the_writes_of_others(self, znoded, client):
         client.create("/small")
-        with before(removal, "write_each", lambda: self.fill(client, 25)):
+        with before(Writer, "run", lambda: self.fill(client, 25)):
             assert "cannot be undone after all" in znoded("rm", "-r", "/small").err.splitlines()[-1]
 
     @pytest.mark.parametrize(("count", "is_kept"), [(10, True), (25, False)])
@@ -482,7 +481,7 @@ def test_deleted_only_takes_the_last_state_and_changes_nothing_else(server, znod
         transaction.delete("/never-seen")
     client.delete(client.create("/ephemeral", ephemeral=True))
     box = f"{client.chroot}/box"
-    multi(Connection(), client, ((Op.CREATE_CONTAINER, CreateRequest(box.encode(), None, OPEN_ACL, 4)),))
+    multi(client, ((Op.CREATE_CONTAINER, CreateRequest(box.encode(), None, OPEN_ACL, 4)),))
     client.create("/box/in")
     expected = state(client) | {"/twice": (b"last", ONLY_ANN)}
     client.delete("/box", recursive=True)
@@ -535,8 +534,8 @@ def test_deleted_only_stops_at_a_conflict_and_a_repeat_removes_its_temporary_acl
     then, was = now(client), state(client, "/a")
     znoded.ok("rm", "-r", "/", "--everything", "--data-dir", server.data_dir)
     with (
-        patch.object(conditional_writes, "FIRST_BATCH_WRITES", 1),
-        before(Writer, "_commit", lambda: client.create("/z", b"theirs"), call=2),
+        patch.object(writer, "FIRST_BATCH_WRITES", 1),
+        before(Writer, "_send_all", lambda: client.create("/z", b"theirs"), call=2),
     ):
         done = znoded("revert", "/", "--to", then, "--deleted-only", "-y", *ANN)
     assert (done.status, "temporary ACL" in done.err) == (1, True)

@@ -10,12 +10,12 @@ from kazoo.exceptions import NoAuthError
 from kazoo.handlers.threading import KazooTimeoutError
 
 from tests.cli.history.reverting import backup_of, forget
-from tests.cli.in_memory import ALWAYS
+from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.running import Znoded, connected
 from tests.cli.scene import ANN, commands, facts
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.history import revert
-from znoded.cli.subtree import conditional_writes
+from znoded.cli.subtree import writer
 from znoded.cli.subtree.dump_format import parse_dump
 from znoded.jute.ops import Op
 
@@ -191,12 +191,12 @@ def test_a_backup_gets_the_counters_of_the_whole_history_and_names_what_is_unkno
 
 @pytest.mark.parametrize(("place", "repeated"), [("folder", "newest.backup"), ("-", "-")])
 def test_the_command_for_the_rest_has_the_same_backup_and_options(scene, backed_up, monkeypatch, place, repeated):
-    monkeypatch.setattr(conditional_writes, "FIRST_BATCH_WRITES", 1)
+    monkeypatch.setattr(writer, "FIRST_BATCH_WRITES", 1)
     options = ["--identity", __file__, "--s3-endpoint", "http://127.0.0.1:1", "--deleted-only", "--skip-denied"]
     options += ["--max-sequence-steps", "7", "--allow-sequence-reuse"]
     scene.advance("/other", 3)
     forget(scene.server)
-    scene.server.before(Op.MULTI, lambda: scene.put({"/q/job": "theirs"}), skip=1)
+    scene.server.before(WRITES, lambda: scene.put({"/q/job": "theirs"}), skip=1)
     with backup_of(backed_up) as read:
         assert scene.run("revert", "/q", "--from-backup", place, *options, "-y").status == 1
     assert read.call_args.args[0] == BackupSource(place, *options[1:4:2])
@@ -209,10 +209,14 @@ def test_an_undo_that_stops_is_repeated_as_it_was(scene):
     scene.put({"/a": ""})
     scene.run("rm", "-r", "/a")
     (undo,) = scene.printed
-    for error, login in (NoAuthError, ("--data-dir", scene.server.data_dir)), (KazooTimeoutError, ()):
-        scene.server.before(Op.MULTI, error)
+    operator = "--data-dir", scene.server.data_dir
+    for error, login, nothing_to_undo in (NoAuthError, operator, [""]), (KazooTimeoutError, (), []):
+        scene.server.before(WRITES, error)
         message = scene.znoded(*undo, "-y", *login).err
-        assert (facts(message), "--data-dir" in message.splitlines()[-1]) == (["0 0 0 0", "/a"], False)
+        assert (facts(message), "--data-dir" in message.splitlines()[-1]) == (
+            ["0 0 0 0", *nothing_to_undo, "/a"],
+            False,
+        )
     assert commands(message)[-1] == undo
 
 
@@ -220,7 +224,7 @@ def test_a_stop_saves_only_what_was_to_be_written_for_a_load_at_the_reverted_pat
     then = scene.put(dict.fromkeys(("/a/acl", "/a/gone", "/a/same", "/a/value"), "old"))
     scene.put({"/a/acl": ("old", "all bob"), "/a/value": "new"})
     scene.delete("/a/gone")
-    scene.server.before(Op.MULTI, KeyboardInterrupt)
+    scene.server.before(WRITES, KeyboardInterrupt)
     root, name = scene.run("revert", "/", "--to", then, "-y").err[-1].split()
     saved = {each.path: (each.value, len(each.acl)) for each in parse_dump(Path(name).read_bytes()).entries}
     assert (root, saved) == ("/", {"/a/acl": (b"old", 1), "/a/gone": (b"old", 1), "/a/value": (b"old", 0)})
@@ -239,9 +243,9 @@ def test_it_stops_at_a_change_since_its_read_but_not_for_a_swept_container(scene
     then = scene.put({"/a": "old"})
     scene.container("/box")
     scene.put({"/a": "new"})
-    scene.server.before(Op.MULTI, lambda: scene.put({"/a": "theirs"}))
+    scene.server.before(WRITES, lambda: scene.put({"/a": "theirs"}))
     assert scene.run("revert", "/", "--to", then, "-y") == (1, None, ["0 0 0 0", "", "/a"])
-    scene.server.before(Op.MULTI, lambda: scene.delete("/box"))
+    scene.server.before(WRITES, lambda: scene.delete("/box"))
     done = scene.znoded("revert", "/", "--to", then, "-y", terminal=True)
     assert (done.status, scene.state(), "znoded revert" in done.out) == (0, {"/a": "old"}, False)
 
@@ -275,10 +279,10 @@ def test_a_hidden_znode_is_skipped_only_when_asked(scene, kind):
 
 
 def test_a_move_back_frees_its_quota_first_and_any_other_revert_has_batches(scene, monkeypatch):
-    monkeypatch.setattr(conditional_writes, "FIRST_BATCH_WRITES", 1)
+    monkeypatch.setattr(writer, "FIRST_BATCH_WRITES", 1)
     scene.put({"/old": ""})
     scene.run("mv", "/old", "/new")
     for _ in range(2):
         scene.undo()
-    named = [b" ".join(re.findall(b"old|new", body)) for body in scene.server.sent(Op.MULTI)]
+    named = [b" ".join(re.findall(b"old|new", body)) for op, body in scene.server.requests if op in WRITES]
     assert named == [b"old new", b"new old", b"old", b"new"]

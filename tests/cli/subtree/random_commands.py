@@ -14,15 +14,15 @@ import pytest
 from kazoo.security import make_digest_acl_credential
 
 from tests.cli.running import Znoded, connected
+from tests.cli.scene import multi
 from tests.cli.subtree.undo_commands import dump_of, last_undo
 from tests.cli.znodes.subtree_commands import meanwhile
 from tests.cli.znodes.tree_commands import ANN, Chrooted
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.acl_text import entry_text, parse_entries
-from znoded.cli.subtree.conditional_writes import Writer, multi
 from znoded.cli.subtree.tree_reader import PastTree
-from znoded.cli.znodes import acl, find, load, removal
+from znoded.cli.subtree.writer import Writer
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 
@@ -33,10 +33,6 @@ CONTAINER, TTL_MS = 0, 10**8
 #: The other writer acts just before these, when a command has read the tree and has not yet written.
 FIRST_WRITES = [
     (Writer, "run"),
-    (find, "_delete_batch"),
-    (removal, "write_each"),
-    (acl, "write_each"),
-    (load._Loader, "run"),
 ]
 
 
@@ -116,7 +112,7 @@ class Run:
             CONTAINER: (Op.CREATE_CONTAINER, CreateRequest(*fields, CreateFlags.CONTAINER)),
             TTL_MS: (Op.CREATE_TTL, CreateTtlRequest(*fields, CreateFlags.PERSISTENT_WITH_TTL, TTL_MS)),
         }[kind]
-        if not isinstance(multi(self.connection, self.client, (operation,))[-1], Exception):
+        if multi(self.client, (operation,)):
             is_ephemeral = kind == "ephemeral"
             self.tree = self.tree | {
                 path: Node(value, entries, kind if self.history and not is_ephemeral else None, is_ephemeral)

@@ -2,9 +2,9 @@
 
 from tests.cli.scene import acl, short
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.conditional_writes import Action
-from znoded.cli.subtree.plan import EMPTY_STAT
+from znoded.cli.subtree.plan import EMPTY_STAT, with_counters
 from znoded.cli.subtree.tree_reader import Znode
+from znoded.cli.subtree.writes import Action
 from znoded.tree.acl import digest_id
 
 ADDRESS, ANNS_LOGIN = (b"ip", b"127.0.0.1"), (b"digest", digest_id(b"ann:pw"))
@@ -27,6 +27,11 @@ def state(znodes):
     return {path: (node(each) if isinstance(each, str) else each)._replace(path=path) for path, each in existing}
 
 
+def counted(difference, highest=None, max_steps=100):
+    """Return the difference with the sequence counters that are near enough."""
+    return with_counters(difference, highest or {}, max_steps)[0]
+
+
 def changes(difference):
     """Return the lists of paths that are not empty."""
     names = "created", "deleted", "values", "acls", "left"
@@ -41,9 +46,9 @@ def writes(plan):
             Action.DELETE: f"delete {znode.path}",
             Action.SET_VALUE: f"set {znode.path}={(znode.value or b'').decode()}",
             Action.SET_ACL: f"acl {znode.path} {short(znode.acl)}",
-            Action.STEP: f"step {znode.path} {counter}",
+            Action.STEP: f"step {znode.path} {numbers.stop}",
         }[action]
-        for action, znode, counter in plan
+        for action, znode, _, numbers, _ in plan
     ]
     assert len(plan) == len(lines)
     return lines

@@ -3,19 +3,19 @@
 import re
 
 import pytest
+from kazoo.exceptions import NoNodeError
 
 from tests.cli.scene import facts
-from tests.cli.subtree.states import AS_ANN, CONTAINER, EPHEMERAL, HIDDEN, TTL_MS, changes, node, state, writes
-from znoded.cli.subtree.plan import Difference, Plan, Refusal, is_unfinished, only_deleted
+from tests.cli.subtree.states import AS_ANN, CONTAINER, EPHEMERAL, HIDDEN, TTL_MS, changes, counted, node, state, writes
+from znoded.cli.subtree.plan import Refusal, compare, is_unfinished, only_deleted, plan_writes, with_counters
 
 
 def difference(then, now, skip_denied=False):
-    return Difference(state(then), state(now), skip_denied=skip_denied)
+    return compare(state(then), state(now), skip_denied=skip_denied)
 
 
-def plan(then, now, root="/", above="all"):
-    (found := difference(then, now)).plan_counters({}, 100)
-    return Plan(found, AS_ANN, root, None, node("", above)._replace(path="/"))
+def plan(then, now, root="/", above="all", **options):
+    return plan_writes(counted(difference(then, now)), AS_ANN, root, node("", above)._replace(path="/"), **options)
 
 
 def test_each_pair_of_versions_of_a_znode():
@@ -91,8 +91,10 @@ def test_a_counter_passes_every_number_that_was_given_out():
         (None, None, "n-0000000004", 0, None),
     ]:
         found = difference({"/q": old, f"/q/{child}": "" if child else None}, {"/q": now})
-        found.plan_counters({"/q": highest}, 20)
-        assert found.counters == ({"/q": expected} if expected else {}), (old, now, child)
+        found, far = with_counters(found, {"/q": highest}, 20)
+        numbers = range(*expected or (0,))
+        assert found.counters == ({"/q": numbers} if 0 < len(numbers) <= 20 else {}), (old, now, child)
+        assert far == ({"/q": len(numbers)} if len(numbers) > 20 else {})
 
 
 def test_what_frees_quota_comes_first_and_a_container_is_advanced_when_it_has_a_child():
@@ -106,9 +108,13 @@ def test_what_frees_quota_comes_first_and_a_container_is_advanced_when_it_has_a_
         *("step /a/box 2", "step /a/box 3"),
     ]
     assert writes(made := plan(then, now)) == deletions + rest
-    assert [each.znode.path for each in made if each.may_be_swept] == ["/a/x", "/a/box", "/a/box"]
-    made.deletes_last = True
-    assert writes(made) == rest + deletions
+    assert [each.znode.path for each in made if each.skips] == ["/a/x", "/a/box", "/a/box"]
+    assert writes(plan(then, now, deletes_last=True)) == rest + deletions
+
+
+def test_a_znode_that_is_created_empty_admits_the_caller_until_it_has_its_value():
+    made = plan({"/a": node("1", "bob"), "/b": "2"}, {}, created_empty={"/a", "/b"})
+    assert writes(made) == ["create /a= bob ann", "set /a=1", "create /b= all", "set /b=2", "acl /a bob"]
 
 
 def test_an_acl_is_set_when_it_allows_the_other_writes_and_exposes_no_value():
@@ -127,15 +133,15 @@ def test_an_acl_is_set_when_it_allows_the_other_writes_and_exposes_no_value():
         now = {"/a": node("1", old), "/a/b": "" if "delete" in write else None}
         made = plan({"/a": node("2" if "set" in write else "1", new)}, now)
         assert writes(made) == list(filter(None, [first and f"acl /a {first}", write, last and f"acl /a {last}"]))
-        assert made.temporary == ["/a"] * bool(first and last)
+        assert made.temporary == ("/a",) * bool(first and last)
 
 
 def test_a_new_parent_admits_the_caller_until_its_children_are_there():
     then = {"/a": node("", "bob", kind=CONTAINER), "/a/b": node("", "all:c"), "/a/b/c": node("", "eve")}
     made = plan(then, {}, root="/a")
-    assert (writes(plan(then, {})), plan(then, {}).temporary) == (writes(made), ["/a"])
+    assert (writes(plan(then, {})), plan(then, {}).temporary) == (writes(made), ("/a",))
     assert writes(made) == ["create /a= bob ann", "create /a/b= all:c", "create /a/b/c= eve", "acl /a bob"]
-    assert (made.temporary, list(made)[-1].may_be_swept) == (["/a"], True)
+    assert (made.temporary, list(made)[-1].skips) == (("/a",), (NoNodeError,))
     with pytest.raises(Refusal, match=r"^/a: .*create"):
         plan(then, {}, root="/a/b")
 
@@ -176,8 +182,7 @@ def test_deleted_only_creates_what_is_missing_and_names_what_differs():
     left = "/a/acl /a/hidden /a/owner /a/value"
     assert changes(found) == {"created": "/a/kept/x/y /a/q/job", "acls": "/a/half", "left": left}
     assert (found.guarded, sorted(found.replaced)) == (["/a/half"], ["/a/half", "/a/kept/x/y", "/a/q", "/a/q/job"])
-    found.plan_counters({}, 100)
-    assert found.counters == {"/a/q": (3, 9)}
+    assert counted(found).counters == {"/a/q": range(3, 9)}
 
 
 def test_deleted_only_creates_nothing_below_a_hidden_parent():

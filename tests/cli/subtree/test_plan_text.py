@@ -6,15 +6,14 @@ from collections import Counter
 import pytest
 
 from tests.cli.scene import entries, facts
-from tests.cli.subtree.states import AS_ANN, EPHEMERAL, node, state
+from tests.cli.subtree.states import AS_ANN, EPHEMERAL, counted, node, state
 from znoded.cli.subtree import plan_text
-from znoded.cli.subtree.conditional_writes import Action
-from znoded.cli.subtree.plan import Difference, Plan
+from znoded.cli.subtree.plan import compare, plan_writes
+from znoded.cli.subtree.writes import Action
 
 
 def difference(then, now):
-    (found := Difference(state(then), state(now), skip_denied=False)).plan_counters({}, 100)
-    return found
+    return counted(compare(state(then), state(now), skip_denied=False))
 
 
 def of_every_kind(*counts):
@@ -72,8 +71,8 @@ def test_only_a_text_that_is_too_long_for_its_row_gets_a_diff(capsys, monkeypatc
 
 
 def test_a_stop_counts_the_writes_and_the_temporary_acls(capsys):
-    guarded = Plan(difference(dict.fromkeys(("/a", "/a/b", "/a/b/c"), node("", "bob")), {}), AS_ANN, "/a")
+    guarded = plan_writes(difference(dict.fromkeys(("/a", "/a/b", "/a/b/c"), node("", "bob")), {}), AS_ANN, "/a")
     done = Counter({Action.CREATE: 3, Action.DELETE: 4, Action.SET_VALUE: 5, Action.SET_ACL: 6})
-    for plan, counts in (guarded, done), (guarded, Counter()), (Plan(difference({}, {}), AS_ANN, "/a"), done):
+    for plan, counts in (guarded, done), (guarded, Counter()), (plan_writes(difference({}, {}), AS_ANN, "/a"), done):
         plan_text.warn_of_stop(plan, counts)
     assert facts(capsys.readouterr().err) == ["3 4 5 6", "2 /a", "0 0 0 0", "3 4 5 6"]

@@ -6,12 +6,14 @@ from unittest.mock import patch
 import pytest
 
 from tests.cli.running import Znoded, connected
+from tests.cli.scene import dump
 from tests.cli.subtree.random_commands import RandomCommands
 from tests.cli.subtree.undo_commands import UndoCommands, Undos, last_undo
 from tests.cli.znodes.subtree_commands import meanwhile, state, undo, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from znoded.cli.connection import zk_client
-from znoded.cli.znodes import find, removal
+from znoded.cli.subtree.writer import Writer
+from znoded.cli.znodes import removal
 
 
 @pytest.fixture
@@ -22,6 +24,25 @@ def hosts(memory_server):
 @pytest.fixture
 def other(memory_network):
     return memory_network.start()
+
+
+@pytest.mark.parametrize("has_admin", [True, False])
+def test_an_undo_fits_a_low_frame_limit_even_with_a_value_that_fills_it(
+    memory_network, tmp_path, monkeypatch, has_admin
+):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    server = memory_network.start(**{"limits.frame_bytes": 4096})
+    server.has_admin, znoded = has_admin, Znoded(server.address)
+    with connected(server.address) as client:
+        for number in range(40):
+            client.create(f"/a/{number}", bytes(1000), makepath=True)
+        client.set("/a/0", bytes(4096 - 24))
+        was = state(client, "/a")
+        for words in [("apply", "/a", "-", "--delete", "/a"), ("rm", "-r", "/a"), ("find", "/a", "--delete")][
+            : 1 + 2 * has_admin
+        ]:
+            undo(znoded, last_undo(znoded(*words, stdin=dump({}))))
+            assert state(client, "/a") == was
 
 
 class TestWithHistory(UndoCommands, RandomCommands):
@@ -35,16 +56,15 @@ class TestWithHistory(UndoCommands, RandomCommands):
         client.delete("/a/waiting")
         assert state(client, "/a") == was
 
-    @pytest.mark.parametrize("step", ["write_each", "_delete_leaves", "_delete_batch"])
-    def test_an_undo_brings_back_no_job_that_a_worker_took_during_the_command(self, znoded, client, step):
+    @pytest.mark.parametrize(("command", "many"), [("rm -r", 9), ("rm -r", 3), ("find --empty --delete", 9)])
+    def test_an_undo_brings_back_no_job_that_a_worker_took_during_the_command(self, znoded, client, command, many):
         for name in "123":
             client.create(f"/q/{name}", makepath=True)
-        owner, *words = (find, "find", "--empty", "--delete") if step == "_delete_batch" else (removal, "rm", "-r")
         with (
-            patch.object(removal, "BATCH_CHILDREN", 3 if step == "_delete_leaves" else 9),
-            meanwhile(owner, step, lambda: client.delete("/q/2")),
+            patch.object(removal, "MANY_CHILDREN", many),
+            meanwhile(Writer, "run", lambda: client.delete("/q/2")),
         ):
-            done = znoded(*words, "/q")
+            done = znoded(*command.split(), "/q")
         undo(znoded, last_undo(done))
         assert sorted(client.get_children("/q")) == ["1", "3"]
 

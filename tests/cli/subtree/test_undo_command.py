@@ -10,7 +10,7 @@ import pytest
 
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN, commands, facts
-from tests.cli.subtree.states import AS_ANN, node, state
+from tests.cli.subtree.states import AS_ANN, counted, node, state
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.options import connection_of, given_flags
 from znoded.cli.connection.servers import Server
@@ -18,9 +18,11 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree import change_size
 from znoded.cli.subtree.footprint import Footprint
 from znoded.cli.subtree.history_limit import HistoryLimit
-from znoded.cli.subtree.plan import Difference, Plan
-from znoded.cli.subtree.tree_reader import LiveTree
-from znoded.cli.subtree.undo_command import UndoNotice, command_line, print_command
+from znoded.cli.subtree.plan import EMPTY_STAT, compare, plan_writes
+from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode
+from znoded.cli.subtree.undo import Undo
+from znoded.cli.subtree.undo_command import command_line, print_command
+from znoded.cli.subtree.writes import Action, Plan, Write
 
 KIB, MIB = 1 << 10, 1 << 20
 #: Encoded, with their lengths.
@@ -87,16 +89,14 @@ def limit_of(limit_bytes, oldest=None, is_proxy=False):
     return HistoryLimit(Mock(json=Mock(return_value=answer)), 5, Server(history_limit_bytes=77, is_proxy=True))
 
 
-def test_a_change_needs_room_beside_one_segment_and_one_block():
+def test_a_change_needs_room_beside_one_segment_and_one_block(capsys):
     for limit_bytes, free_bytes in (None, 768 * KIB), (2 * MIB, 1664 * KIB), (64 * MIB, 63 * MIB - 128 * KIB):
         assert [limit_of(limit_bytes).can_hold(free_bytes + more) for more in (0, 1)] == [True, False]
     assert [limit_of(MIB).is_exceeded(MIB + more) for more in (0, 1)] == [False, True]
-    sizes = MIB, 9 * MIB
-    warnings = [
-        *map(limit_of(3 * MIB).warning, sizes),
-        limit_of(None).warning(MIB),
-        limit_of(MIB, 0, True).warning(MIB),
-    ]
+    for limit, size in (3 * MIB, 0), (3 * MIB, 3 * MIB), (3 * MIB, 9 * MIB), (None, MIB):
+        limit_of(limit).warn_if_too_small(size)
+    limit_of(MIB, 0, True).warn_if_too_small(MIB)
+    warnings = capsys.readouterr().err.splitlines()
     assert ([" 3.0 MiB" in each for each in warnings], len(set(warnings))) == ([True, True, False, False], 4)
     for listener in None, Mock(json=Mock(side_effect=AdminError("down"))):
         limit = HistoryLimit(listener, 5, Server(history_limit_bytes=77, is_proxy=True))
@@ -124,15 +124,22 @@ def test_an_undo_is_promised_only_while_the_history_has_its_revision(with_flags,
         (limit_of(MIB, 51, True), KIB, False, "url", "!?member", True),
         (limit_of(MIB, 51, True), 2 * MIB, False, "!", "?member", True),
     ]:
-        (notice := UndoNotice(with_flags(hosts="h:1"), "u", limit, change_bytes)).warn()
-        notice.correct(set())
-        for _ in range(2):
-            notice.begin("heading", "/a", Footprint(revision=50), [])
-        with suppress(KeyboardInterrupt), notice.checked_afterwards():
+        limit.warn_if_too_small(change_bytes)
+        undo = Undo(
+            with_flags(hosts="h:1"),
+            Footprint(revision=50, deleted=["/a"]),
+            "/a",
+            "u",
+            limit,
+            change_bytes,
+            heading="heading",
+        )
+        writer = Mock(plan=Plan((Write(Action.DELETE, Znode("/a", None)),)), written={"/a"})
+        with suppress(KeyboardInterrupt), undo.around(writer):
             before = printed()
             if is_stopped:
                 raise KeyboardInterrupt
-        assert [before, printed(), bool(notice.command)] == expected
+        assert [before, printed(), bool(undo.command)] == expected
 
 
 def test_without_an_answer_of_the_listener_the_client_port_tells_the_limit_and_the_url(memory_network):
@@ -160,8 +167,8 @@ def record(path):
 
 def test_each_write_records_its_znode_before_and_after(monkeypatch):
     def size(then, now):
-        (difference := Difference(state(then), state(now), skip_denied=False)).plan_counters({}, 9)
-        tree, plan = LiveTree(Connection("h:1/chroot"), None), Plan(difference, AS_ANN, "/")
+        difference = counted(compare(state(then), state(now), skip_denied=False))
+        tree, plan = LiveTree(Connection("h:1/chroot"), None), plan_writes(difference, AS_ANN, "/")
         return change_size.revert_bytes(tree, plan, difference.then, difference.now)
 
     for then, now, records, other_bytes in [
@@ -178,17 +185,20 @@ def test_each_write_records_its_znode_before_and_after(monkeypatch):
         assert size({f"/{each}": "" for each in "abcdef"}, {}) == 6 * record("/a") + blocks * OPEN_ACL_BYTES
 
 
-def test_the_first_znodes_of_a_deletion_stand_for_the_paths_and_acls_of_the_rest(scene, monkeypatch):
+def test_a_sample_stands_for_the_acls_of_a_deletion_and_the_listener_knows_the_unread_values(scene, monkeypatch):
     scene.put({"/a": "12", "/a/b": "345", "/a/c": "", "/a/longer": "6789", "/a/x": "", "/a/y": ("1", "ann")})
-    first = record("/a") + 2 * record("/a/b") + OPEN_ACL_BYTES
-    rest = record("/a/longer") + 2 * record("/a/x")
+    records = record("/a") + 4 * record("/a/b") + record("/a/longer")
     with (connection := Connection(scene.hosts, ANN[1])).open() as client:
-        size, admin = partial(change_size.deletion_bytes, LiveTree(connection, client), "/a"), connection.admin
-        assert size(admin, 0) == first + rest + 10 + ANNS_ACL_BYTES
+        tree, admin = LiveTree(connection, client), connection.admin
+        top, *leaves = (znode for znode, _ in Walk(tree, "/a"))
+        assert (
+            change_size.deletion_bytes(tree, [top, *leaves], admin, 0) == records + 10 + OPEN_ACL_BYTES + ANNS_ACL_BYTES
+        )
         assert not scene.server.sent("/znode/sizes")
         monkeypatch.setattr(change_size, "BLOCK_CHANGES", 3)
-        assert size(admin, 0) == 2 * first + 10
-        assert size(None, first + 20) == first + record("/a/longer") + 9 + OPEN_ACL_BYTES // 3
+        size = partial(change_size.deletion_bytes, tree, [top, *(each._replace(stat=EMPTY_STAT) for each in leaves)])
+        known = records + 2 + 2 * OPEN_ACL_BYTES
+        assert (size(admin, 0), size(None, known + 1)) == (known + 10, known + 3)
         scene.server.refuse("/znode/sizes", 429, times=1)
         scene.put({"/a/z": ("hidden", "bob")})
-        assert size(admin, MIB) == size(admin, MIB) == first + rest + 10 + OPEN_ACL_BYTES
+        assert size(admin, MIB) == size(admin, MIB) == known + 8

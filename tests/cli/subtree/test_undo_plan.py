@@ -9,10 +9,10 @@ import pytest
 from click import BadParameter
 
 from tests.cli.scene import acl
-from tests.cli.subtree.states import AS_ANN, EPHEMERAL, HIDDEN, changes, node, state, writes
+from tests.cli.subtree.states import AS_ANN, EPHEMERAL, HIDDEN, changes, counted, node, state, writes
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, only_arguments, parse_footprint, value_checksum
-from znoded.cli.subtree.plan import Difference, Plan, Refusal
+from znoded.cli.subtree.plan import Refusal, compare, plan_writes
 from znoded.cli.subtree.undo_plan import undo_difference
 
 REVISION = 50
@@ -25,7 +25,7 @@ def new(*arguments, **fields):
 
 
 def footprint_of(before, after):
-    return Footprint.of(Difference(state(after), state(before), skip_denied=False), AS_ANN, Connection(), REVISION)
+    return Footprint.of(compare(state(after), state(before), skip_denied=False), AS_ANN, Connection(), REVISION)
 
 
 def undone(before, after, now, *, old=None, root="/", skip_denied=True, **fields):
@@ -35,8 +35,8 @@ def undone(before, after, now, *, old=None, root="/", skip_denied=True, **fields
 
 
 def steps(*arguments, **options):
-    (found := undone(*arguments, **options)).plan_counters({}, 100)
-    return writes(Plan(found, AS_ANN, "/")) + [f"leave {path}" for path in sorted(found.left)]
+    found = counted(undone(*arguments, **options))
+    return writes(plan_writes(found, AS_ANN, "/")) + [f"leave {path}" for path in sorted(found.left)]
 
 
 def test_a_deleted_znode_replaces_only_a_placeholder():
@@ -113,8 +113,7 @@ def test_a_refilled_parent_gets_its_counter_and_only_written_znodes_are_guarded(
     after = {"/s/acl": node("", "ann"), "/s/new": new(), "/s/value": "2"}
     old = before | {"/q": node(counter=9), "/s": node(counter=5)}
     found = undone(before, after, after | {"/q": new("theirs", counter=2), "/r": "", "/s": new()}, old=old)
-    found.plan_counters({}, 100)
-    assert (found.counters, sorted(found.replaced)) == ({"/q": (3, 9)}, ["/q", "/q/job", "/r/job"])
+    assert (counted(found).counters, sorted(found.replaced)) == ({"/q": range(3, 9)}, ["/q", "/q/job", "/r/job"])
     assert (sorted(found.guarded), found.is_move) == (list(after), False)
 
 

@@ -13,7 +13,7 @@ from tests.cli.running import Znoded
 from tests.cli.znodes.subtree_commands import READ_ONLY, meanwhile, state, undo, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from znoded.cli.subtree.change import Change
-from znoded.cli.subtree.conditional_writes import Writer
+from znoded.cli.subtree.writer import Writer
 
 BOB = "--auth", "digest:bob:pw"
 
@@ -91,7 +91,7 @@ class Undos(Chrooted):
             client.create(f"/a/{name}", bytes(200_000), makepath=True)
         was, command = state(client, "/a"), znoded.json("mv", "/a", "/b")["undo"]
         second_fails = Mock(side_effect=[None, KeyboardInterrupt])
-        with patch("znoded.cli.subtree.change.MULTI_BYTES", 1), meanwhile(Writer, "_write", second_fails):
+        with patch("znoded.cli.subtree.writer.MULTI_BYTES", 1), meanwhile(Writer, "_write", second_fails):
             assert znoded(*shlex.split(command)[1:], stdin=b"y\n").status == 130
         undo(znoded, command)
         assert (state(client, "/a"), client.exists("/b")) == (was, None)
@@ -131,7 +131,7 @@ class Undos(Chrooted):
         client.create("/a/b/c", makepath=True)
         client.set_acls("/a/b", [make_digest_acl("ann", "pw", read=True, delete=True, admin=True)])
         was, command = state(client, "/a"), last_undo(znoded("apply", "/a", tmp_path, "--delete", "/a/b", *ANN))
-        with patch.object(Writer, "_set_acls", side_effect=KeyboardInterrupt):
+        with meanwhile(Writer, "_write", Mock(side_effect=[None, KeyboardInterrupt])):
             assert znoded(*shlex.split(command)[1:], *ANN, stdin=b"y\n").status == 130
         undo(znoded, command, *ANN)
         assert state(client, "/a") == was

@@ -12,8 +12,7 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from znoded.cli.subtree.change import Change
-from znoded.cli.subtree.conditional_writes import Writer
-from znoded.cli.znodes import find
+from znoded.cli.subtree.writer import Writer
 
 READ_ONLY = [make_acl("world", "anyone", read=True)]
 
@@ -94,7 +93,7 @@ class SubtreeCommands(Chrooted):
             client.delete("/l/again")
             client.create("/l/again")
 
-        with meanwhile(find, "_delete", others):
+        with meanwhile(Writer, "run", others):
             done = znoded("find", "/l", "--empty", "--delete")
         assert (done.status, done.out, sorted(client.get_children("/l"))) == (1, "/l/idle\n", kept)
         assert "/l/guarded/x: permission denied" in done.err
@@ -140,7 +139,7 @@ class SubtreeCommands(Chrooted):
         assert "/a/me is ephemeral" in znoded.fails("mv", "/a", "/b", *ANN)
         client.delete("/a/me")
         for change in lambda: client.create("/a/late"), lambda: client.set("/a/late", bytes(600_000)):
-            with meanwhile(Writer, "_commit", change):
+            with meanwhile(Writer, "_send", change):
                 done = znoded("mv", "/a", "/b", *ANN)
             assert (done.status, "by another client" in done.err, "nothing to undo" in done.err) == (1, True, True)
         client.set("/a", bytes(600_000))
@@ -153,13 +152,13 @@ class SubtreeCommands(Chrooted):
         assert znoded.json("mv", "/a", "/b", *ANN)["deleted"] == 5
 
     def test_mv_notices_that_an_unanswered_multi_was_applied(self, znoded, client, original):
-        real = Writer._commit
+        real = Writer._send
 
         def lossy(writer, batch):
-            real(Writer(writer._tree, dict(writer._stats)), batch)
+            real(writer, batch).get()
             raise ConnectionLoss
 
-        with patch.object(Writer, "_commit", lossy):
+        with patch.object(Writer, "_send", lossy):
             znoded.ok("mv", "/a", "/b", *ANN)
         assert (state(client, "/b"), client.exists("/a")) == (original, None)
 

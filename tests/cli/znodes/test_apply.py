@@ -6,7 +6,7 @@ import pytest
 from kazoo.exceptions import BadArgumentsError, ConnectionDropped, NoAuthError, UnimplementedError
 from kazoo.handlers.threading import KazooTimeoutError
 
-from tests.cli.in_memory import ALWAYS
+from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN, dump, entries, facts
 from tests.cli.subtree.states import EPHEMERAL, HIDDEN, node, state
@@ -153,16 +153,16 @@ def test_the_saved_znodes_are_the_changed_ones_and_the_emptied_parents(scene):
 def test_only_two_refusals_of_its_size_split_a_change(scene, error, times, transactions):
     scene.server.before(Op.EXISTS, error, containing="\0" * 100, times=times)
     report = scene.run("apply", "/", "-", stdin=dump(files := dict.fromkeys(("/a", "/b", "/c"), "v" * 500))).out
-    assert (report["atomic"], len(scene.server.sent(Op.MULTI))) == (transactions == 1, transactions)
+    assert (report["atomic"], sum(len(scene.server.sent(op)) for op in WRITES)) == (transactions == 1, transactions)
     assert scene.state() == files
 
 
 def test_a_stop_says_what_was_written(scene):
     scene.put({"/a": "", "/b": ""})
     file = dump({"/a": ("", "all bob"), "/b": ("", "all bob"), "/c": ""})
-    scene.server.before(Op.MULTI, lambda: scene.put({"/c": "theirs"}))
+    scene.server.before(WRITES, lambda: scene.put({"/c": "theirs"}))
     assert scene.run("apply", "/", "-", stdin=file) == (1, None, ["0 0 0 2", "", "", "/c"])
-    scene.server.before(Op.MULTI, KazooTimeoutError)
+    scene.server.before(WRITES, KazooTimeoutError)
     message = scene.znoded("apply", "/", "-", stdin=file).err
     assert (facts(message), message.count("--timeout")) == (["", "/c"], 2)
 

@@ -4,6 +4,7 @@ from unittest.mock import ANY
 
 import pytest
 
+from tests.cli.in_memory import WRITES
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN, BOB, facts
 from znoded.cli.znodes import copying
@@ -105,7 +106,7 @@ def test_a_new_copy_that_stops_prints_no_undo(scene):
     scene.put({"/a": ("", "all:r"), "/a/b": ""})
     scene.server.before(Op.SET_ACL, KeyboardInterrupt)
     assert (scene.run("cp", "-r", "/a", "/x/to", *ANN), scene.printed) == ((130, None, ["3 0 0 0", "1 /x/to", ""]), [])
-    scene.server.before(Op.MULTI, lambda: scene.put({"/taken": ""}))
+    scene.server.before(WRITES, lambda: scene.put({"/taken": ""}))
     assert scene.run("cp", "/a/b", "/taken") == (1, None, ["/taken"])
 
 

@@ -5,9 +5,11 @@ import re
 import pytest
 from kazoo.exceptions import ConnectionDropped, NoAuthError, QuotaExceededError, UnimplementedError
 
-from tests.cli.in_memory import ALWAYS
+from tests.cli.in_memory import ALWAYS, WRITES
+from tests.cli.running import Znoded
+from tests.cli.scene import dump
 from znoded.cli.connection.repeats import MAX_REPEATS
-from znoded.cli.znodes import find, scan
+from znoded.cli.znodes import scan
 from znoded.jute.ops import Op
 
 
@@ -34,8 +36,7 @@ def test_each_test_alone_lets_it_delete_in_the_root(scene):
     assert scene.client.get_children("/") == []
 
 
-def test_the_report_tells_deleted_refused_denied_and_kept_znodes_apart(scene, monkeypatch):
-    monkeypatch.setattr(find, "WINDOW", 2)
+def test_the_report_tells_deleted_refused_denied_and_kept_znodes_apart(scene):
     scene.put({"/a/closed": ("", "all:r"), "/a/closed/x": "", "/a/h1": ("", "bob"), "/a/h2": ("", "bob")})
     scene.fill("/a/q", 4)
     was, deleted, denied = scene.state(), [f"/a/q/00{each}" for each in range(4)], ["/a/h1", "/a/h2"]
@@ -43,14 +44,14 @@ def test_the_report_tells_deleted_refused_denied_and_kept_znodes_apart(scene, mo
     assert scene.run("find", "/a") == (1, report, [*denied, "2"])
     report |= {"deleted": deleted, "refused": ["/a/closed/x"]}
     assert scene.run("find", "/a", "--delete") == (1, report, ["", *denied, "/a/closed/x", "3", "2"])
-    assert (len(scene.server.sent(Op.DELETE)), scene.undo().status, scene.state()) == (5, 0, was)
+    assert (scene.undo().status, scene.state()) == (0, was)
 
 
 def test_what_changes_after_the_last_check_is_neither_deleted_nor_undone(scene):
     scene.fill("/q", 4)
     scene.server.before(Op.DELETE, lambda: (scene.put({"/q/000": "theirs", "/q/001/x": ""}), scene.delete("/q/002")))
     status, report, warnings = scene.run("find", "/q", "--empty", "--delete")
-    assert (status, report["deleted"], report["refused"], warnings[-1]) == (0, ["/q/003"], [], "3")
+    assert (status, report["deleted"], report["refused"], warnings[-1]) == (0, ["/q/003"], [], "2")
     scene.undo()
     assert sorted(scene.client.get_children("/q")) == ["000", "001", "003"]
 
@@ -63,13 +64,27 @@ def test_there_is_an_undo_unless_only_ephemerals_are_deleted(scene):
 def test_a_deletion_is_repeated_a_few_times_and_a_stop_prints_what_is_gone(scene):
     scene.server.is_zookeeper = True
     scene.fill("/q", 3)
-    scene.server.before(Op.DELETE, ConnectionDropped, containing="001", times=MAX_REPEATS - 2)
-    scene.server.after(Op.DELETE, ConnectionDropped, containing="001")
+    scene.server.before(WRITES, ConnectionDropped, containing="001", times=MAX_REPEATS - 1)
+    scene.server.after(WRITES, ConnectionDropped, containing="001")
     assert sorted(scene.znoded.ok("find", "/q", "--delete").split()) == ["/q/000", "/q/001", "/q/002"]
-    assert len(scene.server.sent(Op.SYNC)) == MAX_REPEATS, "each attempt may be at a follower that is behind"
+    assert len(scene.server.sent(Op.SYNC)) == 2 + MAX_REPEATS, "each attempt may be at a follower that is behind"
     scene.fill("/q", 2)
-    scene.server.before(Op.DELETE, ConnectionDropped, containing="001", times=MAX_REPEATS)
+    scene.server.before(WRITES, ConnectionDropped, containing="001", times=MAX_REPEATS + 1)
     assert scene.znoded("find", "/q", "--delete")[:2] == (1, b"/q/000\n")
+
+
+def test_a_znode_that_another_client_deletes_first_is_not_listed(scene):
+    for op in Op.SYNC, Op.MULTI:
+        scene.fill("/q", 3)
+        scene.server.before(op, lambda: scene.delete("/q/001"))
+        done = scene.znoded("find", "/q", "--name", "0*", "--delete")
+        assert (done.status, done.out, "kept" in done.err) == (0, "/q/000\n/q/002\n", False)
+
+
+def test_a_search_keeps_within_a_low_frame_limit(memory_network):
+    znoded = Znoded(memory_network.start(**{"limits.frame_bytes": 1024}).address)
+    znoded.ok("load", "/", stdin=dump({f"/q/{number:0400}": "" for number in range(30)}))
+    assert len(znoded.json("find", "/q", "--empty", "--delete")["deleted"]) == 30
 
 
 @pytest.mark.parametrize("error", [None, QuotaExceededError, NoAuthError, UnimplementedError])

@@ -3,6 +3,7 @@
 import pytest
 from kazoo.exceptions import ConnectionDropped, NoAuthError, QuotaExceededError
 
+from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN, dump, entries, facts, short
 from znoded.jute.ops import Op
@@ -69,16 +70,16 @@ def test_counters_are_restored_up_to_the_limit_of_steps(scene):
 
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_it_goes_on_after_lost_connections_and_leaves_no_entry_of_its_own(scene, when):
-    for op in Op.CREATE, Op.SET_ACL:
+    for op in WRITES, Op.SET_ACL:
         getattr(scene.server, when)(op, ConnectionDropped, containing="/a/b")
     assert (scene.run("load", "/", stdin=dump(GUARDED)), scene.state()) == ((0, counts(3, 0, 0, 0), []), GUARDED)
     assert scene.client.exists("/a/b/c").aversion == 0
 
 
 def test_a_load_that_stops_names_the_znode_and_removes_its_entries(scene):
-    scene.server.before(Op.CREATE, QuotaExceededError, containing="/a/b")
+    scene.server.before(WRITES, QuotaExceededError, containing="/a/b", times=ALWAYS)
     assert (scene.run("load", "/", stdin=dump(GUARDED)), scene.state()) == ((1, None, ["/a/b"]), {"/a": ("1", "bob")})
-    scene.server.before(Op.CREATE, lambda: scene.put({"/z": "theirs"}), containing="/z")
+    scene.server.before(WRITES, lambda: scene.put({"/z": "theirs"}), containing="/z")
     assert scene.run("load", "/z", stdin=dump({"/": "mine"})) == (1, None, ["/z"])
 
 

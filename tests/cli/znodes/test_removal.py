@@ -12,7 +12,7 @@ from znoded.jute.ops import Op
 
 @pytest.fixture(autouse=True)
 def small_batches(monkeypatch):
-    monkeypatch.setattr(removal, "BATCH_CHILDREN", 4)
+    monkeypatch.setattr(removal, "MANY_CHILDREN", 4)
 
 
 def to_restore(scene):
@@ -64,18 +64,20 @@ def test_many_children_go_in_growing_transactions_after_the_undo_is_printed(scen
     scene.fill("/a", 12)
     revision, was = scene.put({"/a/001/deep": ""}), scene.state()
     assert (scene.run("rm", "-r", "/a"), scene.state()) == ((0, {"deleted": 14}, []), {})
-    assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == [1, 2, 4, 4, 1]
+    assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == [2, 4, 6]
     assert (to_restore(scene), scene.printed[0][:4]) == ([None], ["revert", "/a", "--to", str(revision + 1)])
     assert "--skip-denied" not in scene.printed[0]
     assert (scene.undo().status, scene.state()) == (0, was)
 
 
-def test_long_paths_make_smaller_transactions(scene, monkeypatch):
-    scene.server.is_zookeeper = True
-    monkeypatch.setattr(removal, "BATCH_BYTES", 35)
-    scene.fill("/a", 7)
-    assert scene.znoded("rm", "-r", "/a") == (0, b"", "")
-    assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == [1, 2, 2, 2]
+def test_leaves_of_a_wide_parent_are_not_read_and_large_values_make_smaller_transactions(scene):
+    for is_zookeeper, reads, sizes in (False, 0, [2, 4]), (True, 7, [2, 2, 2]):
+        scene.server.is_zookeeper = is_zookeeper
+        scene.fill("/a", 7, bytes(60_000))
+        scene.server.requests.clear()
+        assert scene.run("rm", "-r", "/a") == (0, {"deleted": 8}, [])
+        assert sum(b"/a/" in body for body in scene.server.sent(Op.EXISTS)) == reads
+        assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == sizes
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
@@ -89,21 +91,21 @@ def test_it_goes_on_after_lost_connections(scene, when):
 def test_the_undo_of_an_interrupted_run_has_what_may_be_gone(scene):
     scene.put({"/a/hidden": ("", "ann")})
     scene.fill("/a/q", 4)
-    scene.server.after(Op.MULTI, KeyboardInterrupt, skip=1)
+    scene.server.after(Op.MULTI, KeyboardInterrupt)
     assert scene.run("rm", "-r", "/a").status == 130
-    assert to_restore(scene) == [None, ["/a/q/000", "/a/q/001", "/a/q/002"]]
+    assert to_restore(scene) == [None, ["/a/q/001", "/a/q/002", "/a/q/003"]]
     assert "--skip-denied" in scene.printed[-1]
 
 
-@pytest.mark.parametrize(("op", "taken"), [(Op.MULTI, "/a/z/y/job"), (Op.DELETE, "/a/z/lock")])
-def test_only_a_persistent_znode_that_another_client_deletes_changes_the_undo(scene, op, taken):
+@pytest.mark.parametrize("taken", ["/a/z/y/job", "/a/q/002", "/a/z/lock"])
+def test_only_a_persistent_znode_that_another_client_deletes_changes_the_undo(scene, taken):
     scene.fill("/a/q", 4)
     scene.put({"/a/z/job": "", "/a/z/y/job": ""})
     scene.client.create("/a/z/lock", ephemeral=True)
     was = scene.state()
-    scene.server.before(op, lambda: scene.delete(taken))
-    assert scene.run("rm", "-r", "/a").status == 0
-    assert to_restore(scene)[1:] == [sorted(was.keys() - {taken})] * (op == Op.MULTI)
+    scene.server.before(Op.DELETE, lambda: scene.delete(taken))
+    assert scene.run("rm", "-r", "/a")[:2] == (0, {"deleted": len(was) - 1})
+    assert to_restore(scene)[1:] == [sorted(was.keys() - {taken})] * (taken != "/a/z/lock")
 
 
 def test_the_undo_names_its_revision_and_a_dry_run_warns_if_there_would_be_none(scene):
@@ -117,3 +119,26 @@ def test_the_undo_names_its_revision_and_a_dry_run_warns_if_there_would_be_none(
 def test_a_chroot_at_an_ephemeral_has_nothing_to_delete(scene):
     lock = scene.client.create("/lock", ephemeral=True)
     assert Znoded(scene.hosts + lock).json("rm", "-r", "/", "--everything") == {"deleted": 0}
+
+
+def test_several_paths_have_one_undo_and_children_go_first(scene):
+    scene.put({"/a/b/c": "1", "/a/d": "2", "/e/f": "3", "/kept": "4"})
+    was = scene.state()
+    for words, gone in [
+        ("/a/b /a/b/c /e/f /e/f/", ["/a/b", "/a/b/c", "/e/f"]),
+        ("-r /e /a/b/c /a/b", ["/a/b", "/a/b/c", "/e", "/e/f"]),
+        ("-f /missing /a/d /e/f", ["/a/d", "/e/f"]),
+    ]:
+        assert scene.run("rm", "-n", *words.split()) == (0, {"would_delete": gone[::-1]}, [])
+        assert (scene.run("rm", *words.split()), to_restore(scene)) == ((0, {"deleted": len(gone)}, []), [gone])
+        assert (sorted(was.keys() - scene.state()), scene.undo().status, scene.state()) == (gone, 0, was)
+
+
+def test_several_paths_are_checked_before_the_first_is_deleted(scene):
+    scene.put({"/app/old": "", "/other": ""})
+    for words in "-r /app /old", "/other /old", "/other app", "-r /other /", "/other /app/old --version 0":
+        assert scene.refusal("rm", *words.split())
+    assert scene.run("rm", "-n", "/app", "/other") == (0, {"would_delete": ["/other"]}, ["/app"])
+    status, report, warnings = scene.run("rm", "/app", "/other")
+    assert (status, report, warnings[0], to_restore(scene)[-1]) == (1, {"deleted": 1}, "/app", ["/other"])
+    assert scene.znoded("rm").status == 2

@@ -6,11 +6,11 @@ import pytest
 from kazoo.exceptions import ConnectionDropped
 
 from tests.cli.running import Znoded, connected
+from tests.cli.scene import multi
 from tests.cli.znodes.subtree_commands import SubtreeCommands, state, undo, write_files
 from tests.cli.znodes.tree_commands import ANN
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree import access_rights
-from znoded.cli.subtree.conditional_writes import multi
 from znoded.cli.subtree.tree_reader import PastTree
 from znoded.cli.znodes import scan
 from znoded.jute.ops import CreateFlags, Op
@@ -51,7 +51,7 @@ class TestOnZnoded(SubtreeCommands):
     def test_a_copy_keeps_a_time_to_live(self, znoded, chrooted, client):
         connection = Connection(chrooted)
         request = CreateTtlRequest(f"{client.chroot}/a".encode(), b"", OPEN_ACL, CreateFlags.PERSISTENT_WITH_TTL, 10**7)
-        multi(connection, client, ((Op.CREATE_TTL, request),))
+        multi(client, ((Op.CREATE_TTL, request),))
         znoded.ok("cp", "/a", "/b")
         znoded.ok("mv", "/a", "/c")
         assert [each.kind for each in PastTree(connection, connection.admin, None).read(["/b", "/c"])] == [10**7] * 2

@@ -8,9 +8,10 @@ from unittest.mock import Mock
 
 import click
 import pytest
-from kazoo.exceptions import ConnectionDropped
+from kazoo.exceptions import ConnectionDropped, NoNodeError
 from kazoo.protocol.states import KeeperState
 
+from tests.cli.in_memory import ALWAYS
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN, dump, entries, facts
 from tests.cli.znodes.user_programs import kept
@@ -39,6 +40,32 @@ def test_create_passes_existing_parents_that_it_could_not_have_created(scene):
     assert scene.refusal("create", "-p", "/p/new/x") == ["/chroot/p/new"]
     assert scene.run("create", "-ps", "/p/q/new/n-", "--acl", *entries("bob")).out["path"] == "/p/q/new/n-0000000000"
     assert scene.state() == old | {"/p/q/new": "", "/p/q/new/n-0000000000": ("", "bob")}
+
+
+@pytest.mark.parametrize("command", ["create --parents", "set --create"])
+@pytest.mark.parametrize("path", ["/", "/a/b"])
+def test_a_missing_chroot_of_several_levels_is_created(scene, command, path):
+    znoded = Znoded(f"{scene.hosts}/org/search")
+    assert "/chroot/org" in znoded.fails("create", path, "1")
+    assert znoded.json(*command.split(), path, "1")["stat"]["version"] == 0
+    assert {each: value for each, value in scene.state().items() if value} == {f"/org/search{path}".rstrip("/"): "1"}
+
+
+def test_set_create_stores_the_value_and_protects_new_znodes_as_the_one_above(scene):
+    scene.put({"/p": ("", "ann bob:r")})
+    for words in ["/p/q/new", "1", *ANN], ["/p", "1", "--create"], ["/p/q", "1", "--create"]:
+        assert scene.refusal("set", *words)
+    assert scene.refusal("set", "/p", "1", "--create", "--version", 0, *ANN)
+    for version, value in enumerate("12"):
+        assert scene.run("set", "--create", "/p/q/new", value, *ANN).out["stat"]["version"] == version
+        assert scene.state() == {"/p": ("", "ann bob:r"), "/p/q": ("", "ann bob:r"), "/p/q/new": (value, "ann bob:r")}
+
+
+def test_set_create_wins_a_race_with_a_creator_and_ends_if_the_znode_keeps_vanishing(scene):
+    scene.server.before(Op.CREATE2, lambda: scene.put({"/a": "theirs"}))
+    assert (scene.run("set", "--create", "/a", "mine").status, scene.state()) == (0, {"/a": "mine"})
+    scene.server.before(Op.SET_DATA, NoNodeError, times=ALWAYS)
+    assert scene.refusal("set", "--create", "/a", "again") == ["/a"]
 
 
 def test_an_ephemeral_is_held_until_its_session_ends(scene, monkeypatch):
@@ -137,8 +164,8 @@ class TestEdit:
 
     def test_it_keeps_what_it_does_not_write(self, scene, run, monkeypatch):
         monkeypatch.setattr(edit, "MAX_VALUE_BYTES", 3)
-        scene.server.before(Op.MULTI, lambda: scene.put({"/a": "theirs"}))
-        scene.server.before(Op.MULTI, KeyboardInterrupt, skip=1)
+        scene.server.before(Op.SET_DATA, lambda: scene.put({"/a": "theirs"}))
+        scene.server.before(Op.SET_DATA, KeyboardInterrupt, skip=1)
         for text, status, *expected in (
             (b"[2]", 3, 1, "[1]"),
             (b"[22]", 0, 1, "[1]"),

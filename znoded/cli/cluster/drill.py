@@ -32,7 +32,8 @@ from znoded.cli.output import Coloured, json_option, print_json, print_line, pri
 from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.subtree.tree_reader import LiveTree, Walk, child_path
-from znoded.cli.znodes.writing import write_each
+from znoded.cli.subtree.writer import Writer
+from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import counted
 
@@ -247,10 +248,11 @@ def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
 
 def _remove(connection: Connection, client: KazooLike, root: str) -> None:
     with suppress(click.ClickException, *ERRORS):
-        paths = [znode.path for znode, _ in Walk(LiveTree(connection, client), root)][::-1]
-        if write_each(
-            LiveTree(connection, client), "cleaning up", paths, client.delete_async, missing_is_done=True
-        ) == len(paths):
+        tree = LiveTree(connection, client)
+        writes = [Write(Action.DELETE, znode, REFUSALS) for znode, _ in Walk(tree, root)]
+        writer = Writer(tree, Plan(tuple(reversed(writes)), repeats=0))
+        writer.run("cleaning up")
+        if not writer.warn_of_skipped(missing_is_done=True):
             return
     warn(f"cleanup failed; remove the drill's znodes with: znoded rm -r {root}")
 

@@ -248,12 +248,14 @@ def _complete_path(context: click.Context, _parameter: click.Parameter, typed: s
 
 
 def path_argument(
-    default: str | None = None, name: str = "path", metavar: str | None = None
+    default: str | None = None, name: str = "path", metavar: str | None = None, nargs: int = 1
 ) -> Callable[[Command], Command]:
-    """Return a click argument for a znode path, with validation and with shell completion from the server."""
+    """Return a click argument for znode paths, with validation and with shell completion from the server."""
 
-    def check(context: click.Context, _parameter: click.Parameter, text: str) -> str:
-        return text if context.resilient_parsing else checked_path(text)
+    def check(context: click.Context, _parameter: click.Parameter, text: Any) -> Any:
+        if context.resilient_parsing:
+            return text
+        return checked_path(text) if nargs == 1 else list(map(checked_path, text))
 
-    optional: dict[str, Any] = {} if default is None else {"default": default}
-    return click.argument(name, metavar=metavar, callback=check, shell_complete=_complete_path, **optional)
+    optional: dict[str, Any] = {"required": True} if default is None else {"default": default}
+    return click.argument(name, metavar=metavar, nargs=nargs, callback=check, shell_complete=_complete_path, **optional)

@@ -82,19 +82,20 @@ _REASONS = {
     exceptions.SessionClosedRequireSaslError: "the server requires a login: give --auth, or a client certificate",
     exceptions.ThrottledOpError: "the server is overloaded and did not apply the request; retry",
     exceptions.UnimplementedError: "the server does not support this request",
-    exceptions.ConnectionLoss: "connection lost (server down, or request too large); a write may have been applied",
+    exceptions.ConnectionLoss: "connection lost (server down, or request too large)",
     exceptions.SessionExpiredError: "the session expired or was closed",
-    KazooTimeoutError: "no answer within --timeout; a write may have been applied",
+    KazooTimeoutError: "no answer within --timeout",
 }
 #: The exceptions that a Kazoo request can raise.
 ERRORS = (exceptions.KazooException, KazooTimeoutError)
 
 
 class RequestFailed(click.ClickException):
-    """A request about `path` failed with Kazoo's `error`."""
+    """A request about `path` failed with Kazoo's `error`. `cause` is the message without any doubt about a write."""
 
-    def __init__(self, path: str, error: BaseException, reason: str) -> None:
-        super().__init__(printable(f"{path}: {reason}"))
+    def __init__(self, path: str, error: BaseException, reason: str, *, is_in_doubt: bool = False) -> None:
+        self.cause = printable(f"{path}: {reason}")
+        super().__init__(f"{self.cause}; a write may have been applied" if is_in_doubt else self.cause)
         self.path = path
         self.error = error
 
@@ -102,7 +103,10 @@ class RequestFailed(click.ClickException):
 def failure(path: str, error: BaseException) -> RequestFailed:
     """Convert Kazoo's error for a request on `path` into an exception with a one-line message."""
     known = (reason for kind, reason in _REASONS.items() if isinstance(error, kind))
-    return RequestFailed(path, error, next(known, f"the server answers {type(error).__name__}"))
+    is_in_doubt = isinstance(error, exceptions.ConnectionLoss | KazooTimeoutError)
+    return RequestFailed(
+        path, error, next(known, f"the server answers {type(error).__name__}"), is_in_doubt=is_in_doubt
+    )
 
 
 @contextmanager
@@ -555,7 +559,7 @@ class Connection:
                 return failed  # as after a request that is too large
             causes = connect_causes(addresses, problems, self.tls_context)
             if NOT_SERVING in causes or not client.connected:
-                return RequestFailed(failed.path, failed.error, f"{causes}; a write may have been applied")
+                return RequestFailed(failed.path, failed.error, causes, is_in_doubt=True)
         return self.explain_move(client, failed)
 
     def explain_move(self, client: KazooLike, failed: RequestFailed) -> RequestFailed:

@@ -6,10 +6,12 @@ import json
 import posixpath
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Any, NamedTuple
 
 import click
 from kazoo.handlers.threading import KazooTimeoutError
@@ -21,23 +23,19 @@ from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, errors_for
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
-from znoded.cli.progress import count_progress
-from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.change import fits_one_multi
+from znoded.cli.subtree.change import Change
 from znoded.cli.subtree.change_size import revert_bytes
-from znoded.cli.subtree.conditional_writes import BATCH_BYTES, MAX_SEQUENCE_STEPS, Writer
 from znoded.cli.subtree.dump_writer import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit
 from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, Point, history_reach, point_of
-from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Plan, Refusal, State, only_deleted, stat_of
-from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary, warn_of_stop
-from znoded.cli.subtree.present import read_paths, read_subtree
+from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, compare, only_deleted, with_counters
+from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
+from znoded.cli.subtree.present import Present, read_paths, read_subtree
 from znoded.cli.subtree.tree_reader import (
     LiveTree,
     PastTree,
     TreeReader,
-    Znode,
     existing_depth,
     parent_path,
     path_hint,
@@ -45,8 +43,10 @@ from znoded.cli.subtree.tree_reader import (
     server_path,
     with_ancestors,
 )
-from znoded.cli.subtree.undo_command import UndoNotice, present_revision, print_command, revert_command
+from znoded.cli.subtree.undo import Undo
+from znoded.cli.subtree.undo_command import command_line, present_revision, print_command
 from znoded.cli.subtree.undo_plan import undo_difference
+from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
 
@@ -54,6 +54,36 @@ from znoded.common.units import counted
 PATHS_BYTES = 60_000
 COUNTERS_ROUTE = "/znode/counters"
 ALLOW_REUSE = "--allow-sequence-reuse"
+
+
+@dataclass(frozen=True)
+class _Options:
+    """The arguments of `znoded revert`."""
+
+    path: str
+    to: Moment | None
+    backup: str | None
+    identity: str | None
+    s3_endpoint: str | None
+    deleted_only: bool
+    only: Footprint | None
+    yes: bool
+    dry_run: bool
+    skip_denied: bool
+    max_sequence_steps: int
+    allow_sequence_reuse: bool
+    as_json: bool
+
+
+class _Source(NamedTuple):
+    """Where the old state is: a revision of the history, or a backup. `arguments` select it on a command line."""
+
+    tree: TreeReader
+    point: Point
+    name: str
+    arguments: Sequence[str]
+    #: The id of the cluster that a backup was taken from.
+    cluster_id: str = ""
 
 
 @click.command()
@@ -77,137 +107,159 @@ ALLOW_REUSE = "--allow-sequence-reuse"
 @click.option(ALLOW_REUSE, is_flag=True, help="Leave such a counter behind instead, so that its numbers repeat.")
 @json_option
 @connection_options
-def revert(
-    connection: Connection,
-    path: str,
-    to: Moment | None,
-    backup: str | None,
-    identity: str | None,
-    s3_endpoint: str | None,
-    deleted_only: bool,
-    only: Footprint | None,
-    yes: bool,
-    dry_run: bool,
-    skip_denied: bool,
-    max_sequence_steps: int,
-    allow_sequence_reuse: bool,
-    as_json: bool,
-) -> None:
+def revert(connection: Connection, **given: Any) -> None:
     """Put a subtree back as it was, from the history or from a backup. It shows the difference, and asks."""
-    if (to is None) == (backup is None):
+    options = _Options(**given)
+    if (options.to is None) == (options.backup is None):
         raise click.UsageError("give either --to or --from-backup")
-    if backup is None and (identity or s3_endpoint):
+    if options.backup is None and (options.identity or options.s3_endpoint):
         raise click.UsageError("--identity and --s3-endpoint need --from-backup")
-    if as_json and not (yes or dry_run):
+    if options.as_json and not (options.yes or options.dry_run):
         raise click.UsageError("--json needs --yes or --dry-run")
-    require_outside_system(connection, path, "revert")
-    history = connection.admin
+    require_outside_system(connection, options.path, "revert")
     connection.check()
-    past = partial(PastTree, connection, history, own_hash=True)
-    target: TreeReader | None = None
-    if backup is not None:
-        require_posix("znoded revert --from-backup")
-        from znoded.cli.backup.znodes import BackupTree
-
-        target = stored = BackupTree(connection, BackupSource(backup, identity, s3_endpoint))
-        point, name = Point(stored.revision, when=f" (revision {stored.revision})"), stored.name
-        source = ["--from-backup", "-" if backup == "-" else stored.place]
-        source += [
-            *(["--identity", identity] if identity else []),
-            *(["--s3-endpoint", s3_endpoint] if s3_endpoint else []),
-        ]
-    undo, has_begun = None, False
-    with _explain_failure(connection, lambda: has_begun), connection.open(writes=True) as client, errors_for(path):
-        live = LiveTree(connection, client)
-        with _before_the_first_write(history):
-            when_available(connection, partial(connection.require_same_cluster, client))
-            if only:
-                only.require_same_tree(connection)
-            if backup is not None and len({stored.cluster_id, connection.cluster.cluster_id} - {""}) > 1:
-                which = f"{name} is of cluster {stored.cluster_id}, and this is {_cluster_name(connection)}"
-                warn(f"warning: different clusters (a restore or a recovery makes a new one): {which}")
-            if target is None:
-                assert to is not None
-                point = when_available(connection, lambda: point_of(history, to))
-                target, name, source = past(point.revision), f"revision {point.revision}", ["--to", str(point.revision)]
-            revision, rights = point.revision, Rights.of(connection, client)
-            present = present_revision(connection, client)
-            deletions = Deletions(connection, history, revision, present) if deleted_only and backup is None else None
-            if only and not deleted_only:
-                then, now = _undo_states(only, target, past(present), live, path)
-                difference = undo_difference(only, path, then, now, rights, skip_denied=skip_denied)
-            else:
-                then, now = _states(target, deletions, past(present), path, skip_denied)
-                difference = _difference(then, now, path, rights, deleted_only, only, skip_denied)
-            counters = _Counters(history, connection, max_sequence_steps, allow_sequence_reuse)
-            counters.plan(difference, revision, is_backup=backup is not None)
-        above = parent_path(min([path, *then], key=len)) or "/"
-        plan = Plan(difference, rights, path, *_readable(live, above))
-        if not as_json:
-            print_difference(difference)
-            print_line(_headline(difference, plan, path, name + point.when, dry_run, deleted_only, bool(only)))
-        if not (then or now):
-            warn(f"{path}: no such znode{path_hint(target, path) or hint_with_deleted(connection, history, path)}")
-        if deleted_only and backup is not None:
-            warn("a backup lacks the values and znodes that were written after it; --to finds them in the history")
-        flags = ["--deleted-only"] * deleted_only + ["--skip-denied"] * skip_denied
-        limit = HistoryLimit(history, connection.timeout_s)
-        change_bytes = revert_bytes(live, plan, difference.then, difference.now)
-        notice = UndoNotice(connection, history.url, limit, change_bytes)
-        notice.warn()
-        if plan and not dry_run:
-            if not yes:
-                _ask(connection)
-                with _before_the_first_write(history):
-                    present = present_revision(connection, client)
-                    if not (deleted_only or only):  # with these options, the per-write checks suffice
-                        _require_unchanged(now, _read_again(past(present), live, path))
-            has_begun = True
-            footprint = Footprint.of(difference, rights, connection, present)
-            top = posixpath.commonpath(list(footprint.paths) or [path])
-            notice.begin("to undo this", top, footprint, ["--skip-denied"] * skip_denied)
-
-            def resume_command() -> str | None:
-                if backup is None and limit.keeps(revision) is False:
-                    return None
-                options = [*source, *(only_arguments(only) if only else ()), *flags, *counters.options]
-                return revert_command(connection, history.url, path, options)
-
-            # The history also holds the change that is reverted, which is about as large.
-            saved = _save(difference, path) if backup is None and not limit.can_hold(2 * change_bytes) else None
-            with notice.checked_afterwards():
-                _write(
-                    live,
-                    plan,
-                    difference,
-                    notice,
-                    path=path,
-                    resume_command=resume_command,
-                    has_copy=bool(saved) or backup not in (None, "-"),
-                )
-            if saved:
-                Path(saved).unlink(missing_ok=True)
-            undo = notice.command
-    if as_json:
-        taken = {"path": path, "revision": revision, "time_ms": point.time_ms, "deleted_only": deleted_only}
-        print_json({**taken, "dry_run": dry_run, "undo": undo, **difference_fields(difference)})
-    elif plan and not dry_run:
-        outcome = _outcome(difference, path, name, deleted_only, bool(only))
-        print_line(outcome if is_terminal() or not undo else f"{outcome}; to undo this: {undo}")
-
-
-@contextmanager
-def _explain_failure(connection: Connection, has_begun: Callable[[], bool]) -> Iterator[None]:
-    """Extend a RequestFailed message: say if nothing was changed yet, and what to do if the member is down."""
+    backup, run = None if options.backup is None else _read_backup(connection, options.backup, options), None
     try:
-        yield
+        with connection.open(writes=True) as client, errors_for(options.path):
+            with _before_the_first_write(connection.admin):
+                run = _Revert(LiveTree(connection, client), options, backup)
+            run.carry_out()
     except RequestFailed as failed:
-        message = failed.message
-        if not has_begun():
-            message = f"{message.removesuffix('; a write may have been applied')}; nothing was changed"
+        message = failed.message if run and run.has_begun else f"{failed.cause}; nothing was changed"
         if connection.token_dir and isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
             message += "; if this member stays down, repeat the command on another, with its --data-dir"
         raise click.ClickException(message) from failed
+    run.report()
+
+
+def _read_backup(connection: Connection, place: str, options: _Options) -> _Source:
+    require_posix("znoded revert --from-backup")
+    from znoded.cli.backup.znodes import BackupTree
+
+    tree = BackupTree(connection, BackupSource(place, options.identity, options.s3_endpoint))
+    arguments = ["--from-backup", "-" if place == "-" else tree.place]
+    arguments += ["--identity", options.identity] if options.identity else []
+    arguments += ["--s3-endpoint", options.s3_endpoint] if options.s3_endpoint else []
+    point = Point(tree.revision, when=f" (revision {tree.revision})")
+    return _Source(tree, point, tree.name, arguments, tree.cluster_id)
+
+
+class _Revert:
+    """One run of `znoded revert`. Creating it reads both states and compares them."""
+
+    def __init__(self, live: LiveTree, options: _Options, backup: _Source | None) -> None:
+        self._live, self._options = live, options
+        connection = self._connection = live.connection
+        self._past = partial(PastTree, connection, connection.admin, own_hash=True)
+        when_available(connection, partial(connection.require_same_cluster, live.client))
+        if options.only:
+            options.only.require_same_tree(connection)
+        if backup and len({backup.cluster_id, connection.cluster.cluster_id} - {""}) > 1:
+            which = f"{backup.name} is of cluster {backup.cluster_id}, and this is {_cluster_name(connection)}"
+            warn(f"warning: different clusters (a restore or a recovery makes a new one): {which}")
+        self._source = backup or self._find_revision()
+        self._present = Present(connection, live.client)
+        self._then, self._now, difference = self._compare()
+        self._difference = _with_counters(connection, difference, self._source.point.revision, options)
+        self._undo: Undo | None = None
+        self.has_begun = False
+
+    def _find_revision(self) -> _Source:
+        assert self._options.to is not None
+        point = when_available(self._connection, partial(point_of, self._connection.admin, self._options.to))
+        return _Source(self._past(point.revision), point, f"revision {point.revision}", ["--to", str(point.revision)])
+
+    def _compare(self) -> tuple[State, State, Difference]:
+        """Return the old state, the current state, and the changes to make."""
+        options, old, present = self._options, self._source.tree, self._past(self._present.revision)
+        path, only, skip_denied, rights = options.path, options.only, options.skip_denied, self._present.rights
+        if only and not options.deleted_only:
+            then, now = _undo_states(only, old, present, self._live, path)
+            return then, now, undo_difference(only, path, then, now, rights, skip_denied=skip_denied)
+        deletions = None
+        if options.deleted_only and options.backup is None:
+            after, until = self._source.point.revision, self._present.revision
+            deletions = Deletions(self._connection, self._connection.admin, after, until)
+        then, now = _states(old, deletions, present, path, skip_denied)
+        if not options.deleted_only:
+            return then, now, compare(then, now, skip_denied=skip_denied)
+        chosen = then
+        if only and not only.deletes_all:
+            chosen = {each: then[each] for each in with_ancestors(only.deleted) if each in then}
+        top = min([path, *chosen], key=len)
+        return then, now, only_deleted(chosen, now, top, rights, skip_denied=skip_denied)
+
+    def carry_out(self) -> None:
+        """Show the difference, ask, and write it. Only the undo of a `mv` is atomic, if it fits into one request."""
+        connection, live, options, difference = self._connection, self._live, self._options, self._difference
+        path, history = options.path, connection.admin
+        parents = live.read([parent_path(min([path, *self._then], key=len)) or "/"], full=True)
+        above = next((each for each in parents if each.stat), None)
+        change = Change(self._present, difference, path, above, may_be_atomic=difference.is_move, restores=True)
+        if not options.as_json:
+            print_difference(difference)
+            print_line(_headline(difference, bool(change.plan), self._source, options))
+        if not (self._then or self._now):
+            hint = path_hint(self._source.tree, path) or hint_with_deleted(connection, history, path)
+            warn(f"{path}: no such znode{hint}")
+        if options.deleted_only and options.backup is not None:
+            warn("a backup lacks the values and znodes that were written after it; --to finds them in the history")
+        limit = HistoryLimit(history, connection.timeout_s)
+        limit.warn_if_too_small(size_bytes := revert_bytes(live, change.plan, difference.then, difference.now))
+        if options.dry_run or not change.plan:
+            return
+        revision = self._present.revision
+        if not options.yes:
+            _ask(connection)
+            with _before_the_first_write(history):
+                revision = present_revision(connection, live.client)
+                if not (options.deleted_only or options.only):  # with these options, the per-write checks suffice
+                    _require_unchanged(self._now, _read_again(self._past(revision), live, path))
+        self.has_begun = True
+        footprint = Footprint.of(difference, self._present.rights, connection, revision)
+        top = posixpath.commonpath(list(footprint.paths) or [path])
+        self._undo = Undo(connection, footprint, top, history.url, limit, size_bytes, skips_denied=options.skip_denied)
+        self._write(change, limit, size_bytes)
+
+    def _write(self, change: Change, limit: HistoryLimit, size_bytes: int) -> None:
+        """Send the writes. If they stop partway, keep the old state, and print the command that does the rest."""
+        options, is_history = self._options, self._options.backup is None
+        # The history also holds the change that is reverted, which is about as large.
+        saved = _save(self._difference, options.path) if is_history and not limit.can_hold(2 * size_bytes) else None
+        try:
+            change.write("reverting", self._undo)
+        except (click.ClickException, KeyboardInterrupt):
+            if change.writer.done and not saved and options.backup in (None, "-"):
+                _save(self._difference, options.path)
+            if is_history and limit.keeps(self._source.point.revision) is False:
+                warn("the history no longer has the old state, so this command cannot be repeated")
+                raise
+            words = ["revert", options.path, *self._source.arguments]
+            words += only_arguments(options.only) if options.only else []
+            words += ["--deleted-only"] * options.deleted_only + ["--skip-denied"] * options.skip_denied
+            if options.max_sequence_steps != MAX_SEQUENCE_STEPS:
+                words += ["--max-sequence-steps", str(options.max_sequence_steps)]
+            words += [ALLOW_REUSE] * options.allow_sequence_reuse
+            command = command_line(self._connection, words, self._connection.admin.url)
+            print_command(self._connection, "to do the rest", command)
+            raise
+        if saved:
+            Path(saved).unlink(missing_ok=True)
+
+    def report(self) -> None:
+        """Print the outcome."""
+        options, difference, (_, point, name, *_) = self._options, self._difference, self._source
+        path, undo = options.path, self._undo and self._undo.command
+        if options.as_json:
+            taken = {"path": path, "revision": point.revision, "time_ms": point.time_ms}
+            flags = {"deleted_only": options.deleted_only, "dry_run": options.dry_run}
+            print_json({**taken, **flags, "undo": undo, **difference_fields(difference)})
+        elif self.has_begun:
+            outcome = f"that command's changes in {path} are undone" if options.only else f"{path} is back at {name}"
+            if options.deleted_only:
+                outcome = f"{path} has back {counted(len(difference.created), 'znode')} deleted since {name}"
+            outcome += f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
+            print_line(outcome if is_terminal() or not undo else f"{outcome}; to undo this: {undo}")
 
 
 @contextmanager
@@ -235,10 +287,6 @@ def _read_again(present: PastTree, live: LiveTree, root: str) -> State:
         if error.status:
             raise
         return read_subtree(live, root)
-
-
-def _readable(tree: TreeReader, path: str) -> Iterator[Znode]:
-    return (znode for znode in tree.read([path], full=True) if znode.stat)
 
 
 def _states(
@@ -284,71 +332,47 @@ def _undo_states(
     return old, read_paths(present, root, [each.path for each in existing])
 
 
-def _difference(
-    then: State, now: State, root: str, rights: Rights, deleted_only: bool, only: Footprint | None, skip_denied: bool
-) -> Difference:
-    if not deleted_only:
-        return Difference(then, now, skip_denied=skip_denied)
-    if only and not only.deletes_all:
-        then = {path: then[path] for path in with_ancestors(only.deleted) if path in then}
-    return only_deleted(then, now, min([root, *then], key=len), rights, skip_denied=skip_denied)
+def _with_counters(connection: Connection, difference: Difference, revision: int, options: _Options) -> Difference:
+    """Add how far to advance each sequence counter, so that sequential znodes reuse no number.
 
-
-class _Counters:
-    """Decides how far a revert advances the counters of sequential znodes, so that no number is used twice."""
-
-    def __init__(self, history: AdminClient, connection: Connection, max_steps: int, may_reuse: bool) -> None:
-        self._history = history
-        self._connection = connection
-        self._max_steps = max_steps
-        self._may_reuse = may_reuse
-        self.options = [] if max_steps == MAX_SEQUENCE_STEPS else ["--max-sequence-steps", str(max_steps)]
-        self.options += [ALLOW_REUSE] if may_reuse else []
-
-    def plan(self, difference: Difference, revision: int, *, is_backup: bool) -> None:
-        """Plan in `difference` how far to advance each sequence counter, so that sequential znodes reuse no number.
-
-        Counters deleted since `revision` count too; for a backup, which may be another cluster's, all in the history.
-        """
-        replaced = difference.replaced
-        highest, oldest = self._fetch_highest(replaced, 0 if is_backup else revision)
-        difference.plan_counters(highest, self._max_steps)
-        behind = Counter({path: wanted - reached for path, (reached, wanted) in difference.counters.items()})
-        for path, count in behind.most_common():  # largest first: its suggested limit covers the rest
-            if count > self._max_steps:
-                advice = f"--max-sequence-steps {count} advances it, with two writes for each step"
-                self._give_up(f"{path}: its sequence counter would be {count} behind", advice)
-                del difference.counters[path]
-        if oldest is None:
-            warn(f"{self._history.url} runs znoded 0.4: sequence numbers given out after that point may repeat")
-        elif oldest > revision and difference.created:
-            warn(f"sequence numbers given out between the backup and revision {oldest} are unknown, and may repeat")
-
-    def _fetch_highest(self, paths: Sequence[str], after: int) -> tuple[dict[str, int], int | None]:
-        """Fetch the highest sequence counter of each path's deleted znodes, and the oldest revision (None on 0.4)."""
-        connection, found, oldest = self._connection, dict[str, int](), 0
-        for part in _path_batches([server_path(connection, path) for path in paths]):
-            body = {"paths": part, "after": after}
-            request = partial(self._history.json_if_found, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
-            if (reply := when_available(connection, request)) is None:
-                return {}, None
-            oldest = reply["oldest_revision"]
-            if after and oldest > after:
-                raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(self._history)}")
-            for key, counter in reply["counters"].items():
-                path = key.removeprefix(connection.chroot) or "/"
-                if counter is None:
-                    self._give_up(
-                        f"{path}: this identity may not read the sequence counter that it had later", AUTH_ADVICE
-                    )
-                else:
-                    found[path] = counter
-        return found, oldest
-
-    def _give_up(self, reason: str, advice: str) -> None:
-        if not self._may_reuse:
+    Counters deleted since `revision` count too; for a backup, which may be another cluster's, all in the history.
+    """
+    found, oldest = _fetch_highest(connection, difference.replaced, revision if options.backup is None else 0)
+    highest = {path: counter for path, counter in found.items() if counter is not None}
+    difference, far = with_counters(difference, highest, options.max_sequence_steps)
+    problems = [
+        (f"{path}: this identity may not read the sequence counter that it had later", AUTH_ADVICE)
+        for path in found
+        if path not in highest
+    ]
+    for path, count in Counter(far).most_common():  # largest first: its suggested limit covers the rest
+        advice = f"--max-sequence-steps {count} advances it, with two writes for each step"
+        problems.append((f"{path}: its sequence counter would be {count} behind", advice))
+    for reason, advice in problems:
+        if not options.allow_sequence_reuse:
             raise Refusal(reason, f"{advice}; {ALLOW_REUSE} lets its numbers repeat")
         warn(f"{reason}, so its numbers may repeat")
+    if oldest is None:
+        warn(f"{connection.admin.url} runs znoded 0.4: sequence numbers given out after that point may repeat")
+    elif oldest > revision and difference.created:
+        warn(f"sequence numbers given out between the backup and revision {oldest} are unknown, and may repeat")
+    return difference
+
+
+def _fetch_highest(
+    connection: Connection, paths: Sequence[str], after: int
+) -> tuple[dict[str, int | None], int | None]:
+    """Fetch the highest counter of each path's past znodes (None if denied), and the oldest revision (None on 0.4)."""
+    history, found, oldest = connection.admin, dict[str, int | None](), 0
+    for part in _path_batches([server_path(connection, path) for path in paths]):
+        request = partial(history.json_if_found, "POST", COUNTERS_ROUTE, {"paths": part, "after": after})
+        if (reply := when_available(connection, partial(request, connection.timeout_s))) is None:
+            return {}, None
+        oldest = reply["oldest_revision"]
+        if after and oldest > after:
+            raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(history)}")
+        found |= {key.removeprefix(connection.chroot) or "/": counter for key, counter in reply["counters"].items()}
+    return found, oldest
 
 
 def _path_batches(paths: Sequence[str]) -> Iterator[list[str]]:
@@ -365,29 +389,21 @@ def _path_batches(paths: Sequence[str]) -> Iterator[list[str]]:
         yield part
 
 
-def _headline(
-    difference: Difference, plan: Plan, path: str, name: str, is_dry_run: bool, deleted_only: bool, is_undo: bool
-) -> str:
-    start, left = "dry run: " if is_dry_run else "", ", but for what is left" if difference.left else ""
-    if deleted_only and plan:
+def _headline(difference: Difference, has_writes: bool, source: _Source, options: _Options) -> str:
+    path, name = options.path, source.name + source.point.when
+    start, left = "dry run: " if options.dry_run else "", ", but for what is left" if difference.left else ""
+    if options.deleted_only and has_writes:
         return f"{start}{path}, deleted since {name}: {summary(difference)}"
-    if deleted_only:
+    if options.deleted_only:
         return f"nothing to do: {path} lacks no persistent znode that was deleted since {name}{left}"
-    if is_undo and not plan:
+    if options.only and not has_writes:
         return f"nothing to do: {path} has none of that command's changes{left}"
     if not (difference.then or difference.now or difference.left):
         return f"nothing to do: {path} exists neither now nor in {name}"
-    if not plan:
+    if not has_writes:
         return f"nothing to do: {path} is as in {name}{left}"
     absent = "" if difference.then else ", where it does not exist"
     return f"{start}{path} to {name}{absent}: {summary(difference)}"
-
-
-def _outcome(difference: Difference, path: str, name: str, deleted_only: bool, is_undo: bool) -> str:
-    left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
-    if deleted_only:
-        return f"{path} has back {counted(len(difference.created), 'znode')} deleted since {name}{left}"
-    return f"that command's changes in {path} are undone{left}" if is_undo else f"{path} is back at {name}{left}"
 
 
 def _cluster_name(connection: Connection) -> str:
@@ -423,39 +439,6 @@ def _require_unchanged(shown: State, now: State) -> None:
     if first != second:
         path = min(first ^ second)[0]
         raise Refusal(f"{path} was changed by another client meanwhile", "repeat the command to see the new difference")
-
-
-def _write(
-    live: LiveTree,
-    plan: Plan,
-    difference: Difference,
-    notice: UndoNotice,
-    *,
-    path: str,
-    resume_command: Callable[[], str | None],
-    has_copy: bool,
-) -> None:
-    """Execute the writes that put the subtree back. Undoing a `mv` is atomic if it fits in one multi request.
-
-    If it stops partway, save the old state unless `has_copy`, and print `resume_command()` if a retry is possible.
-    """
-    sys.stdout.flush()
-    writer = Writer(live, {each: stat_of(difference.now[each]) for each in difference.guarded})
-    is_atomic = difference.is_move and fits_one_multi(live, writer, plan)
-    plan.deletes_last = difference.is_move and not is_atomic
-    try:
-        with count_progress("reverting", len(plan)) as advance:
-            writer.run(plan, advance, None if is_atomic else BATCH_BYTES)
-    except (click.ClickException, KeyboardInterrupt):
-        warn_of_stop(plan, writer.done)
-        notice.correct(writer.written)
-        if writer.done and not has_copy:
-            _save(difference, path)
-        if command := resume_command():
-            print_command(live.connection, "to do the rest", command)
-        else:
-            warn("the history no longer has the old state, so this command cannot be repeated")
-        raise
 
 
 def _save(difference: Difference, root: str) -> str | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import islice
+from itertools import groupby, islice
 from typing import Any
 
 import click
@@ -12,12 +12,11 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.repeats import repeated
-from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import stored_acl
-from znoded.cli.subtree.conditional_writes import Action, Write
-from znoded.cli.subtree.plan import State
+from znoded.cli.subtree.plan import EMPTY_STAT, State
 from znoded.cli.subtree.sizes import Query, fetch_sizes
-from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode, server_path
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, parent_path, server_path
+from znoded.cli.subtree.writes import Action, Write
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
 from znoded.tree.sizes import ORDERS
@@ -26,38 +25,34 @@ from znoded.tree.sizes import ORDERS
 RECORD_BYTES = 140
 
 
-def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limit_bytes: int) -> int:
-    """Estimate how many bytes deleting a subtree's readable znodes adds to the history. May stop past `limit_bytes`.
+def deletion_bytes(tree: LiveTree, znodes: Sequence[Znode], listener: AdminClient | None, limit_bytes: int) -> int:
+    """Estimate how many bytes deleting `znodes` adds to the history. May stop past `limit_bytes`.
 
-    Asking `listener` is far faster than walking the tree. It reports only the size of values, so the size of paths and
-    ACLs is then extrapolated from a sample.
+    The size of ACLs is extrapolated from a sample. Leaves that were not read have EMPTY_STAT; asking `listener` for the
+    size of their values is far faster than reading them.
     """
-    walk = ((znode.path, znode.stat.data_length) for znode, _ in Walk(tree, root, system=False) if znode.stat)
-    sample = dict(islice(walk, BLOCK_CHANGES))
-    values_bytes = sum(sample.values())
-    total_bytes = values_bytes + sum(record_bytes(tree, path) for path in sample)
-    acl_bytes = _acl_bytes(list(_acls(tree, sample)), total_bytes)
-    total_bytes += acl_bytes
-    if len(sample) < BLOCK_CHANGES:
-        return total_bytes
-    if listener is not None:
-        with suppress(click.ClickException):
-            report = fetch_sizes(tree.connection, listener, Query(root, 0, 1, ORDERS[0]))
-            if not report["denied_count"]:  # the client port may allow more
-                return int(report["bytes"] + report["znodes"] * (total_bytes - values_bytes) / len(sample))
-    with count_progress("measuring", None) as advance:
-        for path, value_bytes in walk:
-            total_bytes += record_bytes(tree, path) + value_bytes + acl_bytes // len(sample)
+    sizes = {znode.path: record_bytes(tree, znode.path) + znode.stat.data_length for znode in znodes if znode.stat}
+    sample = dict(islice(sizes.items(), BLOCK_CHANGES))
+    acl_bytes = _acl_bytes(list(_acls(tree, sample)), sum(sample.values())) * len(sizes) // (len(sample) or 1)
+    total_bytes = sum(sizes.values()) + acl_bytes
+    for parent, paths in groupby((znode.path for znode in znodes if znode.stat is EMPTY_STAT), parent_path):
+        if listener is not None:
+            with suppress(click.ClickException):
+                report = fetch_sizes(tree.connection, listener, Query(parent, 0, 1, ORDERS[0]))
+                if not report["denied_count"]:  # the client port may allow more
+                    total_bytes += report["bytes"]
+                    continue
+        for znode in tree.read(paths):
             if total_bytes > limit_bytes:
-                break
-            advance(1)
+                return total_bytes
+            total_bytes += znode.stat.data_length if znode.stat else 0
     return total_bytes
 
 
 def revert_bytes(tree: LiveTree, writes: Iterable[Write], then: State, now: State) -> int:
     """Estimate how many bytes `writes` add to the history. `now` is the state before them, `then` the state after."""
     total_bytes, acls = 0, []
-    for action, znode, _ in writes:
+    for action, znode, *_ in writes:
         ends = [state[znode.path] for state in (now, then) if znode.path in state]
         if action is Action.STEP:  # a step creates and deletes an empty child
             ends = [Znode(znode.path, None)] * 2

@@ -8,6 +8,7 @@ from typing import Any
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server
+from znoded.cli.output import warn
 from znoded.tree.history.log import BLOCK_BYTES, MIN_SEGMENTS, SEGMENT_BYTES
 
 #: The minimum of `history.bytes`. Assumed for a server that does not report its limit, such as znoded 0.5.
@@ -34,16 +35,20 @@ class HistoryLimit:
         """Return whether the change is larger than the history's limit. False if the limit is unknown."""
         return self._known_bytes is not None and change_bytes > self._known_bytes
 
-    def warning(self, change_bytes: int) -> str:
-        """Return the warning that a change of this size may be too large for `znoded revert` to undo."""
+    def warn_if_too_small(self, change_bytes: int) -> None:
+        """Warn if a change of this size may be too large for `znoded revert` to undo."""
+        doubt = "it may not be possible to undo this"
+        limit = f"the server's history of {self.size_bytes / (1 << 20):.1f} MiB (history.bytes)"
+        if self.can_hold(change_bytes):
+            return
         if self._known_bytes is None:
-            return "it may not be possible to undo this: it is large, and the size of the server's history is unknown"
-        if self.is_of_proxy:
-            return "it may not be possible to undo this: this proxy's history is too small, but a member may keep more"
-        limit = f"the server's history of {self._known_bytes / (1 << 20):.1f} MiB (history.bytes)"
-        if self.is_exceeded(change_bytes):
-            return f"this cannot be undone without a backup: it is larger than {limit}"
-        return f"it may not be possible to undo this: it is about as large as {limit}"
+            warn(f"{doubt}: it is large, and the size of the server's history is unknown")
+        elif self.is_of_proxy:
+            warn(f"{doubt}: this proxy's history is too small, but a member may keep more")
+        elif self.is_exceeded(change_bytes):
+            warn(f"this cannot be undone without a backup: it is larger than {limit}")
+        else:
+            warn(f"{doubt}: it is about as large as {limit}")
 
     def keeps(self, revision: int) -> bool | None:
         """Ask the server whether its history still contains `revision`. Return None if it does not say."""

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
 import click
+from kazoo.exceptions import NoNodeError
 
 from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection, without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.conditional_writes import Action, Write, steps
 from znoded.cli.subtree.tree_reader import Znode, parent_path, tree_order
+from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.common.lock_queue import sequence_of
 from znoded.jute.stat import Stat
 from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE
@@ -40,72 +42,85 @@ def stat_of(znode: Znode) -> Stat:
     return znode.stat
 
 
+@dataclass(frozen=True)
 class Difference:
-    """The changes that turn the current state `now` into the desired state `then`, as lists of paths, parents first.
+    """The changes that turn the current state `now` into the desired state `then`, as lists of paths, parents first."""
 
-    `left` maps each skipped path to the reason. Raises Refusal if ACLs hide a znode, unless `skip_denied`.
-    """
-
-    def __init__(self, then: State, now: State, *, skip_denied: bool) -> None:
-        self.left = dict(_hidden_znodes(then, now))
-        for path, reason in () if skip_denied else self.left.items():
-            raise Refusal(f"{path}: {reason}", f"{AUTH_ADVICE}; --skip-denied leaves it as it is")
-        holding = [path for path, znode in now.items() if path in self.left or stat_of(znode).ephemeral_owner]
-        self.now = now = without_subtrees(now, self.left)
-        then = {
-            path: znode
-            for path, znode in without_subtrees(then, self.left).items()
-            if not stat_of(znode).ephemeral_owner
-        }
-        taken = [path for path in holding if path in then]
-        self.left |= dict.fromkeys(taken, "it is ephemeral now, so neither it nor its children are restored")
-        self.then = without_subtrees(then, set(taken))
-        staying = {"/", *holding}
-        for path in holding:
-            while (path := parent_path(path)) in now and path not in staying:
-                staying.add(path)
-                if path not in self.then:
-                    self.left[path] = "it stays for an ephemeral or a hidden znode below it"
-        extra = [path for path in now if path not in self.then]
-        self.deleted = [path for path in extra if path not in staying]
-        self.created = [path for path in self.then if path not in now]
-        self.values = [path for path, znode in self.then.items() if path in now and now[path].value != znode.value]
-        self.acls = [path for path, znode in self.then.items() if path in now and _acls_differ(now[path], znode)]
-        for path in (*self.created, *self.acls):
-            if not self.then[path].acl:
-                raise Refusal(f"{path} had an ACL too long for the history to keep", "use --from-backup")
-        #: The sequence counters to advance: path -> (value after the other writes, required value).
-        self.counters: dict[str, tuple[int, int]] = {}
-        #: The paths to check for concurrent changes. A conflict stops the writes.
-        self.guarded = list(now)
-        #: Whether this is a move: the znodes to delete hold the only copies of the znodes to create.
-        self.is_move = False
-        #: The paths in `then` whose znode has since been deleted, even if it was recreated.
-        self.replaced = [path for path, znode in self.then.items() if path not in now or not _is_same(now[path], znode)]
+    then: State
+    now: State
+    created: Sequence[str]
+    deleted: Sequence[str]
+    values: Sequence[str]
+    acls: Sequence[str]
+    #: Path -> the reason for which it is skipped.
+    left: Mapping[str, str]
+    #: The paths to check for concurrent changes. A conflict stops the writes.
+    guarded: Sequence[str]
+    #: The paths in `then` whose znode has since been deleted, even if it was recreated.
+    replaced: Sequence[str]
+    #: The sequence counters to advance: path -> the numbers that remain to be used up after the other writes.
+    counters: Mapping[str, range] = field(default_factory=dict)
+    #: Whether this is a move: the znodes to delete hold the only copies of the znodes to create.
+    is_move: bool = False
 
     def kind(self, path: str) -> int | None:
-        """Return the `Znode.kind` (container or TTL) that a path will have. An existing znode keeps its kind."""
-        return self.now.get(path, self.then[path]).kind
+        """Return the `Znode.kind` (container or TTL) that a path has or will have. An existing znode keeps its kind."""
+        return (self.now.get(path) or self.then[path]).kind
 
-    def plan_counters(self, highest: Mapping[str, int], max_steps: int) -> None:
-        """Record in `counters` the parents whose sequence counter must be raised, so that no number is used twice.
 
-        `highest` maps a path to the highest counter that an earlier, deleted znode at that path had reached.
-        """
-        wanted = {path: max(created_count(stat_of(znode)), highest.get(path, 0)) for path, znode in self.then.items()}
-        reached = Counter(map(parent_path, self.created))
-        reached.update({path: created_count(stat_of(self.now[path])) for path in self.then if path in self.now})
-        for path in self.created:
-            parent, number = parent_path(path), sequence_of(path.encode())
-            # A ten-digit suffix far beyond the parent's counter is a timestamp or an id, not a sequence number.
-            if parent in wanted and number is not None and wanted[parent] <= number < reached[parent] + max_steps:
-                wanted[parent] = number + 1
-        self.counters = {path: (reached[path], number) for path, number in wanted.items() if number > reached[path]}
-        # Skip a distant counter of an empty container, such as a busy lock's: the server will soon remove the znode.
-        parents = set(map(parent_path, self.then))
-        for path, number in wanted.items():
-            if self.kind(path) == CONTAINER and path not in parents and number - reached[path] > max_steps:
-                del self.counters[path]
+def compare(then: State, now: State, *, skip_denied: bool) -> Difference:
+    """Return the changes that turn `now` into `then`. Raises Refusal if ACLs hide a znode, unless `skip_denied`."""
+    left = dict(_hidden_znodes(then, now))
+    for path, reason in () if skip_denied else left.items():
+        raise Refusal(f"{path}: {reason}", f"{AUTH_ADVICE}; --skip-denied leaves it as it is")
+    holding = [path for path, znode in now.items() if path in left or stat_of(znode).ephemeral_owner]
+    now = without_subtrees(now, left)
+    then = {path: znode for path, znode in without_subtrees(then, left).items() if not stat_of(znode).ephemeral_owner}
+    taken = [path for path in holding if path in then]
+    left |= dict.fromkeys(taken, "it is ephemeral now, so neither it nor its children are restored")
+    then = without_subtrees(then, set(taken))
+    staying = {"/", *holding}
+    for path in holding:
+        while (path := parent_path(path)) in now and path not in staying:
+            staying.add(path)
+            if path not in then:
+                left[path] = "it stays for an ephemeral or a hidden znode below it"
+    created = [path for path in then if path not in now]
+    deleted = [path for path in now if path not in then and path not in staying]
+    values = [path for path, znode in then.items() if path in now and now[path].value != znode.value]
+    acls = [path for path, znode in then.items() if path in now and _acls_differ(now[path], znode)]
+    for path in (*created, *acls):
+        if not then[path].acl:
+            raise Refusal(f"{path} had an ACL too long for the history to keep", "use --from-backup")
+    replaced = [path for path, znode in then.items() if path not in now or not _is_same(now[path], znode)]
+    return Difference(then, now, created, deleted, values, acls, left, list(now), replaced)
+
+
+def with_counters(
+    difference: Difference, highest: Mapping[str, int], max_steps: int
+) -> tuple[Difference, dict[str, int]]:
+    """Add the sequence counters that must be raised, so that no number is used twice. Each step takes a write.
+
+    `highest` maps a path to the highest counter that an earlier, deleted znode at that path had reached. Counters that
+    are more than `max_steps` behind are left out, and returned with their distance.
+    """
+    then, now = difference.then, difference.now
+    wanted = {path: max(created_count(stat_of(znode)), highest.get(path, 0)) for path, znode in then.items()}
+    reached = Counter(map(parent_path, difference.created))
+    reached.update({path: created_count(stat_of(now[path])) for path in then if path in now})
+    for path in difference.created:
+        parent, number = parent_path(path), sequence_of(path.encode())
+        # A ten-digit suffix far beyond the parent's counter is a timestamp or an id, not a sequence number.
+        if parent in wanted and number is not None and wanted[parent] <= number < reached[parent] + max_steps:
+            wanted[parent] = number + 1
+    near, far, parents = dict[str, range](), dict[str, int](), set(map(parent_path, then))
+    for path, number in wanted.items():
+        if number - reached[path] > max_steps:
+            if difference.kind(path) != CONTAINER or path in parents:  # the server soon removes an empty container
+                far[path] = number - reached[path]
+        elif number > reached[path]:
+            near[path] = range(reached[path], number)
+    return replace(difference, counters=near), far
 
 
 def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denied: bool) -> Difference:
@@ -121,14 +136,14 @@ def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denie
             then[path] = now.get(path, Znode(path, None))  # missing from both states if ACLs hide its deletion
     then |= {path: with_counter_of(now[path], old[path]) for path in parents}
     then = dict(sorted(then.items(), key=lambda each: tree_order(each[0])))
-    difference = Difference(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
-    difference.guarded = difference.acls
-    difference.replaced += [path for path in parents if path in difference.then]
+    difference = compare(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
+    left = dict(difference.left)
     for path in sorted((old.keys() & now.keys()).difference(difference.acls)):
         is_untouched = now[path].stat and old[path].stat and _is_same(now[path], old[path])
         if not is_untouched and content_of(now[path]) != content_of(old[path]):
-            difference.left.setdefault(path, "it exists again, and keeps its present value and ACL")
-    return difference
+            left.setdefault(path, "it exists again, and keeps its present value and ACL")
+    replaced = [*difference.replaced, *(path for path in parents if path in difference.then)]
+    return replace(difference, guarded=difference.acls, replaced=replaced, left=left)
 
 
 def with_counter_of(parent: Znode, old: Znode) -> Znode:
@@ -191,95 +206,90 @@ def _acls_differ(now: Znode, then: Znode) -> bool:
     return not is_untouched or without_hashes(now.acl) != without_hashes(then.acl)
 
 
-class Plan:
-    """The ordered writes that turn the current znodes into the desired ones. Raises Refusal if ACLs forbid them.
+def plan_writes(
+    difference: Difference,
+    rights: Rights,
+    root: str,
+    above: Znode | None = None,
+    *,
+    deletes_last: bool = False,
+    created_empty: Collection[str] = (),
+) -> Plan:
+    """Order the writes for `difference`, those that free quota first. Raises Refusal if ACLs forbid one.
+
+    `above` is the parent of the changed subtree, if readable. `deletes_last` is for a move in several steps, so that
+    an interruption loses no znode. The new znodes in `created_empty` get their value by a second write.
+    """
+    then, now, counters = difference.then, difference.now, difference.counters
+    first, last, temporary = _acls_for_writing(difference, rights, root, above, created_empty)
+
+    def write(action: Action, path: str, acl: Sequence[Any] = (), numbers: range = range(1)) -> Write:
+        may_vanish = difference.kind(path) is not None  # the server removes a container or TTL znode by itself
+        return Write(action, Znode(path, None, acl=acl), (NoNodeError,) if may_vanish else (), numbers)
+
+    deletions = [write(Action.DELETE, path) for path in reversed(difference.deleted)]
+    writes = [Write(Action.SET_ACL, Znode(path, None, acl=acl)) for path, acl in first.items() if path in now]
+    writes += [] if deletes_last else deletions
+    by_growth = sorted(difference.values, key=lambda path: len(then[path].value or b"") - len(now[path].value or b""))
+    writes += (Write(Action.SET_VALUE, then[path]) for path in by_growth)
+    for path, znode in then.items():
+        if path in created_empty:
+            writes.append(Write(Action.CREATE, znode._replace(value=b"", acl=first.get(path, znode.acl))))
+            writes.append(Write(Action.SET_VALUE, znode))
+        elif path not in now:
+            writes.append(Write(Action.CREATE, znode._replace(acl=first[path]) if path in first else znode))
+        if path in counters and difference.kind(path) is None:  # the steps need quota, so the real children follow
+            start = created_count(stat_of(now[path])) if path in now else 0
+            writes.append(write(Action.STEP, path, numbers=range(start, start + len(counters[path]))))
+    # A container or TTL znode gets its real children first, or the server could remove it as empty.
+    writes += (write(Action.STEP, path, (), counters[path]) for path in counters if difference.kind(path) is not None)
+    writes += deletions if deletes_last else []
+    writes += (write(Action.SET_ACL, path, then[path].acl) for path in last)
+    expected = {path: stat_of(now[path]) for path in difference.guarded}
+    return Plan(tuple(writes), expected, is_guarded=True, temporary=tuple(temporary))
+
+
+def _acls_for_writing(
+    difference: Difference, rights: Rights, root: str, above: Znode | None, created_empty: Collection[str]
+) -> tuple[dict[str, Sequence[Any]], list[str], list[str]]:
+    """Return the ACLs to set before the other writes, the paths that get theirs afterwards, and the temporary ones.
 
     A znode's ACL must allow the writes without exposing a value to a new reader. If neither its final nor its current
     ACL does, it gets a temporary one: the intersection of both, plus entries for this client. If the command is
     interrupted, the next run repairs a temporary ACL like any other difference.
     """
-
-    def __init__(self, difference: Difference, rights: Rights, root: str, *above: Znode | None) -> None:
-        """Plan the writes for `difference`. `above` has the parent of each changed subtree, or None if unreadable."""
-        self._difference = difference
-        then, now = difference.then, difference.now
-        needs: dict[str, int] = {}
-        for paths, perms in (
-            (map(parent_path, difference.created), CREATE),
-            (map(parent_path, difference.deleted), DELETE),
-            (difference.counters, CREATE | DELETE),
-            (difference.values, WRITE),
-        ):
-            for path in paths:
-                needs[path] = needs.get(path, 0) | perms
-        #: The ACLs to set before the other writes, and the paths that get their final ACL after those writes.
-        self._first: dict[str, Sequence[Any]] = {}
-        self._last: list[str] = []
-        self.temporary: list[str] = []
-        #: Whether to delete after creating. Set for a non-atomic move, so that an interruption loses no znode.
-        self.deletes_last = False
-        for path in difference.acls:
-            old, new, needed = now[path].acl, then[path].acl, needs.pop(path, 0)
-            _require_perms(rights, now[path], ADMIN)
-            if not rights.missing(new, needed) and (not needed & WRITE or has_no_other_readers(new, old)):
-                self._first[path] = new
-                continue
-            self._last.append(path)
-            if rights.missing(old, needed) or (needed & WRITE and not has_no_other_readers(old, new)):
-                self._first[path] = [*intersection(old, new), *rights.own_entries()]
-                self.temporary.append(path)
-        outside = {each.path: each for each in above if each}
-        for path, needed in needs.items():
-            if path in now or path not in then:
-                if existing := now.get(path, outside.get(path)):
-                    _require_perms(rights, existing, needed)
-            elif len(path) < len(root):  # above `root`, a later run would not remove a temporary entry
-                _require_perms(rights, then[path], needed)
-            elif rights.missing(then[path].acl, needed):
-                self._first[path] = [*then[path].acl, *rights.own_entries()]
-                self._last.append(path)
-                self.temporary.append(path)
-
-    def __len__(self) -> int:
-        difference = self._difference
-        step_count = sum(wanted - reached for reached, wanted in difference.counters.values())
-        acl_count = sum(path in difference.now for path in self._first) + len(self._last)
-        return len(difference.created) + len(difference.deleted) + len(difference.values) + acl_count + step_count
-
-    def __iter__(self) -> Iterator[Write]:
-        """Yield the writes in execution order, with those that free quota ahead of those that use it.
-
-        Raising a sequence counter creates temporary children, which need quota, so it is done before the real children
-        are created. A container or TTL znode gets its real children first, or the server could remove it as empty.
-        """
-        difference = self._difference
-        then, now = difference.then, difference.now
-        yield from (
-            Write(Action.SET_ACL, Znode(path, None, acl=acl)) for path, acl in self._first.items() if path in now
-        )
-        deletions = (
-            Write(Action.DELETE, Znode(path, None, kind=now[path].kind)) for path in reversed(difference.deleted)
-        )
-        if not self.deletes_last:
-            yield from deletions
-        for path in sorted(
-            difference.values, key=lambda path: len(then[path].value or b"") - len(now[path].value or b"")
-        ):
-            yield Write(Action.SET_VALUE, then[path])
-        for path, znode in then.items():
-            if path not in now:
-                yield Write(Action.CREATE, znode._replace(acl=self._first.get(path, znode.acl)))
-            if path in difference.counters and difference.kind(path) is None:
-                reached, wanted = difference.counters[path]
-                counter = created_count(stat_of(now[path])) if path in now else 0
-                yield from steps(path, counter, counter + wanted - reached)
-        for path, (reached, wanted) in difference.counters.items():
-            if (kind := difference.kind(path)) is not None:
-                yield from steps(path, reached, wanted, kind)
-        if self.deletes_last:
-            yield from deletions
-        for path in self._last:
-            yield Write(Action.SET_ACL, Znode(path, None, acl=then[path].acl, kind=difference.kind(path)))
+    then, now = difference.then, difference.now
+    needs: dict[str, int] = {}
+    for paths, perms in (
+        (map(parent_path, difference.created), CREATE),
+        (map(parent_path, difference.deleted), DELETE),
+        (difference.counters, CREATE | DELETE),
+        ([*difference.values, *created_empty], WRITE),
+    ):
+        for path in paths:
+            needs[path] = needs.get(path, 0) | perms
+    first, last, temporary = dict[str, Sequence[Any]](), list[str](), list[str]()
+    for path in difference.acls:
+        old, new, needed = now[path].acl, then[path].acl, needs.pop(path, 0)
+        _require_perms(rights, now[path], ADMIN)
+        if not rights.missing(new, needed) and (not needed & WRITE or has_no_other_readers(new, old)):
+            first[path] = new
+            continue
+        last.append(path)
+        if rights.missing(old, needed) or (needed & WRITE and not has_no_other_readers(old, new)):
+            first[path] = [*intersection(old, new), *rights.own_entries()]
+            temporary.append(path)
+    for path, needed in needs.items():
+        if path in now or path not in then:
+            if existing := now.get(path, above if above and above.path == path else None):
+                _require_perms(rights, existing, needed)
+        elif len(path) < len(root):  # above `root`, a later run would not remove a temporary entry
+            _require_perms(rights, then[path], needed)
+        elif rights.missing(then[path].acl, needed):
+            first[path] = [*then[path].acl, *rights.own_entries()]
+            last.append(path)
+            temporary.append(path)
+    return first, last, temporary
 
 
 def _require_perms(rights: Rights, znode: Znode, needed: int) -> None:

@@ -19,9 +19,9 @@ from znoded.cli.output import (
     warn,
 )
 from znoded.cli.subtree.acl_text import entry_text
-from znoded.cli.subtree.conditional_writes import Action
-from znoded.cli.subtree.plan import Difference, Plan
+from znoded.cli.subtree.plan import Difference
 from znoded.cli.subtree.tree_reader import Znode
+from znoded.cli.subtree.writes import Action, Plan
 from znoded.common.units import counted
 
 #: The maximum number of rows per kind of change on a terminal.
@@ -43,7 +43,7 @@ def print_difference(difference: Difference) -> None:
             difference.acls,
             lambda path: " -> ".join(",".join(_acl(each[path])) for each in (now, then)),
         ),
-        ("counter", "blue", list(counters), lambda path: f"the next sequence number becomes {counters[path][1]}"),
+        ("counter", "blue", list(counters), lambda path: f"the next sequence number becomes {counters[path].stop}"),
         ("leave", "", list(difference.left), difference.left.__getitem__),
     ]
     rows: list[Sequence[object]] = []
@@ -103,7 +103,7 @@ def difference_fields(difference: Difference) -> dict[str, object]:
             for path in difference.values
         ],
         "acl": [{"path": path, "from": _acl(now[path]), "to": _acl(then[path])} for path in difference.acls],
-        "counter": [{"path": path, "to": wanted} for path, (_, wanted) in difference.counters.items()],
+        "counter": [{"path": path, "to": numbers.stop} for path, numbers in difference.counters.items()],
         "leave": [{"path": path, "reason": reason} for path, reason in difference.left.items()],
     }
 

@@ -93,6 +93,19 @@ class LiveTree:
     def children(self, path: str) -> list[str]:
         return sorted(repeated_result(self.connection, self.client, lambda: self.client.get_children_async(path)))
 
+    def server_path(self, path: str) -> str:
+        """Return the path to put into a request that Kazoo does not encode. It heeds `without_chroot`."""
+        return (self.client.chroot + path).rstrip("/") or "/"
+
+    @contextmanager
+    def without_chroot(self) -> Iterator[None]:
+        """Take paths as the server sees them during the block."""
+        chroot, self.client.chroot = self.client.chroot, ""
+        try:
+            yield
+        finally:
+            self.client.chroot = chroot
+
 
 class PastTree:
     """Reads the tree at a past revision through the admin listener. With revision None, it reads the latest state."""
@@ -311,7 +324,11 @@ class Walk:
         root = next(self._tree.read([self._root], full=self._full), None)
         if root is None:
             raise failure(self._root, NoNodeError())
-        levels: list[Iterator[Znode]] = [iter([root])]
+        yield from self.starting_at([root])
+
+    def starting_at(self, tops: Iterable[Znode]) -> Iterator[tuple[Znode, list[str]]]:
+        """Walk the subtrees of these znodes, which have been read already."""
+        levels = [iter(tops)]
         while levels:
             znode = next(levels[-1], None)
             if znode is None:

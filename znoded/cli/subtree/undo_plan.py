@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 
 from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, intersection, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
 from znoded.cli.subtree.new_acls import new_parent
-from znoded.cli.subtree.plan import Difference, Refusal, State, content_of, is_unfinished, stat_of, with_counter_of
+from znoded.cli.subtree.plan import (
+    Difference,
+    Refusal,
+    State,
+    compare,
+    content_of,
+    is_unfinished,
+    stat_of,
+    with_counter_of,
+)
 from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, with_ancestors
 from znoded.tree.acl import DELETE
 from znoded.tree.znode import created_count
@@ -31,8 +41,8 @@ def undo_difference(
     difference = _Undo(footprint.limited_to(paths), old, now, rights).difference(skip_denied)
     if footprint.moved and (copies := _last_copies(footprint, old, {**now, **difference.then})):
         difference = _Undo(footprint.limited_to(paths - copies), old, now, rights).difference(skip_denied)
-        difference.left |= dict.fromkeys(sorted(copies), "its value cannot go back to its old path")
-    difference.is_move = bool(footprint.moved)
+        left = dict.fromkeys(sorted(copies), "its value cannot go back to its old path")
+        return replace(difference, left={**difference.left, **left})
     return difference
 
 
@@ -77,7 +87,7 @@ class _Undo:
             self._left[path] = "the old state lacks it"
         elif old.stat and old.stat.ephemeral_owner:
             return
-        elif now is None or now.stat is None:  # `Difference` rejects or skips an unreadable znode
+        elif now is None or now.stat is None:  # `compare` rejects or skips an unreadable znode
             self._restored[path] = old
         elif not self._is_new(now):  # the command stopped before deleting this znode
             return
@@ -91,7 +101,7 @@ class _Undo:
         if old is None or now is None:
             self._left[path] = "another client has deleted it since" if old else "the old state lacks it"
         elif not (old.stat and now.stat):
-            self._restored[path] = old  # `Difference` rejects or skips an unreadable znode
+            self._restored[path] = old  # `compare` rejects or skips an unreadable znode
         elif now.value != old.value and not self._has_written_value(now):
             self._left[path] = _CHANGED
         elif self._has_written_acl(now):
@@ -142,13 +152,15 @@ class _Undo:
             elif now[path].stat and path not in self._deleted:
                 then[path] = with_counter_of(now[path], old.get(path, now[path])) if path in refilled else now[path]
         present = {path: now[path] for path in paths if path in now and (path in then or path in self._deleted)}
-        difference = Difference(then, present, skip_denied=skip_denied)
-        difference.replaced += [
-            path for path in refilled & difference.then.keys() & now.keys() if self._is_new(now[path])
-        ]
-        difference.guarded = [*difference.deleted, *difference.values, *difference.acls]
-        difference.left |= sorted(self._left.items())
-        return difference
+        difference = compare(then, present, skip_denied=skip_denied)
+        recreated = (path for path in refilled & difference.then.keys() & now.keys() if self._is_new(now[path]))
+        return replace(
+            difference,
+            replaced=[*difference.replaced, *recreated],
+            guarded=[*difference.deleted, *difference.values, *difference.acls],
+            left={**difference.left, **dict(sorted(self._left.items()))},
+            is_move=bool(self._footprint.moved),
+        )
 
 
 def _moved_back(old: Znode, copy: Znode) -> Znode:

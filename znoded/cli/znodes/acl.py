@@ -7,10 +7,12 @@ from collections.abc import Sequence
 import click
 
 from znoded.cli.connection.options import path_argument
+from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.output import json_option, print_json, print_table
 from znoded.cli.subtree.acl_text import entry_text, parse_arguments
-from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Walk, read_one, reader_options
-from znoded.cli.znodes.writing import write_each
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Walk, Znode, read_one, reader_options
+from znoded.cli.subtree.writer import Writer
+from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 
 
 @click.command()
@@ -33,18 +35,15 @@ def acl(
     new = parse_arguments(entries)
     tree.connection.before_write()
     walk = Walk(tree, path, system=False)
-    paths = [znode.path for znode, _ in walk] if recursive else [path]
+    znodes = [znode for znode, _ in walk] if recursive else [Znode(path, None)]
     expected = -1 if version is None else version
-    done = write_each(
-        tree,
-        "setting ACLs",
-        paths[::-1],
-        lambda each: tree.client.set_acls_async(each, new, expected),
-        may_repeat=recursive,
-    )
+    writes = tuple(Write(Action.SET_ACL, each._replace(acl=new), REFUSALS, version=expected) for each in znodes[::-1])
+    writer = Writer(tree, Plan(writes, repeats=MAX_REPEATS if recursive else 0))
+    writer.run("setting ACLs")
+    failed = writer.warn_of_skipped()
     if as_json:
-        print_json({"changed": done})
-    return walk.report() or int(done < len(paths))
+        print_json({"changed": len(writer.changed)})
+    return walk.report() or int(bool(failed))
 
 
 def _show(tree: TreeReader, path: str, recursive: bool, as_json: bool) -> int:

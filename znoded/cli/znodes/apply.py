@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, BinaryIO, TypeVar, cast
 
 import click
@@ -14,11 +15,12 @@ from znoded.cli.connection.zk_client import Connection, checked_path, errors_for
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
-from znoded.cli.subtree.change import Change, plan_near_counters
+from znoded.cli.subtree.change import Change, with_near_counters
+from znoded.cli.subtree.change_undo import change_undo
 from znoded.cli.subtree.dump_format import BadDump, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
-from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, hides_hashes, stat_of
+from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, compare, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
 from znoded.cli.subtree.present import Present, read_paths, warn_of_denied
 from znoded.cli.subtree.tree_reader import (
@@ -108,8 +110,8 @@ def apply(
             denied = warn_of_denied(before := present.read(path))
             listed, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
             wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights)
-            difference = Difference(wanted, now, skip_denied=skip_denied)
-            difference.left |= spared
+            difference = compare(wanted, now, skip_denied=skip_denied)
+            difference = replace(difference, left={**difference.left, **spared})
             if prune and difference.deleted and not allow_empty and _is_empty(listed, path):
                 count = counted(len(difference.deleted), "znode")
                 raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
@@ -117,16 +119,17 @@ def apply(
             _warn_of_gaps(content, path, prune)
             _warn_of_exposure(content, before, wanted, extra)
         if difference.is_move or any(entry and entry.next_sequence for entry in listed.values()):
-            plan_near_counters(difference, max_sequence_steps)
-        change = Change(present, difference, path, above)
+            difference = with_near_counters(difference, max_sequence_steps)
+        change = Change(present, difference, path, above, restores=bool(only))
         if not as_json:
             _print_plan(difference, change, f"dry run: {path}" if dry_run else path, extra)
         if not dry_run:
-            undo = change.undo.announce(shows_values=True)
-            change.write("applying", "once the cause is mended, repeat the command to do the rest")
+            undo = change_undo(present, difference, change.plan, shows_values=True)
+            change.write("applying", undo, "once the cause is mended, repeat the command to do the rest")
     if as_json:
-        outcome = {"dry_run": dry_run, "changed": bool(change.plan), "atomic": change.is_atomic, "undo": undo}
-        print_json({"path": path, **outcome, **difference_fields(difference), "extra": extra, "denied": denied})
+        outcome: dict[str, object] = {"dry_run": dry_run, "changed": bool(change.plan), "atomic": change.is_atomic}
+        outcome |= {"undo": undo and undo.command, **difference_fields(difference)}
+        print_json({"path": path, **outcome, "extra": extra, "denied": denied})
 
 
 def _print_plan(difference: Difference, change: Change, subject: str, extra: Sequence[str]) -> None:

@@ -10,14 +10,16 @@ from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.access_rights import is_open, without_hashes
-from znoded.cli.subtree.change import Change, plan_near_counters
-from znoded.cli.subtree.conditional_writes import MAX_SEQUENCE_STEPS
+from znoded.cli.subtree.change import Change, with_near_counters
+from znoded.cli.subtree.change_undo import change_undo
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
-from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, stat_of
+from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import print_difference
 from znoded.cli.subtree.present import Present, warn_if_forbidden, warn_of_denied
 from znoded.cli.subtree.tree_reader import Znode, is_within, require_outside_system, typo_hints
+from znoded.cli.subtree.undo import Undo
+from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
@@ -64,7 +66,7 @@ def cp(
         parents, above = _parents(present, target, open_parents)
         difference = _whole_difference(parents | copies, replaced)
         if recursive or not stat_of(originals[source]).num_children:
-            plan_near_counters(difference, max_sequence_steps)
+            difference = with_near_counters(difference, max_sequence_steps)
         else:
             warn(f"the children of {source} are not copied; -r copies them")
         change = Change(present, difference, target, above)
@@ -72,9 +74,9 @@ def cp(
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
         if not dry_run:
-            undo = change.undo.announce() if replaced else None
-            change.write("copying", "once the cause is mended, repeat the command with --overwrite")
-    _report(difference, dry_run, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped, undo=undo)
+            undo = change_undo(present, difference, change.plan) if replaced else None
+            change.write("copying", undo, "once the cause is mended, repeat the command with --overwrite")
+    _report(difference, dry_run, undo, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped)
 
 
 @click.command()
@@ -106,9 +108,10 @@ def mv(
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
         parents, above = _parents(present, target, open_parents)
         difference = _whole_difference(parents | copies, now)
-        if not allow_sequence_reuse:
-            difference.plan_counters({}, MAX_SEQUENCE_STEPS)
-        steps = sum(wanted - reached for reached, wanted in difference.counters.values())
+        difference, far = (
+            (difference, {}) if allow_sequence_reuse else with_counters(difference, {}, MAX_SEQUENCE_STEPS)
+        )
+        steps = sum(map(len, difference.counters.values())) + sum(far.values())
         if steps > MAX_SEQUENCE_STEPS or not (change := Change(present, difference, target, None)).fits:
             counters = f"; --allow-sequence-reuse saves {counted(steps, 'step')} of sequence counters" if steps else ""
             raise Refusal(f"{source} is too large for one multi", _BY_COPY + counters)
@@ -119,11 +122,11 @@ def mv(
             warn_if_forbidden(present.rights, None if target in replaced else above, Perm.CREATE)
         else:
             try:
-                undo = change.undo.announce(moved=(source, target))
+                undo = change_undo(present, difference, change.plan, moved=(source, target))
             except OSError as error:
                 warn(f"no undo can be saved in a temporary file: {error.strerror}")
-            change.write("moving", f"check {source} and {target}")
-    _report(difference, dry_run, as_json, deleted=len(difference.deleted), atomic=True, undo=undo)
+            change.write("moving", undo, f"check {source} and {target}")
+    _report(difference, dry_run, undo, as_json, deleted=len(difference.deleted), atomic=True)
 
 
 def _read_source(present: Present, root: str, depth: int | None) -> State:
@@ -155,7 +158,7 @@ def _parents(present: Present, target: str, are_open: bool) -> tuple[dict[str, Z
 
 def _whole_difference(wanted: State, now: State) -> Difference:
     """Return the changes from `now` to `wanted`. Raises Refusal if a znode is unreadable or cannot be replaced."""
-    difference = Difference(wanted, now, skip_denied=True)
+    difference = compare(wanted, now, skip_denied=True)
     for path, reason in difference.left.items():
         raise Refusal(f"{path}: {reason}", AUTH_ADVICE)
     return difference
@@ -180,9 +183,9 @@ def _copies(
     return copies, replaced
 
 
-def _report(difference: Difference, is_dry_run: bool, as_json: bool, **fields: object) -> None:
+def _report(difference: Difference, is_dry_run: bool, undo: Undo | None, as_json: bool, **fields: object) -> None:
     if as_json:
-        overwritten = len({*difference.values, *difference.acls})
-        print_json({"created": len(difference.created), "overwritten": overwritten, **fields, "dry_run": is_dry_run})
+        counts = {"created": len(difference.created), "overwritten": len({*difference.values, *difference.acls})}
+        print_json({**counts, **fields, "undo": undo and undo.command, "dry_run": is_dry_run})
     elif is_dry_run:
         print_difference(difference)

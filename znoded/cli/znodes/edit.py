@@ -18,8 +18,9 @@ from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import is_terminal, json_option, print_json, printable, warn
-from znoded.cli.subtree.conditional_writes import Action, Write, Writer
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, stat_fields, typo_hints
+from znoded.cli.subtree.writer import Writer
+from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.cli.znodes.edited_value import broken_json, without_added_newline
 from znoded.cli.znodes.writing import MAX_VALUE_BYTES
 from znoded.common.platforms import IS_POSIX
@@ -45,7 +46,9 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
             file.write_bytes(old)
             new = _edit_value(path, file, old, keep_newline, ask)
             if new != old:
-                Writer(tree, stats).run([Write(Action.SET_VALUE, Znode(path, None, new))])
+                writer = Writer(tree, Plan((Write(Action.SET_VALUE, Znode(path, None, new)),), stats, is_guarded=True))
+                writer.run("saving")
+                stats = writer.stats
     except (click.ClickException, click.Abort, KeyboardInterrupt) as error:
         if file and file.exists():
             if isinstance(error, click.ClickException):

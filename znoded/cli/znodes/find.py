@@ -3,25 +3,22 @@
 from __future__ import annotations
 
 import fnmatch
-import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Callable
+from contextlib import nullcontext, suppress
 
 import click
-from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
+from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import MAX_REPEATS, wait_for_reconnect
-from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection, failure
+from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.retries import Retrier
 from znoded.cli.subtree.age import Age
-from znoded.cli.subtree.change_size import record_bytes
-from znoded.cli.subtree.deletion_notice import deletion_notice
-from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, require_outside_system, tree_order, typo_hints
-from znoded.cli.subtree.undo_command import present_revision
+from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, Znode, require_outside_system, tree_order, typo_hints
+from znoded.cli.subtree.undo import deletion_undo
+from znoded.cli.subtree.writer import Writer
+from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.older_than import OlderThan
 from znoded.cli.znodes.scan import Scan
 from znoded.common.units import DURATION_FORM, counted, duration_ms
@@ -102,25 +99,32 @@ def find(
             matches = {each: stat for each, stat in matches.items() if ages[each] in passing}
             if unproved := [each for each, age in ages.items() if age is Age.UNPROVED]:
                 _warn_of_unproved(unproved, include_unproved)
-        deleted, refused = list[str](), list[str]()
         leaves = {
             each: stat
             for each, stat in matches.items()
             if delete and stat and each != "/" and not stat.num_children and (ephemeral or not stat.ephemeral_owner)
         }
+        znodes = [Znode(each, stat) for each, stat in leaves.items()]
+        writes = tuple(Write(Action.DELETE, znode, (*REFUSALS, BadVersionError)) for znode in znodes)
+        writer = Writer(tree, Plan(writes, expected=leaves))
+        undo = None if all(stat.ephemeral_owner for stat in leaves.values()) else deletion_undo(tree, znodes)
         try:
-            deleted.extend(_delete(tree, leaves, refused))
+            with undo.around(writer) if undo else nullcontext():
+                writer.run("deleting")
         finally:  # list the deleted paths even after an interrupt
+            deleted = [each for each in leaves if each in writer.changed]
             if not as_json:
                 for each in deleted if delete else matches:
                     print_line(each)
+        refused = [each for each, error in writer.skipped.items() if isinstance(error, NoAuthError)]
         for each in (*denied, *refused):
             warn(connection.explain_move(client, failure(each, NoAuthError())).message)
     if as_json:
         outcome = {"deleted": deleted, "refused": refused} if delete else {}
         outcome |= {"unproved": unproved} if unproved else {}
         print_json({"paths": list(matches), "read": read_count, "denied": denied, **outcome})
-    if delete and (kept := len(matches) - len(deleted) - len(refused)):
+    gone = sum(isinstance(error, NoNodeError) for error in writer.skipped.values())
+    if delete and (kept := len(matches) - len(deleted) - len(refused) - gone):
         warn(f"kept {counted(kept, 'znode')}: with children, changed meanwhile, or ephemeral without --ephemeral")
     if denied:
         warn(f"{counted(len(denied), 'znode')} could not be read, and nothing below was searched")
@@ -165,49 +169,3 @@ def _search(
             count += 1
             advance(1)
     return dict(sorted(matches.items(), key=lambda each: tree_order(each[0]))), count, sorted(scan.denied)
-
-
-def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str]) -> Iterator[str]:
-    """Delete the znodes whose Stat is unchanged, and yield their paths. Paths that an ACL denies go into `refused`."""
-    if not (paths := list(leaves)):
-        return
-    size_bytes = sum(record_bytes(tree, path) + stat.data_length for path, stat in leaves.items())
-    with deletion_notice(tree, posixpath.commonpath(paths), paths, size_bytes) as deletion:
-        if not all(stat.ephemeral_owner for stat in leaves.values()):
-            deletion.begin()
-        with count_progress("deleting", len(paths)) as advance:
-            for start in range(0, len(paths), WINDOW):
-                batch = {each: leaves[each] for each in paths[start : start + WINDOW]}
-                yield from _delete_batch(tree, batch, refused, deletion.written)
-                advance(len(batch))
-
-
-def _delete_batch(tree: LiveTree, left: dict[str, Stat], refused: list[str], written: set[str]) -> Iterator[str]:
-    """Delete the znodes in `left` that still have the given Stat, and yield their paths. Retries after a reconnect.
-
-    Each attempt compares whole Stats, since a version does not show that a znode was recreated or had a child.
-    `written` collects the paths that were deleted, or may have been, and `refused` those that an ACL protects.
-    """
-    connection, client = tree.connection, tree.client
-    retrier = Retrier(count=MAX_REPEATS - 1)
-    while True:
-        present_revision(connection, client)  # sync, since a follower may lag
-        found = {znode.path: znode.stat for znode in tree.read(left)}
-        yield from (path for path in left if path not in found)
-        left = {path: stat for path, stat in left.items() if found.get(path) == stat}
-        written.update(left)
-        try:
-            for path, request in [(path, client.delete_async(path, stat.version)) for path, stat in left.items()]:
-                try:
-                    connection.result(request)
-                    yield path
-                except (BadVersionError, NotEmptyError, NoNodeError, NoAuthError) as error:
-                    written.remove(path)
-                    if isinstance(error, NoAuthError):
-                        refused.append(path)
-                del left[path]
-            return
-        except CONNECTION_LOST:
-            if not retrier.pause():
-                raise
-            wait_for_reconnect(connection, client)

@@ -2,30 +2,30 @@
 
 from __future__ import annotations
 
-import posixpath
 import secrets
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
-from typing import Any, BinaryIO
+from typing import BinaryIO
 
 import click
 from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import repeated, repeated_result
+from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection, errors_for
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
-from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
-from znoded.cli.subtree.conditional_writes import MAX_SEQUENCE_STEPS, Writer, steps
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import open_acl_warning, warn_of_wider_acls
-from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
-from znoded.cli.znodes.writing import create_path, write_each
+from znoded.cli.subtree.plan import State, stat_of
+from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, Znode, parent_path, read_one, server_path, tree_order
+from znoded.cli.subtree.writer import Writer
+from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS, REFUSALS, Action, Plan, Write
+from znoded.cli.znodes.writing import create_path
 from znoded.common.login_schemes import AUTH, DIGEST
 from znoded.common.units import counted
 from znoded.tree.znode import created_count
@@ -82,7 +82,7 @@ def load(
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
     with connection.open(writes=True) as client, errors_for(path):
         tree = LiveTree(connection, client)
-        existing = {znode.path: znode.acl for znode in tree.read((each.path for each in entries), full=overwrite)}
+        existing = {znode.path: znode for znode in tree.read((each.path for each in entries), full=overwrite)}
         if not (overwrite or skip_existing) and (conflicts := existing.keys() - {"/"}):
             advice = "nothing was loaded; use --overwrite or --skip-existing"
             raise click.ClickException(f"{printable(min(conflicts))} exists already: {advice}")
@@ -95,10 +95,17 @@ def load(
         if any(map(_has_auth_entry, entries)):  # resolve now, or `auth` would include the loader's temporary login
             rights = Rights.of(connection, client)
             entries = [each._replace(acl=rights.resolved(each.acl)) for each in entries]
-        warn_of_wider_acls(existing, {each.path: each.acl for each in entries})
+        warn_of_wider_acls(
+            {path: each.acl for path, each in existing.items()}, {each.path: each.acl for each in entries}
+        )
         with open_acl_warning(tree, {each.path: each.acl for each in entries if each.path not in existing}):
-            if not dry_run:
-                _Loader(tree, entries, existing, overwrite).run(max_sequence_steps)
+            if entries and not dry_run:
+                create_path(tree, server_path(connection, parent_path(path)))
+                if entries[0].path == "/" and "/" not in existing:  # a new chroot, which gets its value in any case
+                    existing, overwrite = {"/": read_one(tree, "/", full=True)[0]}, True
+                implied = {prefix + each for each in dump.implied if prefix + each}
+                missing = implied.difference(znode.path for znode in tree.read(implied))
+                _Loader(tree, entries, existing, overwrite).run(list(missing), max_sequence_steps)
     if as_json:
         print_json(counts)
     else:
@@ -118,65 +125,39 @@ class _Loader:
     not see its new value also gets that entry, and those readers are removed before the value is written.
     """
 
-    def __init__(
-        self, tree: LiveTree, entries: Sequence[Entry], existing: Mapping[str, Sequence[Any]], overwrite: bool
-    ) -> None:
+    def __init__(self, tree: LiveTree, entries: Sequence[Entry], existing: State, overwrite: bool) -> None:
         self._tree = tree
-        self._entries = entries
         self._existing = existing
         self._written = [each for each in entries if overwrite or each.path not in existing]
-        parents = Counter(parent_path(each.path) for each in entries if each.path != "/")
-        #: The entries whose sequence counter will not reach the dumped value just by creating their children.
-        self._behind = [
-            each for each in self._written if each.next_sequence > (0 if each.path in existing else parents[each.path])
-        ]
+        self._password = secrets.token_hex(16)
+        self._own_entry = make_digest_acl(USER, self._password, all=True)
         self._too_open = {
             each.path
             for each in self._written
-            if each.acl and not has_no_other_readers(existing.get(each.path, ()), each.acl)
+            if each.acl and each.path in existing and not has_no_other_readers(existing[each.path].acl, each.acl)
         }
-        self._guarded = {
-            each.path
+        parents = {parent_path(each.path) for each in entries}
+        #: Path -> final ACL, for the znodes that get the temporary ACL entry.
+        self._extended = {
+            each.path: each.acl
             for each in self._written
             if each.acl
             and each.acl != OPEN_ACL_UNSAFE
             and (each.path in parents or each.next_sequence or each.path in self._too_open)
         }
-        self._password = secrets.token_hex(16)
-        #: Path -> final ACL, for the znodes that may currently have the temporary ACL entry.
-        self._extended: dict[str, Sequence[Any]] = {}
 
-    def run(self, max_steps: int) -> None:
+    def run(self, implied: Sequence[str], max_steps: int) -> None:
+        """Write the entries, and the missing parents between them that the dump leaves out (`implied`)."""
         connection, client = self._tree.connection, self._tree.client
-        if self._guarded:
+        if self._extended:
             self._require_login()
             repeated_result(connection, client, lambda: client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
         try:
-            with count_progress("loading", len(self._written)) as advance:
-                sent = repeated(
-                    connection, client, self._with_parents(), self._send, lambda each: len(each.value or b"")
-                )
-                for entry, requests, is_repeated in sent:
-                    with errors_for(entry.path), suppress(NodeExistsError) if is_repeated else nullcontext():
-                        for request in requests:
-                            connection.result(request)
-                    advance(1)
-            for entry in self._behind:
-                with errors_for(entry.path):
-                    self._advance_sequence(entry, max_steps)
+            Writer(self._tree, self._plan(implied, max_steps)).run("loading")
         finally:
-            paths = list(reversed(self._extended))
-            done = write_each(
-                self._tree,
-                "setting ACLs",
-                paths,
-                lambda each: client.set_acls_async(each, self._extended[each]),
-                missing_is_done=True,
-                may_repeat=True,
-                is_done=self._lacks_extra_entry,
-            )
-        if done < len(paths):
-            raise click.ClickException(f"the ACLs of {counted(len(paths) - done, 'znode')} could not be set")
+            failed = self._remove_own_entries()
+        if failed:
+            raise click.ClickException(f"the ACLs of {counted(failed, 'znode')} could not be set")
 
     def _require_login(self) -> None:
         """Raise ClickException if the dump has an `auth` ACL entry but this client has no login. Writes nothing."""
@@ -186,64 +167,49 @@ class _Loader:
             with errors_for(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
                 repeated_result(connection, client, send)
 
-    def _lacks_extra_entry(self, path: str) -> bool:
-        """Return whether this command's temporary ACL entry is gone. If so, a denied retry of setACL counts as done."""
-        connection, client = self._tree.connection, self._tree.client
-        try:
-            acl, _ = repeated_result(connection, client, lambda: client.get_acls_async(path))
-        except (NoAuthError, NoNodeError):
-            return True
-        return not any(entry.id.id.startswith(f"{USER}:") for entry in acl)
-
-    def _with_parents(self) -> Iterator[Entry]:
-        """Yield each entry to write. First create its missing parents, and lock out readers that its new ACL drops."""
-        known, previous = {each.path for each in self._entries}, "/"
+    def _plan(self, implied: Sequence[str], max_steps: int) -> Plan:
+        """Order the writes: old readers are removed, values replaced, new readers added, and then znodes created."""
+        closing, values, acls, steps = (list[Write]() for _ in range(4))
+        creations = [
+            Write(Action.CREATE, Znode(path, None, b"", OPEN_ACL_UNSAFE), (NodeExistsError,)) for path in implied
+        ]
+        new_children = Counter(
+            map(parent_path, {*implied, *(each.path for each in self._written)} - self._existing.keys())
+        )
         for entry in self._written:
-            parent = parent_path(entry.path)
-            if parent not in known:
-                existing = posixpath.commonpath([previous, parent or "/"])
-                create_path(self._tree.connection, self._tree.client, parent, existing)
-                previous = parent or "/"
-                known.add(parent)
-            if entry.path in self._too_open:
-                self._restrict_acl(entry)
-            yield entry
+            path, old = entry.path, self._existing.get(entry.path)
+            znode = Znode(
+                path, None, entry.value, [*entry.acl, self._own_entry] if path in self._extended else entry.acl
+            )
+            if old is None:
+                creations.append(Write(Action.CREATE, znode._replace(acl=znode.acl or OPEN_ACL_UNSAFE)))
+            else:
+                if path in self._too_open:
+                    acl = [*intersection(old.acl, entry.acl), self._own_entry]
+                    closing.append(Write(Action.SET_ACL, Znode(path, None, acl=acl)))
+                values.append(Write(Action.SET_VALUE, znode))
+                acls += [Write(Action.SET_ACL, znode)] if entry.acl else []
+            counter = new_children[path] + (created_count(old.stat) if old and old.stat else 0)
+            if (count := entry.next_sequence - counter) > max_steps:
+                advice = f"--overwrite --max-sequence-steps {count} restores it"
+                warn(f"{path}: sequence counter not restored ({count} behind), so numbers repeat; {advice}")
+            elif count > 0:
+                steps.append(Write(Action.STEP, znode, numbers=range(counter, entry.next_sequence)))
+        creations.sort(key=lambda write: tree_order(write.znode.path))
+        return Plan((*closing, *values, *acls, *creations, *steps))
 
-    def _restrict_acl(self, entry: Entry) -> None:
-        """Limit a znode's ACL to what both its old and new ACL grant, plus this command. Raises ClickException."""
-        connection, client = self._tree.connection, self._tree.client
-        acl = [*intersection(self._existing[entry.path], entry.acl), make_digest_acl(USER, self._password, all=True)]
-        self._extended[entry.path] = self._existing[entry.path]
-        with errors_for(entry.path):
-            repeated_result(connection, client, partial(client.set_acls_async, entry.path, acl))
+    def _remove_own_entries(self) -> int:
+        """Give each znode with the temporary entry its final ACL, or its old one if it still has its old value.
 
-    def _send(self, entry: Entry) -> list[Any]:
-        client, acl = self._tree.client, list(entry.acl)
-        is_new = entry.path not in self._existing and entry.path != "/"
-        requests = [] if is_new else self._set_value(entry)
-        if entry.path in self._guarded:
-            acl.append(make_digest_acl(USER, self._password, all=True))
-            self._extended[entry.path] = entry.acl
-        if is_new:
-            return [client.create_async(entry.path, entry.value, acl or None)]
-        return [*requests, *([client.set_acls_async(entry.path, acl)] if acl else [])]
-
-    def _set_value(self, entry: Entry) -> list[Any]:
-        """Send a setData for `entry`. Return its pending result in a list, or [] if it has already completed.
-
-        If the entry's ACL adds readers, wait for the reply: after a failed write, that ACL would expose the old value.
+        Return how many were refused.
         """
-        send = partial(self._tree.client.set_async, entry.path, entry.value)
-        if has_no_other_readers(entry.acl, self._existing.get(entry.path, ())):
-            return [send()]
-        with errors_for(entry.path):
-            repeated_result(self._tree.connection, self._tree.client, send)
-        return []
-
-    def _advance_sequence(self, entry: Entry, max_steps: int) -> None:
-        counter = created_count(read_one(self._tree, entry.path)[1])
-        if (count := entry.next_sequence - counter) > max_steps:
-            advice = f"--overwrite --max-sequence-steps {count} restores it"
-            warn(f"{entry.path}: sequence counter not restored ({count} behind), so numbers repeat; {advice}")
-        else:
-            Writer(self._tree, {}).run(steps(entry.path, counter, entry.next_sequence))
+        writes = []
+        for znode in self._tree.read(reversed(self._extended), full=True):
+            if self._own_entry in znode.acl:
+                old = self._existing.get(znode.path)
+                has_old_value = old and old.stat and old.stat.mzxid == stat_of(znode).mzxid
+                acl = old.acl if old and has_old_value else self._extended[znode.path]
+                writes.append(Write(Action.SET_ACL, Znode(znode.path, None, acl=acl), REFUSALS))
+        writer = Writer(self._tree, Plan(tuple(writes)))
+        writer.run("setting ACLs")
+        return writer.warn_of_skipped(missing_is_done=True)

@@ -10,7 +10,7 @@ import math
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from itertools import islice
 
 import click
@@ -36,7 +36,7 @@ class OlderThan:
         self._tree = tree
         limit_ms, history = _fetch_cutoff(tree.connection, age_ms)
         present_revision(tree.connection, tree.client)  # sync, since a follower may lag
-        with _without_chroot(tree):
+        with tree.without_chroot():
             self._witnesses = Witnesses(limit_ms, history, _read_moves(tree))
 
     def add(self, path: str, stat: Stat) -> None:
@@ -57,7 +57,7 @@ class OlderThan:
         unproved = [path for path in stats if age(path) is Age.UNPROVED]
         deadline_s = time.monotonic() + connection.timeout_s
         outside = islice(_znodes_outside(self._tree, server_path(connection, root)), MAX_STATS)
-        with _without_chroot(self._tree), suppress(click.ClickException, *ERRORS):  # the rest stays unproved
+        with self._tree.without_chroot(), suppress(click.ClickException, *ERRORS):  # the rest stays unproved
             while unproved and time.monotonic() < deadline_s and (znode := next(outside, None)):
                 if znode.stat:
                     self._witnesses.add(znode.path, znode.stat)
@@ -110,12 +110,3 @@ def _znodes_outside(tree: LiveTree, root: str) -> Iterator[Znode]:
             yield znode
             if znode.stat and 0 < znode.stat.num_children <= MAX_LISTED:
                 waiting.append(children(znode.path))
-
-
-@contextmanager
-def _without_chroot(tree: LiveTree) -> Iterator[None]:
-    chroot, tree.client.chroot = tree.client.chroot, ""
-    try:
-        yield
-    finally:
-        tree.client.chroot = chroot

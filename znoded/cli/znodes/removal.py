@@ -1,44 +1,51 @@
-"""`znoded rm`: deletes a znode or a subtree."""
+"""`znoded rm`: deletes znodes or subtrees."""
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import nullcontext, suppress
 from functools import partial
-from itertools import islice
 
 import click
-from kazoo.exceptions import BadVersionError, ConnectionLoss, NotEmptyError
+from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import MAX_REPEATS, BatchSize, wait_for_reconnect
+from znoded.cli.connection.repeats import MAX_REPEATS, repeated_result
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, print_line, warn
-from znoded.cli.progress import count_progress
-from znoded.cli.retries import Retrier
 from znoded.cli.subtree.access_rights import Rights, is_open
-from znoded.cli.subtree.deletion_notice import deletion_notice
+from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
 from znoded.cli.subtree.present import warn_if_forbidden
 from znoded.cli.subtree.tree_reader import (
     SYSTEM,
     LiveTree,
     Walk,
+    Znode,
     child_path,
+    is_within,
     parent_path,
     path_hint,
     server_path,
+    tree_order,
     typo_hints,
 )
-from znoded.cli.znodes.writing import version_option, write_each
+from znoded.cli.subtree.undo import deletion_undo
+from znoded.cli.subtree.writer import Writer
+from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
+from znoded.cli.znodes.writing import version_option
 from znoded.common.units import counted
-from znoded.jute.ops import Perm
+from znoded.jute.ops import Op, Perm
+from znoded.jute.primitives import Reader
+from znoded.jute.records import PathRequest
+from znoded.recipes.connection import send_request
 
-#: The limits on one transaction of `rm -r`.
-BATCH_CHILDREN = 250
-BATCH_BYTES = 64 * 1024
+#: With so many children, asking whether all of them are leaves is faster than reading each.
+MANY_CHILDREN = 250
 
 
 @click.command()
-@path_argument()
+@path_argument(name="paths", metavar="PATH...", nargs=-1)
 @click.option("-r", "--recursive", is_flag=True, help="Delete the whole subtree.")
 @click.option("-f", "--force", is_flag=True, help="A missing znode is no error.")
 @click.option("--everything", is_flag=True, help=f"Allow -r on /. {SYSTEM} stays.")
@@ -48,7 +55,7 @@ BATCH_BYTES = 64 * 1024
 @session_options
 def rm(
     connection: Connection,
-    path: str,
+    paths: Sequence[str],
     recursive: bool,
     force: bool,
     everything: bool,
@@ -56,128 +63,98 @@ def rm(
     version: int,
     as_json: bool,
 ) -> int:
-    """Delete a znode, or with -r a subtree. On znoded, -r prints how to undo it, or warns that it is too large."""
-    if path == "/" and not (recursive and everything):
+    """Delete znodes, or with -r subtrees. On znoded, -r or several paths print one undo, or warn that there is none."""
+    paths = sorted(set(paths), key=tree_order)
+    if "/" in paths and not (recursive and everything):
         raise click.ClickException("refusing to delete /; rm -r / --everything deletes all znodes below it")
-    if server_path(connection, path) == SYSTEM:
+    if any(server_path(connection, path) == SYSTEM for path in paths):
         raise click.ClickException(f"refusing to delete {SYSTEM}: it belongs to the server")
-    if recursive and version != -1:
-        raise click.ClickException("--version cannot be used with --recursive")
-    with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), path):
-        is_missing = force and not list(tree.read([path]))
-        if is_missing and (hint := path_hint(tree, path)):
-            warn(f"{path}: no such znode{hint}")
+    is_single = len(paths) == 1 and not recursive
+    if version != -1 and not is_single:
+        raise click.ClickException(f"--version cannot be used with {'--recursive' if recursive else 'several paths'}")
+    with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), paths[0]):
+        znodes = [Znode(paths[0], EMPTY_STAT)] if is_single and not (force or dry_run) else _read(tree, paths, force)
+        if recursive:
+            znodes = _with_descendants(tree, znodes, reads_all=dry_run)
+        undo = None if is_single else deletion_undo(tree, znodes, None if paths[1:] else paths[0])
+        for path in (path for path, stat, *_ in znodes if not stat and (dry_run or not is_single)):
+            warn(f"{path} cannot be read: if it has no children it is deleted, and this identity cannot bring it back")
+        writes = tuple(Write(Action.DELETE, znode, REFUSALS, version=version) for znode in reversed(znodes))
+        writer = Writer(tree, Plan(writes, repeats=0 if is_single else MAX_REPEATS))
         if dry_run:
-            paths = [] if is_missing else _would_delete(tree, path, recursive, version)
-            if as_json:
-                print_json({"would_delete": paths})
-            else:
-                for each in paths:
-                    print_line(each)
+            _print_plan(tree, writer.plan, recursive, as_json)
             return 0
-        if is_missing:
-            done = failed = 0
-        elif recursive:
-            done, failed = _delete_subtree(tree, path)
-        else:
-            send = partial(client.delete_async, version=version)
-            done = write_each(tree, "deleting", [path], send, missing_is_done=force)
-            failed = 1 - done
+        with undo.around(writer) if undo else nullcontext():
+            writer.run("deleting")
+            failed = writer.warn_of_skipped(missing_is_done=force or not is_single)
     if as_json:
-        print_json({"deleted": done})
-    if recursive and failed:
+        print_json({"deleted": len(writer.changed)})
+    if failed and not is_single:
         warn(f"{counted(failed, 'znode')} not deleted")
     return int(bool(failed))
 
 
-def _would_delete(tree: LiveTree, root: str, recursive: bool, version: int) -> list[str]:
-    """Return the paths that `rm` would delete, children first, and warn of deletions that the server would reject.
+def _read(tree: LiveTree, paths: Sequence[str], force: bool) -> list[Znode]:
+    """Read the named znodes. A missing one is refused, since a mistyped space makes two paths of one."""
+    found = {znode.path: znode for znode in tree.read(paths)}
+    if (missing := next((path for path in paths if path not in found), None)) is not None:
+        if not (force or paths[1:]):
+            raise NoNodeError
+        reason = f"{missing}: no such znode{(hint := path_hint(tree, missing))}"
+        if not force:
+            raise Refusal(reason, "--force deletes the others")
+        if hint:
+            warn(reason)
+    return list(found.values())
+
+
+def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: bool) -> list[Znode]:
+    """Return the subtrees of `znodes` in tree order, without "/". Leaves that were not read have EMPTY_STAT."""
+    tops: list[Znode] = []
+    for znode in znodes:
+        if not (tops and is_within(znode.path, tops[-1].path)):
+            tops.append(znode)
+    found: list[Znode] = []
+    for znode, names in Walk(tree, "/", system=False).starting_at(tops):
+        found.append(znode)
+        if len(names) >= MANY_CHILDREN and not reads_all and _count_descendants(tree, znode.path) == len(names):
+            found += (Znode(child_path(znode.path, name), EMPTY_STAT) for name in names)
+            names.clear()
+    return [znode for znode in found if znode.path != "/"]
+
+
+def _count_descendants(tree: LiveTree, path: str) -> int | None:
+    """Ask znoded for the number of a znode's descendants. ZooKeeper would scan its whole tree, so it is not asked."""
+    if tree.connection.is_znoded and (full_path := tree.server_path(path)) != "/":
+        op, body = Op.GET_ALL_CHILDREN_NUMBER, PathRequest(full_path.encode()).encode()
+        send = partial(send_request, tree.client, op, body, lambda data, at: Reader(data, at).int())
+        with suppress(NoAuthError, NoNodeError):
+            return int(repeated_result(tree.connection, tree.client, send))
+    return None
+
+
+def _print_plan(tree: LiveTree, plan: Plan, recursive: bool, as_json: bool) -> None:
+    """Print the paths that `rm` would delete, and warn of deletions that the server would reject.
 
     A path that an ACL seems to protect is still listed, since a server may be configured to ignore ACLs.
     """
-    walk = Walk(tree, root, depth=None if recursive else 0, system=False)
-    with deletion_notice(tree, root) if recursive else nullcontext():
-        stats = {znode.path: znode.stat for znode, _ in walk if znode.path != "/"}
-    if not recursive and (stat := stats[root]) and (stat.num_children or version not in (-1, stat.version)):
-        warn(failure(root, NotEmptyError() if stat.num_children else BadVersionError()).message)
-        return []
-    _warn_of_unreadable(walk)
-    if guarded := [
-        each
-        for each in tree.read(sorted(set(map(parent_path, stats))), full=True)
-        if each.stat and not is_open(each.acl)
-    ]:
+    paths, deleted_children = [], Counter[str]()
+    for write in plan:
+        path, stat = write.znode.path, write.znode.stat
+        if stat and not recursive and stat.num_children > deleted_children[path]:
+            warn(failure(path, NotEmptyError()).message)
+        elif stat and write.version not in (-1, stat.version):
+            warn(failure(path, BadVersionError()).message)
+        else:
+            paths.append(path)
+            deleted_children[parent_path(path)] += 1
+    parents = tree.read(sorted(deleted_children), full=True)
+    if guarded := [each for each in parents if each.stat and not is_open(each.acl)]:
         rights = Rights.of(tree.connection, tree.client)
         for parent in guarded:
             warn_if_forbidden(rights, parent, Perm.DELETE)
-    return list(reversed(stats))
-
-
-def _warn_of_unreadable(walk: Walk) -> None:
-    for path in walk.denied:
-        warn(f"{path} cannot be read: if it has no children it is deleted, and this identity cannot bring it back")
-
-
-def _delete_subtree(tree: LiveTree, root: str) -> tuple[int, int]:
-    """Delete a subtree, and print the command that restores it. Return how many znodes were and were not deleted."""
-    walk, paths, in_batches = Walk(tree, root, system=False), [], 0
-    expected, has_other_writers = set[str](), False
-    with deletion_notice(tree, root) as deletion:
-        for (path, stat, *_), names in walk:
-            if path != "/":
-                paths.append(path)
-                expected.add(path)
-            if stat and stat.ephemeral_owner:  # an undo never restores ephemerals
-                expected.discard(path)
-            has_other_writers |= bool(stat and deletion.revision and stat.pzxid > deletion.revision)
-            if len(names) >= BATCH_CHILDREN:
-                expected.update(child_path(path, name) for name in names)
-                deletion.begin(bool(walk.denied))
-                in_batches += _delete_leaves(tree, path, names, deletion.written)
-        _warn_of_unreadable(walk)
-        if paths:
-            deletion.begin(bool(walk.denied))
-        done = write_each(
-            tree,
-            "deleting",
-            paths[::-1],
-            tree.client.delete_async,
-            missing_is_done=True,
-            may_repeat=True,
-            written=deletion.written,
-        )
-        deletion.is_as_planned = expected - {SYSTEM} <= deletion.written and not has_other_writers
-    return in_batches + done, len(paths) - done
-
-
-def _delete_leaves(tree: LiveTree, parent: str, names: list[str], written: set[str]) -> int:
-    """Delete many children in transactions, without reading each one first. Returns how many were deleted.
-
-    Afterwards `names` holds only the names from failed transactions, for example where a child was not a leaf.
-    `written` collects the paths that were deleted, or may have been.
-    """
-    longest = len(server_path(tree.connection, parent).encode()) + max(len(name.encode()) for name in names)
-    pace = BatchSize(min(BATCH_CHILDREN, BATCH_BYTES // longest), tree.connection.timeout_s)
-    left: list[str] = []
-    waiting, retrier = iter(names), Retrier(count=MAX_REPEATS)
-    with count_progress("deleting", len(names)) as advance:
-        while batch := list(islice(waiting, pace.size)):
-            transaction = tree.client.transaction()
-            for path in (paths := [child_path(parent, name) for name in batch]):
-                transaction.delete(path)
-            written.update(paths)
-            try:
-                if any(isinstance(each, Exception) for each in tree.connection.result(transaction.commit_async())):
-                    left += batch
-                    written.difference_update(paths)
-                retrier.reset()
-            except ConnectionLoss:
-                if not retrier.pause():  # the transactions may be too large for this server
-                    batch += waiting
-                wait_for_reconnect(tree.connection, tree.client)
-                left += batch
-            pace.adjust()
-            advance(len(batch))
-    deleted = len(names) - len(left)
-    names[:] = left
-    return deleted
+    if as_json:
+        print_json({"would_delete": paths})
+    else:
+        for path in paths:
+            print_line(path)

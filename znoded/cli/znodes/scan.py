@@ -10,6 +10,7 @@ from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError, QuotaExceeded
 
 from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result
 from znoded.cli.connection.zk_client import errors_for
+from znoded.cli.subtree.frame_limit import FrameLimit
 from znoded.cli.subtree.tree_reader import LiveTree, child_path, server_path
 from znoded.jute.multi import MultiItems, encode_requests, reader_of_items
 from znoded.jute.ops import Op
@@ -37,6 +38,7 @@ class Scan:
         self._needs_data = needs_data
         self._left_out = left_out
         self._pace = BatchSize(BATCH_READS, tree.connection.timeout_s)
+        self._limit = FrameLimit(tree)
         self._has_multi_read = True
         self.denied: list[str] = []
 
@@ -71,7 +73,7 @@ class Scan:
         connection, client = self._tree.connection, self._tree.client
         reads = tuple((op, PathWatchRequest(server_path(connection, path).encode(), False)) for op, path, _ in batch)
         body, replies = encode_requests(reads), None
-        if self._has_multi_read and len(body) <= PATHS_BYTES:
+        if self._has_multi_read and len(body) <= PATHS_BYTES and self._limit.allows_batch(len(body)):
             try:
                 with suppress(QuotaExceededError, NoAuthError):  # the reply is too large, or a path in another cell
                     replies = repeated_result(

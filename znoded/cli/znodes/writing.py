@@ -1,43 +1,48 @@
-"""`znoded create` and `set`, and write helpers that other commands share."""
+"""`znoded create` and `set`, and the creation of missing parents."""
 
 from __future__ import annotations
 
 import os
 import sys
 import threading
-from collections.abc import Callable, Sequence
-from typing import Any, BinaryIO
+from collections.abc import Sequence
+from typing import BinaryIO
 
 import click
-from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
+from kazoo.exceptions import NodeExistsError, NoNodeError
 from kazoo.protocol.states import KazooState
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import repeated
+from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import (
     Command,
     Connection,
     RequestFailed,
     checked_path,
     errors_for,
-    failure,
-    pipelined,
 )
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
-from znoded.cli.progress import count_progress
+from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S
+from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import open_acl_warning
+from znoded.cli.subtree.new_acls import new_parent, open_acl_warning
 from znoded.cli.subtree.tree_reader import (
     LiveTree,
+    Znode,
+    existing_depth,
+    parent_path,
     path_hint,
     server_path,
     stat_fields,
     typo_hints,
+    with_ancestors,
 )
-from znoded.common.kazoo_types import KazooLike
+from znoded.cli.subtree.undo_command import present_revision
+from znoded.cli.subtree.writer import ConcurrentChange, Writer
+from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.jute.stat import Stat
 
 #: The largest value that a server can be configured to accept. Stops a wrong input file from filling the memory.
@@ -94,24 +99,22 @@ def create(
     """Create a znode and print its path. If VALUE is `-`, read it from standard input."""
     path = checked_path(path + "0")[:-1] if sequential and path else checked_path(path)
     content, acl = _value(value, file, is_null), parse_arguments(entries)
-    parent = path.rpartition("/")[0]
+    full_parent = parent_path(server_path(connection, f"{path}0" if sequential else path)) or "/"
     if parents:
         require_target(connection.chroot + path)
     with connection.open(writes=True) as client, errors_for(path):
         is_lost = threading.Event()
         client.add_listener(lambda state: is_lost.set() if state == KazooState.LOST else None)
+        tree = LiveTree(connection, client)
         if parents:
-            with open_acl_warning(LiveTree(connection, client), {path: acl or OPEN_ACL_UNSAFE}):
-                create_path(connection, client, parent)
+            with open_acl_warning(tree, {path: acl or OPEN_ACL_UNSAFE}):
+                create_path(tree, full_parent)
         try:
             request = client.create_async(path, content, acl or None, ephemeral, sequential, include_data=True)
             created, stat = connection.result(request)
         except NoNodeError as error:
-            missing = printable(server_path(connection, parent))
-            hint = path_hint(LiveTree(connection, client), parent)
-            raise RequestFailed(
-                path, error, f"the parent {missing} does not exist; --parents creates it{hint}"
-            ) from error
+            advice = f"--parents creates it{path_hint(tree, path.rpartition('/')[0])}"
+            raise RequestFailed(path, error, f"the parent {full_parent} does not exist; {advice}") from error
         if as_json:
             print_json({"path": created, "stat": stat_fields(Stat(*stat))})
         else:
@@ -124,29 +127,28 @@ def create(
             raise click.ClickException(f"{printable(created)} is gone: the session expired")
 
 
-def create_path(connection: Connection, client: KazooLike, path: str, existing: str = "") -> None:
-    """Create `path` and its missing ancestors, including the chroot. `existing` is an ancestor known to exist."""
-    chroot, client.chroot = client.chroot, ""
-    try:
-        parts = server_path(connection, path).split("/")
-        first = 2 + ((chroot + existing).count("/") if existing.strip("/") else 0)
-        levels = ("/".join(parts[:length]) for length in range(first, len(parts) + 1))
-        for each, (request,), _ in repeated(connection, client, levels, lambda level: [client.create_async(level)]):
-            with errors_for(each):
-                try:
-                    connection.result(request)
-                except NodeExistsError:
-                    continue
-                except NoAuthError:  # the parent's ACL is checked before existence
-                    if not list(LiveTree(connection, client).read([each])):
-                        raise
-    finally:
-        client.chroot = chroot
+def create_path(tree: LiveTree, full_path: str, value: bytes | None = b"", *, inherits: bool = False) -> bool:
+    """Create a znode and its missing ancestors. `full_path` includes the chroot. Return whether the znode is new.
+
+    They get the open ACL, or with `inherits` that of the nearest znode above them.
+    """
+    with tree.without_chroot():
+        present_revision(tree.connection, tree.client)  # sync, since a follower may lag
+        levels, acl = with_ancestors([full_path]), OPEN_ACL_UNSAFE
+        missing = levels[existing_depth(tree, full_path) + 1 :]
+        if inherits and missing:
+            parent = next(tree.read([parent_path(missing[0])], full=True), None)
+            acl = new_parent(missing[0], parent, Rights.of(tree.connection, tree.client)).acl
+        znodes = (Znode(path, None, value if path == full_path else b"", acl) for path in missing)
+        writer = Writer(tree, Plan(tuple(Write(Action.CREATE, znode, (NodeExistsError,)) for znode in znodes)))
+        writer.run("creating")
+    return full_path in writer.changed
 
 
 @click.command("set")
 @path_argument()
 @_value_options
+@click.option("--create", "may_create", is_flag=True, help="Create it and its parents if missing, with the ACL above.")
 @version_option
 @json_option
 @session_options
@@ -156,64 +158,29 @@ def set_(
     value: str | None,
     file: BinaryIO | None,
     is_null: bool,
+    may_create: bool,
     version: int,
     as_json: bool,
 ) -> None:
     """Replace the value of a znode. VALUE - reads standard input."""
     if value is None and file is None and not is_null:
         raise click.ClickException("give a VALUE, - for standard input, --file or --null")
-    content = _value(value, file, is_null)
-    with connection.open(writes=True) as client, typo_hints(LiveTree(connection, client), path):
-        stat = connection.result(client.set_async(path, content, version))
+    if may_create and version != -1:
+        raise click.ClickException("--version cannot be used with --create")
+    content, retrier = _value(value, file, is_null), Retrier(count=MAX_REPEATS)
+    with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), path):
+        while True:
+            try:
+                stat: Stat | None = Stat(*connection.result(client.set_async(path, content, version)))
+                break
+            except NoNodeError:
+                if not may_create:
+                    raise
+            require_target(full_path := server_path(connection, path))
+            if create_path(tree, full_path, content, inherits=True):
+                stat = next(tree.read([path]), Znode(path, None)).stat
+                break
+            if not retrier.pause():
+                raise ConcurrentChange(path, "created and deleted")
     if as_json:
-        print_json({"path": path, "stat": stat_fields(Stat(*stat))})
-
-
-def write_each(
-    tree: LiveTree,
-    label: str,
-    paths: Sequence[str],
-    send: Callable[[str], Any],
-    *,
-    missing_is_done: bool = False,
-    may_repeat: bool = False,
-    is_done: Callable[[str], bool] = lambda _path: False,
-    written: set[str] | None = None,
-) -> int:
-    """Send one write per path, with a progress bar. Returns how many succeeded.
-
-    NoNode, NoAuth and NotEmpty only print a warning. They count as success if `is_done(path)`, as does NoNode with
-    `missing_is_done`. Other errors raise ClickException. With `may_repeat`, writes are retried after a lost connection.
-    `written` collects the paths that were written, or may have been.
-    """
-    connection, written = tree.connection, set() if written is None else written
-
-    def record_and_send(path: str) -> list[Any]:
-        written.add(path)
-        return [send(path)]
-
-    sent = (
-        repeated(connection, tree.client, paths, record_and_send)
-        if may_repeat
-        else ((path, requests, False) for path, requests in pipelined(paths, record_and_send))
-    )
-    done = 0
-    blocked: set[str] = set()
-    with count_progress(label, len(paths)) as advance:
-        for path, (request,), is_repeated in sent:
-            with errors_for(path):
-                try:
-                    connection.result(request)
-                    done += 1
-                except (NoNodeError, NoAuthError, NotEmptyError) as error:
-                    if not is_repeated:
-                        written.discard(path)
-                    if (missing_is_done and isinstance(error, NoNodeError)) or is_done(path):
-                        done += 1
-                        continue
-                    if not (path in blocked and isinstance(error, NotEmptyError)):
-                        hint = path_hint(tree, path) if isinstance(error, NoNodeError) and len(paths) == 1 else ""
-                        warn(connection.explain_move(tree.client, failure(path, error)).message + hint)
-                    blocked.add(path.rpartition("/")[0])
-            advance(1)
-    return done
+        print_json({"path": path, "stat": stat and stat_fields(stat)})

@@ -1,0 +1,335 @@
+"""Sends the writes of a plan, each exactly once. Every command that changes several znodes writes through here.
+
+A version check detects neither a changed ACL nor a znode that was deleted and recreated. So the Stats that a plan
+expects are also compared just before each batch, and again in the replies.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from itertools import takewhile
+from typing import Any
+
+import click
+from kazoo import exceptions
+from kazoo.exceptions import EXCEPTIONS, BadVersionError, NoNodeError, NotEmptyError
+
+from znoded.cli.connection.repeats import BatchSize, wait_for_reconnect
+from znoded.cli.connection.zk_client import CONNECTION_LOST, errors_for, failure
+from znoded.cli.output import printable, warn
+from znoded.cli.progress import count_progress
+from znoded.cli.retries import Retrier
+from znoded.cli.subtree.access_rights import stored_acl, without_hashes
+from znoded.cli.subtree.frame_limit import FrameLimit
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_path, path_hint
+from znoded.cli.subtree.writes import Action, Plan, Write
+from znoded.jute.fields import Record
+from znoded.jute.multi import MULTI_HEADER, MultiReply, MultiRequest
+from znoded.jute.ops import CreateFlags, Op
+from znoded.jute.primitives import Reader
+from znoded.jute.records import (
+    Create2Reply,
+    CreateRequest,
+    CreateTtlRequest,
+    DeleteRequest,
+    ErrorReply,
+    SetAclRequest,
+    SetDataRequest,
+    StatReply,
+)
+from znoded.jute.stat import Stat
+from znoded.recipes.connection import send_request
+from znoded.tree.acl import OPEN_ACL
+from znoded.tree.znode import created_count
+
+BATCH_WRITES = 500
+#: The first batch of a guarded plan. Other plans begin with one write, which passes any tenant's rate limit.
+FIRST_BATCH_WRITES = 32
+BATCH_BYTES = 128_000
+#: The largest request body that servers accept by default.
+MULTI_BYTES = 0xFFFFF - 8
+
+_REPLIES_WITH_STAT: dict[Op, type[Create2Reply | StatReply]] = {
+    **dict.fromkeys((Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL), Create2Reply),
+    **dict.fromkeys((Op.SET_DATA, Op.SET_ACL), StatReply),
+}
+_CONFLICTS = {
+    exceptions.NodeExistsError: "created",
+    NoNodeError: "deleted, or its parent was,",
+    BadVersionError: "changed",
+    NotEmptyError: "given a child",
+    exceptions.NoChildrenForEphemeralsError: "given an ephemeral parent",
+}
+
+
+class ConcurrentChange(click.ClickException):
+    """Another client has changed a znode."""
+
+    def __init__(self, path: str, how: str = "changed") -> None:
+        super().__init__(printable(f"{path} was {how} by another client meanwhile"))
+
+
+class Writer:
+    """Sends one plan in transactions that fit the server's limits, and records what it has changed.
+
+    If a transaction of an unguarded plan fails or is lost, its writes are sent one by one, so that each gets an answer.
+    """
+
+    def __init__(self, tree: LiveTree, plan: Plan) -> None:
+        self.plan = plan
+        self._tree = tree
+        self._limit = FrameLimit(tree)
+        self._step_name = f"znoded-step-{secrets.token_hex(4)}"
+        # In a multi, ZooKeeper 3.4 refuses create2, and later versions may answer it without the Stat.
+        self._create_op = Op.CREATE2 if tree.connection.is_znoded else Op.CREATE
+        #: The paths whose ACL this writer has set, and which it may therefore be unable to read.
+        self._own_acls: set[str] = set()
+        #: The writes without an answer, whether they are one transaction, and the last zxid seen before sending them.
+        self._in_flight: list[Write] = []
+        self._is_transaction, self._sent_after = False, 0
+        #: The expected Stats. Those of a guarded plan follow its own writes.
+        self.stats = dict(plan.expected)
+        #: The writes that the server has confirmed, and their paths.
+        self.done: Counter[Action] = Counter()
+        self.changed: set[str] = set()
+        #: Path -> the error for which its writes were left out.
+        self.skipped: dict[str, Exception] = {}
+
+    @property
+    def written(self) -> set[str]:
+        """The paths that were written, or may have been."""
+        return self.changed.union(each.znode.path for each in self._in_flight)
+
+    def fits_one_multi(self) -> bool:
+        """Return whether all writes but the setACLs fit into one request."""
+        size_bytes = self.request_bytes(each for each in self.plan if each.action is not Action.SET_ACL)
+        return size_bytes <= MULTI_BYTES and self._limit.accepts(size_bytes)
+
+    def too_large(self) -> list[Write]:
+        """Return the writes that exceed the server's limit even by themselves, largest first."""
+        writes = sorted(self.plan.writes, key=lambda each: self.request_bytes([each]), reverse=True)
+        return list(takewhile(lambda each: not self._limit.accepts(self.request_bytes([each])), writes))
+
+    def request_bytes(self, writes: Iterable[Write]) -> int:
+        """Return the size of the request for these writes. One operation needs no multi."""
+        sizes = [len(record.encode()) for write in writes for _, record in self._operations(write)]
+        return sum(sizes) + (MULTI_HEADER.size * (len(sizes) + 1) if len(sizes) > 1 else 0)
+
+    def run(self, label: str, *, in_one_multi: bool = False) -> None:
+        """Send the plan, with the progress bar `label`. Raises ClickException at an error that is not skipped."""
+        pace = BatchSize(BATCH_WRITES, self._tree.connection.timeout_s)
+        pace.size = FIRST_BATCH_WRITES if self.plan.is_guarded else 1
+        with count_progress(label, len(self.plan)) as advance:
+            for batch in self._batches(pace, in_one_multi):
+                with errors_for(batch[0].znode.path):
+                    self._write(batch)
+                pace.adjust()
+                advance(len(batch))
+
+    def warn_of_skipped(self, *, missing_is_done: bool = False) -> int:
+        """Name the skipped znodes, except parents that stay because of a skipped child. Return how many there are."""
+        tree, parents = self._tree, set(map(parent_path, self.skipped))
+        failed = {
+            path: error for path, error in self.skipped.items() if not missing_is_done or type(error) is not NoNodeError
+        }
+        for path, error in failed.items():
+            if not (isinstance(error, NotEmptyError) and path in parents):
+                hint = path_hint(tree, path) if isinstance(error, NoNodeError) and len(self.plan.writes) == 1 else ""
+                warn(tree.connection.explain_move(tree.client, failure(path, error)).message + hint)
+        return len(failed)
+
+    def _batches(self, pace: BatchSize, in_one_multi: bool) -> Iterator[list[Write]]:
+        """Split the writes into batches. SetACLs get separate batches, because a multi cannot contain them."""
+        batch, batch_bytes, paths = list[Write](), MULTI_HEADER.size, set[str]()
+        for write in self.plan:
+            is_acl = write.action is Action.SET_ACL
+            is_limited = is_acl or not in_one_multi
+            size_bytes = self.request_bytes([write]) + MULTI_HEADER.size if is_limited else 0
+            if is_limited and write.action is Action.DELETE and write.znode.stat:  # the history copies its value
+                size_bytes += write.znode.stat.data_length
+            batch_bytes += size_bytes
+            if batch and (
+                is_acl != (batch[0].action is Action.SET_ACL)
+                or (is_acl and write.znode.path in paths)
+                or (is_limited and (len(batch) >= pace.size or batch_bytes > BATCH_BYTES))
+                or not (is_acl or self._limit.allows_batch(batch_bytes))
+            ):
+                yield batch
+                batch, batch_bytes, paths = [], MULTI_HEADER.size + size_bytes, set()
+            batch.append(write)
+            paths.add(write.znode.path)
+        if batch:
+            yield batch
+
+    def _write(self, batch: list[Write]) -> None:
+        """Check and send one batch. After a lost connection, resend only the writes that were not applied."""
+        connection, client = self._tree.connection, self._tree.client
+        retrier, may_combine = Retrier(count=self.plan.repeats), batch[0].action is not Action.SET_ACL
+        while batch:  # each turn skips a write, stops combining them, or uses up a repeat
+            try:
+                if self.stats or self._in_flight:
+                    connection.result(client.sync_async("/"))  # a follower may lag
+                if self._in_flight:
+                    batch = self._not_applied()
+                batch = self._checked(batch)
+                self._in_flight, self._sent_after, self._is_transaction = list(batch), client.last_zxid, may_combine
+                may_combine &= self.plan.is_guarded
+                batch = self._send_all([batch] if batch and self._is_transaction else [[each] for each in batch])
+            except CONNECTION_LOST:
+                if not retrier.pause():
+                    raise
+                wait_for_reconnect(connection, client)
+
+    def _checked(self, batch: list[Write]) -> list[Write]:
+        """Compare Stats with the expected ones, and return the writes that are not skipped. Raises ConcurrentChange."""
+        subjects = {
+            parent_path(each.znode.path) if each.action is Action.CREATE else each.znode.path: each for each in batch
+        }
+        paths = [path for path in subjects if path in self.stats]
+        found = {znode.path: znode.stat for znode in self._tree.read(paths)}
+        for path in paths:
+            if path not in found and NoNodeError in subjects[path].skips:
+                self.skipped[path] = NoNodeError()
+            elif path not in found:
+                raise ConcurrentChange(path, "deleted")
+            elif BadVersionError in subjects[path].skips and found[path] != self.stats[path]:
+                self.skipped[path] = BadVersionError()
+            elif (stat := found[path]) is not None:
+                _require_same(path, self.stats[path], stat)
+            elif path not in self._own_acls:
+                raise ConcurrentChange(path, "given another ACL")
+        if self.plan.is_guarded and batch and batch[0].action is Action.SET_ACL:  # a create's reply may lack the Stat
+            created = [path for path in subjects if path not in self.stats]
+            self.stats |= {each.path: each.stat._replace(aversion=0) for each in self._tree.read(created) if each.stat}
+            for path in set(created) - self.stats.keys():
+                raise ConcurrentChange(path)
+        return [each for each in batch if not (each.skips and each.znode.path in self.skipped)]
+
+    def _send_all(self, groups: list[list[Write]]) -> list[Write]:
+        """Send one request for each group of writes. Return the writes of a failed transaction, to be sent again."""
+        again, refusals = list[Write](), list[click.ClickException]()
+        for group, request in [(group, self._send(group)) for group in groups]:
+            try:
+                results = self._tree.connection.result(request)
+            except CONNECTION_LOST:
+                raise
+            except exceptions.ZookeeperError as error:
+                results = [error]
+            del self._in_flight[: len(group)]
+            by_operation = [write for write in group for _ in range(2 if write.action is Action.STEP else 1)]
+            last, outcome = by_operation[len(results) - 1], results[-1]
+            if not isinstance(outcome, Exception):
+                stats = {write.znode.path: stat for write, stat in zip(by_operation, results, strict=True) if stat}
+                self._confirm([(write, stats.get(write.znode.path)) for write in group])
+            elif group[1:] and not self.plan.is_guarded:
+                again = group
+            elif isinstance(outcome, last.skips):
+                self.skipped[last.znode.path] = outcome
+                again = [write for write in group if write is not last]
+            else:
+                how = _CONFLICTS.get(type(outcome)) if self.plan.is_guarded else None
+                refusals.append(ConcurrentChange(last.znode.path, how) if how else failure(last.znode.path, outcome))
+        if refusals:
+            raise refusals[0]
+        return again
+
+    def _send(self, writes: list[Write]) -> Any:
+        """Send writes in one request. Unlike Kazoo's, it supports null values, containers and TTL znodes."""
+        operations = tuple(operation for write in writes for operation in self._operations(write))
+        op, record = (Op.MULTI, MultiRequest(operations)) if operations[1:] else operations[0]
+        return send_request(self._tree.client, op, record.encode(), partial(_results, op))
+
+    def _operations(self, write: Write) -> list[tuple[Op, Record]]:
+        action, znode = write.action, write.znode
+        if action is Action.STEP:
+            child = self._tree.server_path(child_path(znode.path, self._step_name)).encode()
+            return [(Op.CREATE, CreateRequest(child, b"", OPEN_ACL, 0)), (Op.DELETE, DeleteRequest(child, -1))]
+        path, stat = self._tree.server_path(znode.path).encode(), self.stats.get(znode.path)
+        if action is Action.DELETE:
+            return [(Op.DELETE, DeleteRequest(path, stat.version if stat else write.version))]
+        if action is Action.SET_VALUE:
+            return [(Op.SET_DATA, SetDataRequest(path, znode.value, stat.version if stat else write.version))]
+        acl = stored_acl(znode.acl)
+        if action is Action.SET_ACL:
+            return [(Op.SET_ACL, SetAclRequest(path, acl, stat.aversion if stat else write.version))]
+        if znode.kind:
+            flags = CreateFlags.PERSISTENT_WITH_TTL
+            return [(Op.CREATE_TTL, CreateTtlRequest(path, znode.value, acl, flags, znode.kind))]
+        if znode.kind is not None:
+            return [(Op.CREATE_CONTAINER, CreateRequest(path, znode.value, acl, CreateFlags.CONTAINER))]
+        return [(self._create_op, CreateRequest(path, znode.value, acl, CreateFlags.PERSISTENT))]
+
+    def _not_applied(self) -> list[Write]:
+        """After a lost connection, re-read the znodes, confirm the writes that were applied, and return the rest."""
+        batch, applied, left = self._in_flight, list[Write](), list[Write]()
+        found = {znode.path: znode for znode in self._tree.read({each.znode.path: 0 for each in batch}, full=True)}
+        for write in batch:
+            (applied if self._is_applied(write, found.get(write.znode.path)) else left).append(write)
+        self._in_flight = []
+        atomic = [[each for each in part if each.action is not Action.STEP] for part in (applied, left)]
+        is_mixed = all(atomic) and self._is_transaction  # a transaction is atomic, so there is another writer
+        if is_mixed and not self.plan.is_guarded:
+            return batch
+        if not is_mixed or len(atomic[0]) > len(atomic[1]):
+            self._confirm([(each, found.get(each.znode.path, Znode("", None)).stat) for each in applied])
+        if is_mixed:
+            raise ConcurrentChange(min(atomic, key=len)[0].znode.path)
+        return left
+
+    def _is_applied(self, write: Write, found: Znode | None) -> bool:
+        action, znode, read = write.action, write.znode, self.stats.get(write.znode.path)
+        if found is None:
+            return action is Action.DELETE
+        if found.stat is None:
+            return action in (Action.CREATE, Action.SET_ACL)
+        if action is Action.DELETE:
+            return not self.plan.is_guarded and found.stat.czxid > self._sent_after  # it was created again
+        if action is Action.STEP:
+            return created_count(found.stat) >= write.numbers.stop
+        has_value, has_acl = found.value == znode.value, without_hashes(found.acl) == without_hashes(znode.acl)
+        if action is Action.CREATE:
+            return has_value and has_acl and not (found.stat.ephemeral_owner or found.stat.version)
+        if action is Action.SET_VALUE:
+            return has_value and not (read and found.stat.version == read.version)
+        return has_acl and not (read and found.stat.aversion == read.aversion)
+
+    def _confirm(self, applied: Sequence[tuple[Write, Stat | None]]) -> None:
+        """Record writes as done. Raise ConcurrentChange if a resulting Stat shows that another client interfered."""
+        self.done.update(write.action for write, _ in applied)
+        self.changed.update(write.znode.path for write, _ in applied)
+        for write, stat in applied if self.plan.is_guarded else ():
+            action, path, read = write.action, write.znode.path, self.stats.get(write.znode.path)
+            if action in (Action.CREATE, Action.SET_ACL):
+                self._own_acls.add(path)
+            if read and action is Action.SET_ACL:  # the Stat is None if the new ACL hides it after a lost connection
+                stat = stat or read._replace(aversion=read.aversion + 1)
+                _require_same(path, read, stat._replace(aversion=read.aversion))
+            elif read and stat and action is Action.SET_VALUE:
+                _require_same(path, read, stat._replace(mzxid=read.mzxid))
+            if stat and action is not Action.STEP:
+                self.stats[path] = stat
+
+
+def _results(op: Op, data: bytes, at: int) -> list[Stat | Exception | None]:
+    """Decode a reply into each operation's Stat, or None if it has none. After a failure, the error ends the list."""
+    if op is not Op.MULTI:
+        kind = _REPLIES_WITH_STAT.get(op)
+        return [kind.decode(Reader(data, at)).stat if kind else None]
+    results: list[Stat | Exception | None] = []
+    for _, reply in MultiReply.decode(Reader(data, at)).results:
+        if isinstance(reply, ErrorReply) and reply.err:
+            return [*results, EXCEPTIONS[reply.err]()]
+        results.append(reply.stat if isinstance(reply, Create2Reply | StatReply) else None)
+    return results
+
+
+def _require_same(path: str, read: Stat, stat: Stat) -> None:
+    if stat.czxid != read.czxid:
+        raise ConcurrentChange(path, "deleted and created again")
+    if stat.mzxid != read.mzxid:
+        raise ConcurrentChange(path, "given another value")
+    if stat.aversion != read.aversion:
+        raise ConcurrentChange(path, "given another ACL")

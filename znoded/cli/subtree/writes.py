@@ -1,0 +1,66 @@
+"""The plan that a command hands to the `Writer`: its writes in order, and their conditions. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
+
+from kazoo.exceptions import NoAuthError, NoNodeError, NotEmptyError
+
+from znoded.cli.connection.repeats import MAX_REPEATS
+from znoded.cli.subtree.tree_reader import Znode
+from znoded.jute.stat import Stat
+
+#: The default limit on how far a sequence counter is advanced. Each step has to create a child.
+MAX_SEQUENCE_STEPS = 100_000
+#: The errors after which a recursive command goes on with the other znodes.
+REFUSALS = (NoNodeError, NoAuthError, NotEmptyError)
+
+
+class Action(Enum):
+    """The kind of a write. STEP advances a sequence counter by atomically creating and deleting a child."""
+
+    CREATE = auto()
+    DELETE = auto()
+    SET_VALUE = auto()
+    SET_ACL = auto()
+    STEP = auto()
+
+
+class Write(NamedTuple):
+    """One planned write of `znode`. An error in `skips` leaves it out; any other error stops the plan."""
+
+    action: Action
+    znode: Znode
+    skips: tuple[type[Exception], ...] = ()
+    #: For STEP, the sequence numbers to use up.
+    numbers: range = range(1)
+    #: The version that the znode must have, unless the plan expects a Stat. -1 is any.
+    version: int = -1
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The writes of one command, in order. Iterating gives each step of a sequence counter as a write of its own."""
+
+    writes: tuple[Write, ...]
+    #: The Stats that znodes must still have when they are written.
+    expected: Mapping[str, Stat] = field(default_factory=dict)
+    #: Whether the writes depend on each other, so that nothing may be written after another client's change.
+    is_guarded: bool = False
+    #: The paths that have a temporary ACL while the plan runs.
+    temporary: tuple[str, ...] = ()
+    #: How often a request is repeated after a lost connection.
+    repeats: int = MAX_REPEATS
+
+    def __len__(self) -> int:
+        return sum(len(write.numbers) for write in self.writes)
+
+    def __iter__(self) -> Iterator[Write]:
+        for write in self.writes:
+            if write.action is Action.STEP:
+                yield from (write._replace(numbers=range(number, number + 1)) for number in write.numbers)
+            else:
+                yield write
