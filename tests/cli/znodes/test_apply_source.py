@@ -419,6 +419,17 @@ class TestCommand(Chrooted):
         znoded.ok("apply", "/a", clone, "--assume-complete")
         assert client.get("/a/top")[0] == POINTER
 
+    @pytest.mark.parametrize("tracked", [[], ["--tracked"]])
+    def test_a_clone_without_a_checkout_is_refused(self, znoded, client, repository, tmp_path, tracked):
+        znoded.ok("apply", "/a", repository)
+        was, command = state(client, "/a"), ("apply", "/a", tmp_path / "empty", "--prune", *tracked)
+        git(tmp_path, "clone", "--no-checkout", repository, "empty")
+        assert "is empty, and git has not finished" in znoded.fails(*command)
+        znoded.ok(*command, "--allow-empty")
+        assert state(client, "/a") == was
+        znoded.ok(*command, "--allow-empty", "--assume-complete")
+        assert client.get_children("/a") == []
+
     def test_excluded_paths_are_neither_read_nor_written_nor_deleted(self, znoded, client, tmp_path):
         for path in "/a/old/locks/job", "/a/old/stale", "/a/overlay", "/a/idle":
             client.create(path, b"1", makepath=True)

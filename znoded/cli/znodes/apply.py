@@ -35,7 +35,7 @@ from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
-from znoded.cli.znodes.source_checkout import GIT
+from znoded.cli.znodes.source_checkout import GIT, UNFINISHED
 from znoded.cli.znodes.source_directory import MOUNT_LINK, read_directory
 from znoded.common.login_schemes import scheme_of
 from znoded.common.units import counted
@@ -115,6 +115,8 @@ def apply(
             if prune and difference.deleted and not allow_empty and _is_empty(listed, path):
                 count = counted(len(difference.deleted), "znode")
                 raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
+            if UNFINISHED in spared.values() and not allow_empty and _is_empty(listed, path):
+                raise Refusal(f"{source} is empty, and {UNFINISHED}", "`git status` shows what is missing")
             _warn_of("these patterns of --exclude match no file and no znode", exclusions.unmatched)
             _warn_of_gaps(content, path, prune)
             _warn_of_exposure(content, before, wanted, extra)

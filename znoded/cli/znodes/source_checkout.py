@@ -39,8 +39,8 @@ class Checkout:
         self._tracked_only = tracked_only
         self._visited: set[str] = set()
         self._entries: dict[str, tuple[str, ...]] = {}
-        #: By directory, the names that must not be pruned if missing on disk. With `tracked_only`, all tracked names.
-        self.expected: defaultdict[str, set[str]] = defaultdict(set)
+        #: Directory -> name -> why it is not pruned if missing on disk. With `tracked_only`, has all tracked names.
+        self.expected: defaultdict[str, dict[str, str]] = defaultdict(dict)
         #: Directory -> reason, for directories that may not be fully checked out.
         self.incomplete: dict[str, str] = {}
         self.ignored: set[str] = set()
@@ -106,8 +106,8 @@ class Checkout:
             self.warnings.append(f"git's index lacks {which}; --prune takes that for a deletion")
         self._entries |= entries
         for file, (tag, mode, _) in entries.items():
-            if self._tracked_only or git.is_locked or tag != "H":  # H is an ordinary file of the index
-                self._expect(file)
+            if self._tracked_only or git.is_locked or tag != "H":  # H: in the index, without flags; "": only in HEAD
+                self._expect(file, UNFINISHED if git.is_locked or not tag else NOT_CHECKED_OUT)
             if mode == _SUBMODULE_MODE:
                 self._add_submodule(file)
                 self.visit(file)
@@ -115,15 +115,15 @@ class Checkout:
                     self.incomplete[file] = NOT_CHECKED_OUT
 
     def _add_submodule(self, directory: str) -> None:
-        self._expect(directory)
+        self._expect(directory, NOT_CHECKED_OUT)
         with suppress(OSError):
             if set(os.listdir(directory)) <= {GIT}:
                 self.incomplete[directory] = NOT_CHECKED_OUT
 
-    def _expect(self, file: str) -> None:
+    def _expect(self, file: str, reason: str) -> None:
         while len(file) > len(self._top) and not self.is_listed(file):
             file, name = os.path.split(file)
-            self.expected[file].add(name)
+            self.expected[file][name] = reason
 
 
 class _Git:

@@ -16,7 +16,7 @@ from znoded.cli.subtree.plan import Refusal
 from znoded.cli.subtree.tree_reader import tree_order
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.source import Source
-from znoded.cli.znodes.source_checkout import GIT, GITMODULES, NOT_CHECKED_OUT, Checkout
+from znoded.cli.znodes.source_checkout import GIT, GITMODULES, Checkout
 from znoded.cli.znodes.writing import MAX_VALUE_BYTES
 from znoded.tree.paths import check_name
 
@@ -94,7 +94,7 @@ class _Reader:
             except OSError as error:
                 if os.path.lexists(visit.file) or not self._checkout.is_listed(visit.file):
                     raise Refusal(f"cannot read {shown}: {error.strerror}") from error
-                self._gaps[path] = NOT_CHECKED_OUT
+                self._gaps[path] = self._checkout.expected[os.path.dirname(visit.file)][os.path.basename(visit.file)]
             require_length(self._prefix, len(self._entries))
             if len(self._entries) > MAX_ZNODES or self._total_bytes > MAX_BYTES:
                 limits = f"{MAX_ZNODES} files or {MAX_BYTES} bytes"
@@ -174,7 +174,7 @@ class _Reader:
         names = set() if self._tracked_only else set(os.listdir(directory))
         if names & {GIT, GITMODULES}:
             self._checkout.visit(directory)
-        names |= self._checkout.expected[directory]
+        names.update(self._checkout.expected[directory])
         files = {name: os.path.join(directory, name) for name in sorted(names - {GIT})}
         self._links.update(filter(os.path.islink, files.values()))
         return self._volume_files(directory, files) if MOUNT_LINK in files else files
