@@ -1,24 +1,26 @@
-"""`znoded dump`: writes a subtree as JSON."""
+"""`znoded dump`: writes a subtree as JSON, or as files."""
 
 from __future__ import annotations
 
 import io
 import os
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from typing import TextIO
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Any, TextIO
 
 import click
 from kazoo.exceptions import NoAuthError
 
 from znoded.cli.connection.options import path_argument
 from znoded.cli.connection.zk_client import RequestFailed
-from znoded.cli.output import json_option, printable, warn
+from znoded.cli.output import json_option, print_json, print_table, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.dump_writer import write_dump
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_options
+from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, read_one, reader_options
+from znoded.cli.znodes.dump_directory import FilePlan, lock, plan_files, write_files
+from znoded.cli.znodes.exclusions import Exclusions
 from znoded.common.atomic_file import atomic_file
 
 
@@ -28,14 +30,55 @@ from znoded.common.atomic_file import atomic_file
 @click.option("--no-acl", is_flag=True, help="Leave out the ACLs.")
 @click.option("--skip-denied", is_flag=True, help="Leave out what cannot be read, instead of failing.")
 @click.option("--omit-denied", is_flag=True, help="As --skip-denied, but do not record what was left out.")
+@click.option("--directory", metavar="DIR", help="Write a file for each value instead, as `znoded apply` reads them.")
+@click.option("--exclude", "globs", metavar="GLOB", multiple=True, help="Neither write nor delete these; repeatable.")
+@click.option("--prune", is_flag=True, help="Delete the files of earlier dumps whose znodes are gone.")
+@click.option("-n", "--dry-run", is_flag=True, help="Only show which files would change.")
 @json_option
 @reader_options
 def dump(
-    tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, omit_denied: bool, as_json: bool
+    tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, omit_denied: bool, **options: Any
 ) -> None:
     """Write a subtree as JSON, for `znoded load`. With --at it is a consistent snapshot."""
-    with _open_output(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
-        write_dump(file, path, _znodes_to_dump(tree, path, no_acl, skip_denied, omit_denied, advance))
+    if options["directory"] and output == "-" and not no_acl:
+        _dump_files(tree, path, skip_denied=skip_denied or omit_denied, **options)
+    elif options["directory"] is not None or options["globs"] or options["prune"] or options["dry_run"]:
+        raise click.UsageError("--exclude, --prune and --dry-run need --directory DIR; --output and --no-acl forbid it")
+    else:
+        with _open_output(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
+            write_dump(file, path, _znodes_to_dump(tree, path, no_acl, skip_denied, omit_denied, advance))
+
+
+def _dump_files(tree: TreeReader, root: str, directory: str, globs: Sequence[str], dry_run: bool, **flag: bool) -> None:
+    top, prefix, excludes = os.path.realpath(directory), root.rstrip("/"), Exclusions(root, globs, directory).covers
+
+    def make_plan() -> FilePlan:
+        walk, connection = Walk(tree, root, full=True, system=False), tree.connection
+        znodes = {znode.path.removeprefix(prefix) or "/": znode for znode, _ in walk if not excludes(znode.path)}
+        read_one(tree, root, full=True)  # a root that is unreadable, or was deleted meanwhile, is not an empty one
+        if not flag["skip_denied"] and (denied := [path for path in walk.denied if not excludes(path)]):
+            raise RequestFailed(denied[0], NoAuthError(), "permission denied; give --auth, or --skip-denied")
+        source = connection.cluster.cluster_id or sorted(map(str, connection.addresses)), connection.chroot + prefix
+        return plan_files(top, znodes, lambda name: flag["prune"] and not excludes(prefix + name), repr(source))
+
+    try:
+        if not dry_run and not os.path.isdir(top):  # plan first, so that a refusal creates nothing
+            os.makedirs(top, 0o700 if "/" in make_plan().private else 0o777, exist_ok=True)
+        with ExitStack() as held:
+            lock(top, tree.connection.timeout_s, held)  # before the read, so that the last dump has the newest values
+            plan = make_plan()
+            if not dry_run:
+                write_files(top, plan)
+    except (OSError, UnicodeError) as error:
+        raise click.ClickException(printable(f"cannot dump to {directory}: {error}")) from error
+    leave = [{"path": root if name == "/" else prefix + name, "reason": why} for name, why in plan.leave]
+    for each in leave:
+        warn(f"{each['path']}: skipped: {each['reason']}")
+    steps = {"delete": [name[1:] for name in plan.delete], "write": [name[1:] for name in plan.write]}
+    if flag["as_json"]:
+        print_json({"path": root, "dry_run": dry_run, "changed": any(steps.values()), **steps, "leave": leave})
+    else:
+        print_table((), ((verb, os.path.join(directory, name)) for verb in steps for name in steps[verb]))
 
 
 def _znodes_to_dump(

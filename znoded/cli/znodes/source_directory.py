@@ -27,6 +27,23 @@ MAX_READS = 10
 #: In a Kubernetes volume, this links to a dated directory with the files. An update replaces the link.
 MOUNT_LINK = "..data"
 _MOUNT_VERSION = re.compile(r"\.\.\d{4,}_\d[\d_.]*")
+#: `dump --directory` lists what it wrote in RECORD. A file has the name PARTIAL until it is complete.
+RECORD, PARTIAL, NULL = ".znoded-dump", ".znoded-dump.partial", "null"
+_RECORD_HEADER = "znoded-dump-record 1"
+SPECIAL_NAMES = GIT, MOUNT_LINK, RECORD, PARTIAL
+#: Lines of (hash of the cluster and path, checksum, name). NULL in place of a checksum marks an empty file as null.
+Record = set[tuple[str, str, str]]
+
+
+def read_record(directory: str) -> Record | None:
+    """Return the record of the dumps into a directory, or None if there is no readable one."""
+    is_readable = os.path.isfile(file := Path(directory, RECORD)) and os.access(file, os.R_OK)
+    header, _, lines = (file.read_bytes().decode(errors="replace") if is_readable else "").partition("\n")
+    return set(re.findall(r"(?m)^(\w+) (\w+) (/[^\r\n]*)", lines)) if header.rstrip() == _RECORD_HEADER else None
+
+
+def record_bytes(record: Record) -> bytes:
+    return "\n".join([_RECORD_HEADER, *sorted(map(" ".join, record)), ""]).encode()
 
 
 def read_directory(
@@ -76,6 +93,7 @@ class _Reader:
         #: Symlink -> target when read, for the links that a volume update replaces.
         self._versions = {directory: self._top}
         self._links: set[str] = set()
+        self._nulls: set[str] = set()
         self._resolved: dict[str, tuple[str, os.stat_result]] = {}
         self._listings: dict[str, dict[str, str]] = {}
         self._values: dict[str, bytes] = {}
@@ -147,7 +165,7 @@ class _Reader:
         if not self._assume_complete and (reason := self._checkout.placeholder(real, value)):
             self._gaps[path] = reason
             return
-        self._entries[path] = Entry(visit.path, value)
+        self._entries[path] = Entry(visit.path, None if real in self._nulls and not value else value)
         original = self._prefix + real.removeprefix(self._top).replace(os.sep, "/")
         if original != path or status.st_nlink > 1:
             self._names_by_inode[status.st_dev, status.st_ino] |= {path, original}
@@ -175,9 +193,12 @@ class _Reader:
         if names & {GIT, GITMODULES}:
             self._checkout.visit(directory)
         names.update(self._checkout.expected[directory])
-        files = {name: os.path.join(directory, name) for name in sorted(names - {GIT})}
+        files = {name: os.path.join(directory, name) for name in sorted(names - {GIT, PARTIAL})}
         self._links.update(filter(os.path.islink, files.values()))
-        return self._volume_files(directory, files) if MOUNT_LINK in files else files
+        files = self._volume_files(directory, files) if MOUNT_LINK in files else files
+        record = read_record(directory)
+        self._nulls.update(os.path.normpath(directory + name) for _, mark, name in record or () if mark == NULL)
+        return {name: file for name, file in files.items() if name != RECORD or record is None}
 
     def _volume_files(self, directory: str, files: dict[str, str]) -> dict[str, str]:
         """Return `files` without Kubernetes' internal entries, if `directory` is a mounted volume or a copy of one."""

@@ -1,0 +1,136 @@
+"""Writes znodes as files, for `znoded dump --directory`. Here a name is a path below the directory, such as /a/b."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Callable, Collection
+from contextlib import ExitStack, suppress
+from hashlib import sha256
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from unicodedata import normalize
+
+from kazoo.security import OPEN_ACL_UNSAFE
+
+from znoded.cli.retries import Retrier
+from znoded.cli.subtree.access_rights import has_no_other_readers
+from znoded.cli.subtree.plan import Refusal, State, stat_of, without_subtrees
+from znoded.cli.subtree.tree_reader import child_path, parent_path, with_ancestors
+from znoded.cli.znodes.source_directory import NULL, PARTIAL, RECORD, SPECIAL_NAMES, Record, read_record, record_bytes
+from znoded.common.atomic_file import atomic_file
+from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, lock_file
+
+#: These stand in place of a checksum. OTHER is a link, a special file, or a file that does not concern the dump.
+DIRECTORY, OTHER = "directory", "other"
+MAX_NAME_BYTES, MAX_PATH_BYTES = 255, 4000 if sys.platform == "linux" else 1000
+_NOT_ON_WINDOWS = re.compile(r'(?i)[\\:*?"<>|]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)')
+
+
+class FilePlan:
+    """The steps that turn the checksums `found` into `znodes`. Others can access the files in `shared`. No I/O."""
+
+    def __init__(
+        self, znodes: State, found: dict[str, str], shared: set[str], prunable: set[str], old: Record, origin: str
+    ) -> None:
+        stored = {name: znode for name, znode in znodes.items() if znode.stat and not znode.stat.ephemeral_owner}
+        leave = {name: "ephemeral" if znodes[name].stat else "unreadable" for name in znodes.keys() - stored}
+        parents, wanted, self.private = {"/", *map(parent_path, stored)}, dict[str, str](), set[str]()
+        for name, znode in stored.items():
+            is_bare = not znode.value and (stat_of(znode).num_children or found.get(name) == DIRECTORY)
+            wanted[name] = DIRECTORY if name in parents or is_bare else sha256(znode.value or b"").hexdigest()
+            if parent_path(name) in self.private or not has_no_other_readers(OPEN_ACL_UNSAFE, znode.acl):
+                self.private.add(name)
+        self.stored, self.files = stored, {name: stored[name].value for name in wanted if wanted[name] != DIRECTORY}
+        stale = {name for name in without_subtrees(found, leave) if name in prunable and name not in wanted}
+        misfits = {name for name in wanted.keys() & found if (found[name] == DIRECTORY) == (name in self.files)}
+        unwanted = {name for name in stale | misfits if (origin, found[name], name) in old}
+        unwanted |= {name for name in found if name.endswith(f"/{PARTIAL}")}
+        staying = {name: found[name] for name in with_ancestors(found.keys() - unwanted)}
+        for name in (name for name in wanted if name in staying and (name in misfits or found[name] == OTHER)):
+            advice = "move it away or --exclude the znode; --prune deletes the files of earlier dumps"
+            raise Refusal(f"{stored[name].path}: a link or another kind of file is in its place", advice)
+        self.delete = {name: found[name] for name in sorted(found.keys() - staying.keys(), reverse=True)}
+        self.write = sorted({name for name, _ in wanted.items() - staying.items()} | (self.private & shared))
+        leave |= {name: "not this dump's to prune" for _, _, name in old if name in stale and name in staying}
+        leave |= {name: "the value of a directory" for name in wanted.keys() - self.files if stored[name].value}
+        self.leave = sorted(leave.items())
+        still_true = {*(staying | wanted).items(), *((name, NULL) for name in staying.keys() - wanted.keys())}
+        self.old, self.new = old, {(by, mark, name) for by, mark, name in old if (name, mark) in still_true}
+        self.new |= {(origin, wanted[name], name) for name in self.write}
+        self.new |= {(origin, NULL, name) for name, value in self.files.items() if value is None}
+
+
+def plan_files(top: str, znodes: State, prunes: Callable[[str], bool], source: str) -> FilePlan:
+    """Look at the directory `top`, following no link in it, and return the plan. Raises Refusal or OSError."""
+    record, origin = read_record(top), sha256(source.encode()).hexdigest()[:16]
+    names = {*znodes, f"/{RECORD}", *with_ancestors(name for _, _, name in record or ())}
+    found, shared, directories = {"/": DIRECTORY}, set[str](), ["/"] if os.path.lexists(top) else []
+    for parent in directories:
+        for entry in list(os.scandir(Path(top + parent))):
+            found[name := child_path(parent, entry.name)] = OTHER
+            if name in names and entry.is_file(follow_symlinks=False):
+                found[name] = sha256(Path(entry).read_bytes()).hexdigest()
+                shared.update([name] if IS_POSIX and entry.stat().st_mode & 0o077 else [])
+            elif name in names and entry.is_dir() and os.path.realpath(entry) == entry.path:
+                found[name] = DIRECTORY
+                directories.append(name)
+    if f"/{RECORD}" in found and (record is None or found[f"/{RECORD}"] == OTHER):
+        raise Refusal(f"{top}/{RECORD} is not the record of a dump", "move it away")
+    plan = FilePlan(znodes, found, shared, set(filter(prunes, found)), record or set(), origin)
+    _require_file_names(top, plan.stored, found)
+    return plan
+
+
+def _require_file_names(top: str, znodes: State, found: Collection[str]) -> None:
+    spellings, advice = {normalize("NFD", name).casefold(): Path(name).name for name in found}, "--exclude skips it"
+    for name, znode in znodes.items():
+        last = name.rpartition("/")[2]
+        is_long = len(os.fsencode(last)) > MAX_NAME_BYTES or len(os.fsencode(top + name)) > MAX_PATH_BYTES
+        if is_long or last.casefold() in SPECIAL_NAMES or (not IS_POSIX and _NOT_ON_WINDOWS.search(last)):
+            raise Refusal(f"{znode.path}: that name is {'too long' if is_long else 'reserved'} for a file", advice)
+        if name not in found and (twin := spellings.setdefault(normalize("NFD", name).casefold(), last)) != last:
+            with NamedTemporaryFile(dir=next(filter(Path.exists, Path(top + name).parents)), suffix=last) as probe:
+                if os.path.exists(probe.name.removesuffix(last) + twin):
+                    raise Refusal(f"the file system cannot tell {znode.path} from the name {twin}", advice)
+
+
+def lock(top: str, timeout_s: float, held: ExitStack) -> None:
+    """Wait until no other dump uses the directory. Go on without a lock if there can be none, as on Windows."""
+    retrier = Retrier(timeout_s=timeout_s)
+    with suppress(OSError, UnsupportedPlatform):
+        held.callback(os.close, descriptor := os.open(f"{top}/", os.O_RDONLY))
+        while True:
+            with suppress(BlockingIOError):
+                return lock_file(descriptor)
+            if not retrier.pause():
+                raise Refusal(f"another dump is writing to {top}", "a longer --timeout waits for it")
+
+
+def write_files(top: str, plan: FilePlan) -> None:
+    """Carry out the plan. A file is in the record before it exists, so that a repeat can finish after a kill."""
+    for name, kind in plan.delete.items():
+        (os.rmdir if kind == DIRECTORY else os.unlink)(top + name)
+    if plan.write:
+        _replace(Path(top, RECORD), record_bytes(plan.old | plan.new), bool(plan.private))
+    for name in plan.write:
+        if name in plan.files:
+            _replace(Path(top + name), plan.files[name] or b"", name in plan.private)
+        else:
+            os.mkdir(top + name, 0o700 if name in plan.private else 0o777)
+    if plan.new != plan.old:
+        _replace(Path(top, RECORD), record_bytes(plan.new), bool(plan.private))
+
+
+def _replace(path: Path, content: bytes, is_private: bool) -> None:
+    """Replace a file, so that none of its hard links changes. It keeps its owner if possible, and gains no right."""
+    old = path.lstat() if path.exists() else None
+    with atomic_file(path, 0o600 if is_private or old else 0o666, temporary=str(path.with_name(PARTIAL))) as file:
+        if old and sys.platform != "win32":
+            with suppress(OSError):
+                os.fchown(file.fileno(), -1, old.st_gid)
+                os.fchown(file.fileno(), old.st_uid, -1)
+            rights = 0o700 if is_private else 0o777 if os.fstat(file.fileno()).st_gid == old.st_gid else 0o707
+            os.fchmod(file.fileno(), old.st_mode & rights)
+        file.write(content)
