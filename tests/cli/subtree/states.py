@@ -48,7 +48,7 @@ def writes(plan):
             Action.SET_ACL: f"acl {znode.path} {short(znode.acl)}",
             Action.STEP: f"step {znode.path} {numbers.stop}",
         }[action]
-        for action, znode, _, numbers, _ in plan
+        for action, znode, _, numbers, _ in (each for write in plan.writes for each in write.split())
     ]
     assert len(plan) == len(lines)
     return lines

@@ -108,7 +108,7 @@ def test_what_frees_quota_comes_first_and_a_container_is_advanced_when_it_has_a_
         *("step /a/box 2", "step /a/box 3"),
     ]
     assert writes(made := plan(then, now)) == deletions + rest
-    assert [each.znode.path for each in made if each.skips] == ["/a/x", "/a/box", "/a/box"]
+    assert [each.znode.path for each in made.writes if each.skips] == ["/a/x", "/a/box"]
     assert writes(plan(then, now, deletes_last=True)) == rest + deletions
 
 
@@ -141,7 +141,7 @@ def test_a_new_parent_admits_the_caller_until_its_children_are_there():
     made = plan(then, {}, root="/a")
     assert (writes(plan(then, {})), plan(then, {}).temporary) == (writes(made), ("/a",))
     assert writes(made) == ["create /a= bob ann", "create /a/b= all:c", "create /a/b/c= eve", "acl /a bob"]
-    assert (made.temporary, list(made)[-1].skips) == (("/a",), (NoNodeError,))
+    assert (made.temporary, made.writes[-1].skips) == (("/a",), (NoNodeError,))
     with pytest.raises(Refusal, match=r"^/a: .*create"):
         plan(then, {}, root="/a/b")
 

@@ -16,6 +16,9 @@ from znoded.cli.subtree.writer import ConcurrentChange, Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.jute.ops import Op
 
+#: The size of a create request with the open ACL, without its path and value.
+CREATE_BYTES = 47
+
 
 def write(action, path, value="", entries="all", kind=None, **fields):
     skips = (NoNodeError,) if kind is not None and action is not Action.CREATE else ()
@@ -164,7 +167,7 @@ def test_a_write_whose_request_or_answer_is_lost_is_made_once(scene, start, when
         writer.run(own)
         stat = scene.client.exists("/a")
         assert (scene.state(), stat and (stat.version, stat.aversion, stat.cversion)) == (expected, counts)
-        assert writer.done == Counter(each.action for each in writer.plan)
+        assert writer.done == Counter(each.action for planned in own for each in planned.split())
         assert writer.written == {each.znode.path for each in own}
 
 
@@ -221,8 +224,7 @@ def test_batches_grow_and_in_one_multi_only_acls_are_split(scene, start):
     paths = [f"/{number}" for number in range(100)]
     start().run(map(create, paths))
     (writer := start(*paths)).run([*(set_acl(path, "ann") for path in paths[:34]), *map(delete, paths)], True)
-    (body,) = scene.server.sent(Op.MULTI)
-    assert (len(scene.server.sent(Op.SYNC)), len(body)) == (3, writer.request_bytes(map(delete, paths)))
+    assert (len(scene.server.sent(Op.SYNC)), len(scene.server.sent(Op.MULTI)), writer.done.total()) == (3, 1, 134)
     for is_guarded, sizes in (True, [32, 64, 4]), (False, [2, 4, 8, 16, 32, 37]):
         start().run(map(create, paths), is_guarded=is_guarded)
         assert [body.count(b"/chroot/") for body in scene.server.sent(Op.MULTI)] == sizes
@@ -234,14 +236,14 @@ def test_no_request_exceeds_the_servers_limit_and_a_single_write_may_fill_it(mem
     long = "/" + "é" * 200
     with (connection := Connection(server.address)).open() as client:
         (writer := Run(LiveTree(connection, client))).run([create(long)])
-        full = "v" * (limit_bytes - 8 - writer.request_bytes([create("/full")]))
+        full = "v" * (limit_bytes - len("/full") - CREATE_BYTES)
         own = [create(f"/{number}", "v" * 400) for number in range(20)]
         own += [create("/full", full), *(create(f"/acl-{number}", "", "ann " * 7) for number in range(20))]
         writer.run([*own, *steps(long, 0, 20)])
         assert writer.done == {Action.CREATE: 41, Action.STEP: 20}
         assert max(map(len, server.sent(Op.MULTI))) > limit_bytes / 3
-        too_large = [create("/fuller", full * 3), create("/fuller", full)]
-        assert Writer(writer.tree, Plan((*own, *too_large[::-1]))).too_large() == too_large
+        too_large = [create("/full2", full * 3), create("/full2", full)]
+        assert [each for each, _ in Writer(writer.tree, Plan((*own, *too_large[::-1]))).too_large()] == too_large
 
 
 def test_one_lost_probe_does_not_lower_the_limit(scene, start):

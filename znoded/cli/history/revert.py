@@ -174,7 +174,7 @@ class _Revert:
         options, old, present = self._options, self._source.tree, self._past(self._present.revision)
         path, only, skip_denied, rights = options.path, options.only, options.skip_denied, self._present.rights
         if only and not options.deleted_only:
-            then, now = _undo_states(only, old, present, self._live, path)
+            then, now = _undo_states(only, old, present, path)
             return then, now, undo_difference(only, path, then, now, rights, skip_denied=skip_denied)
         deletions = None
         if options.deleted_only and options.backup is None:
@@ -319,17 +319,11 @@ def _states(
     return then, now
 
 
-def _undo_states(
-    only: Footprint, target: TreeReader, present: PastTree, live: LiveTree, root: str
-) -> tuple[State, State]:
+def _undo_states(only: Footprint, target: TreeReader, present: PastTree, root: str) -> tuple[State, State]:
     """Return the old state (from `target`) and current state (from `present`) of the `--only` znodes and ancestors."""
     old = read_paths(target, root, with_ancestors([root, *only.paths.difference(only.created)]))
-    if only.deletes_all:
-        return old | read_subtree(target, root), read_paths(present, root, list(old)) | read_subtree(present, root)
-    existing = live.read(
-        with_ancestors([*old, *only.paths_to_read])
-    )  # skip missing znodes, which would cost one history request each
-    return old, read_paths(present, root, [each.path for each in existing])
+    old |= read_subtree(target, root) if only.deletes_all else {}
+    return old, read_paths(present, root, with_ancestors([root, *old, *only.paths_to_read]))
 
 
 def _with_counters(connection: Connection, difference: Difference, revision: int, options: _Options) -> Difference:

@@ -48,12 +48,12 @@ class Change:
             raise Refusal(f"{writer.plan.temporary[0]} needs a temporary ACL", "give --auth with any digest login")
         self.fits = may_be_atomic and writer.fits_one_multi()
         too_large = [] if self.fits else writer.too_large()
-        split = {each.znode.path for each in too_large if restores and each.action is Action.CREATE}
+        split = {each.znode.path for each, _ in too_large if restores and each.action is Action.CREATE}
         if split or (difference.is_move and not self.fits):
             writer = Writer(live, plan(deletes_last=difference.is_move, created_empty=split))
             too_large = writer.too_large()
-        for write in too_large:
-            size, limit = writer.request_bytes([write]), "the server's limits.frame_bytes or jute.maxbuffer"
+        for write, size in too_large:
+            limit = "the server's limits.frame_bytes or jute.maxbuffer"
             raise Refusal(f"{write.znode.path}: its request of {size} bytes is larger than {limit}")
         self.writer, self.plan = writer, writer.plan
         self.is_atomic = self.fits and all(each.action is not Action.SET_ACL for each in self.plan.writes)

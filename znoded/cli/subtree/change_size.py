@@ -16,7 +16,7 @@ from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.plan import EMPTY_STAT, State
 from znoded.cli.subtree.sizes import Query, fetch_sizes
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, parent_path, server_path
-from znoded.cli.subtree.writes import Action, Write
+from znoded.cli.subtree.writes import Action, Plan
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
 from znoded.tree.sizes import ORDERS
@@ -49,16 +49,16 @@ def deletion_bytes(tree: LiveTree, znodes: Sequence[Znode], listener: AdminClien
     return total_bytes
 
 
-def revert_bytes(tree: LiveTree, writes: Iterable[Write], then: State, now: State) -> int:
-    """Estimate how many bytes `writes` add to the history. `now` is the state before them, `then` the state after."""
+def revert_bytes(tree: LiveTree, plan: Plan, then: State, now: State) -> int:
+    """Estimate how many bytes `plan` adds to the history. `now` is the state before it, `then` the state after."""
     total_bytes, acls = 0, []
-    for action, znode, *_ in writes:
+    for action, znode, _, numbers, _ in plan.writes:
         ends = [state[znode.path] for state in (now, then) if znode.path in state]
         if action is Action.STEP:  # a step creates and deletes an empty child
             ends = [Znode(znode.path, None)] * 2
         elif action is Action.SET_ACL:
             ends = [ends[0], ends[-1]]
-        total_bytes += sum(record_bytes(tree, each.path) + len(each.value or b"") for each in ends)
+        total_bytes += len(numbers) * sum(record_bytes(tree, each.path) + len(each.value or b"") for each in ends)
         acls.append(ends[0].acl)
     return total_bytes + _acl_bytes(acls, total_bytes)
 

@@ -10,6 +10,7 @@ import zlib
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
@@ -59,6 +60,7 @@ class Footprint:
     def of(cls, difference: Difference, rights: Rights, connection: Connection, revision: int) -> Footprint:
         """Record the paths that `difference` will change, with checksums. `revision` is the last before the change."""
         then, now, own = difference.then, difference.now, rights.own_entries()
+        checksum = cache(acl_checksum)  # most znodes share their ACL
         acls = {path: [then[path].acl] for path in (*difference.created, *difference.values, *difference.acls)}
         for path in difference.created:
             acls[path].append([*then[path].acl, *own])
@@ -71,7 +73,7 @@ class Footprint:
             created=difference.created,
             deleted=difference.deleted,
             values={path: value_checksum(then[path].value) for path in acls},
-            acls={path: list(map(acl_checksum, each)) for path, each in acls.items()},
+            acls={path: [checksum(tuple(acl)) for acl in each] for path, each in acls.items()},
             changed_acls=difference.acls,
         )
 

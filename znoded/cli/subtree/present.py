@@ -13,13 +13,15 @@ from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.plan import Refusal, State
+from znoded.cli.subtree.plan import Refusal, State, without_subtrees
 from znoded.cli.subtree.tree_reader import (
     LiveTree,
     PastTree,
     TreeReader,
     Walk,
     Znode,
+    child_path,
+    is_within,
     parent_path,
 )
 from znoded.cli.subtree.undo_command import present_revision
@@ -42,10 +44,16 @@ def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[
 
 
 def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Znode]:
-    """Read the znodes at `paths`, skipping missing ones. It is fastest if they are in tree order and within `root`."""
-    if isinstance(tree, PastTree) and len(paths) >= PAGED_PATHS and any(each.stat for each in tree.read([root])):
-        tree.read_ahead(root)
-    return {znode.path: znode for znode in tree.read(paths, full=True)}
+    """Read the znodes at `paths`, skipping missing ones. `paths` is in tree order, and includes all ancestors."""
+    found, wanted = dict[str, Znode](), dict.fromkeys(paths)
+    if isinstance(tree, PastTree) and len(paths) >= PAGED_PATHS:
+        walk = Walk(tree, root, full=True)
+        for znode, names in walk if list(tree.read([root])) else ():
+            found[znode.path] = znode
+            names[:] = [name for name in names if child_path(znode.path, name) in wanted]
+        visible = without_subtrees(wanted, set(walk.denied))
+        paths = [path for path in paths if not (path in visible and is_within(path, root))]
+    return found | {znode.path: znode for znode in tree.read(paths, full=True)}
 
 
 class Present:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import secrets
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
+from collections.abc import Iterator, Sequence
+from functools import cached_property, partial
 from itertools import takewhile
+from operator import itemgetter
 from typing import Any
 
 import click
@@ -103,20 +104,24 @@ class Writer:
         """The paths that were written, or may have been."""
         return self.changed.union(each.znode.path for each in self._in_flight)
 
+    @cached_property
+    def _sized(self) -> list[tuple[Write, int]]:
+        """Each planned write, with the bytes that it, or one of its steps, takes in a multi."""
+        return [
+            (write, sum(MULTI_HEADER.size + len(record.encode()) for _, record in self._operations(write)))
+            for write in self.plan.writes
+        ]
+
     def fits_one_multi(self) -> bool:
         """Return whether all writes but the setACLs fit into one request."""
-        size_bytes = self.request_bytes(each for each in self.plan if each.action is not Action.SET_ACL)
-        return size_bytes <= MULTI_BYTES and self._limit.accepts(size_bytes)
+        sizes = (size * len(write.numbers) for write, size in self._sized if write.action is not Action.SET_ACL)
+        return (size_bytes := sum(sizes) + MULTI_HEADER.size) <= MULTI_BYTES and self._limit.accepts(size_bytes)
 
-    def too_large(self) -> list[Write]:
-        """Return the writes that exceed the server's limit even by themselves, largest first."""
-        writes = sorted(self.plan.writes, key=lambda each: self.request_bytes([each]), reverse=True)
-        return list(takewhile(lambda each: not self._limit.accepts(self.request_bytes([each])), writes))
-
-    def request_bytes(self, writes: Iterable[Write]) -> int:
-        """Return the size of the request for these writes. One operation needs no multi."""
-        sizes = [len(record.encode()) for write in writes for _, record in self._operations(write)]
-        return sum(sizes) + (MULTI_HEADER.size * (len(sizes) + 1) if len(sizes) > 1 else 0)
+    def too_large(self) -> list[tuple[Write, int]]:
+        """Return the writes that exceed the server's limit even without a multi, with their sizes, largest first."""
+        alone = [(write, size - MULTI_HEADER.size) for write, size in self._sized]
+        alone.sort(key=itemgetter(1), reverse=True)
+        return list(takewhile(lambda each: not self._limit.accepts(each[1]), alone))
 
     def run(self, label: str, *, in_one_multi: bool = False) -> None:
         """Send the plan, with the progress bar `label`. Raises ClickException at an error that is not skipped."""
@@ -144,18 +149,17 @@ class Writer:
     def _batches(self, pace: BatchSize, in_one_multi: bool) -> Iterator[list[Write]]:
         """Split the writes into batches. SetACLs get separate batches, because a multi cannot contain them."""
         batch, batch_bytes, paths = list[Write](), MULTI_HEADER.size, set[str]()
-        for write in self.plan:
+        for write, size_bytes in ((each, size) for planned, size in self._sized for each in planned.split()):
             is_acl = write.action is Action.SET_ACL
             is_limited = is_acl or not in_one_multi
-            size_bytes = self.request_bytes([write]) + MULTI_HEADER.size if is_limited else 0
-            if is_limited and write.action is Action.DELETE and write.znode.stat:  # the history copies its value
+            if write.action is Action.DELETE and write.znode.stat:  # the history copies its value
                 size_bytes += write.znode.stat.data_length
             batch_bytes += size_bytes
             if batch and (
                 is_acl != (batch[0].action is Action.SET_ACL)
                 or (is_acl and write.znode.path in paths)
                 or (is_limited and (len(batch) >= pace.size or batch_bytes > BATCH_BYTES))
-                or not (is_acl or self._limit.allows_batch(batch_bytes))
+                or not (is_acl or in_one_multi or self._limit.allows_batch(batch_bytes))
             ):
                 yield batch
                 batch, batch_bytes, paths = [], MULTI_HEADER.size + size_bytes, set()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
@@ -40,10 +40,16 @@ class Write(NamedTuple):
     #: The version that the znode must have, unless the plan expects a Stat. -1 is any.
     version: int = -1
 
+    def split(self) -> Iterable[Write]:
+        """Return one write for each step of a sequence counter. Any other write stays whole."""
+        if self.action is not Action.STEP:
+            return [self]
+        return (self._replace(numbers=range(number, number + 1)) for number in self.numbers)
+
 
 @dataclass(frozen=True)
 class Plan:
-    """The writes of one command, in order. Iterating gives each step of a sequence counter as a write of its own."""
+    """The writes of one command, in order. Its length counts each step of a sequence counter."""
 
     writes: tuple[Write, ...]
     #: The Stats that znodes must still have when they are written.
@@ -57,10 +63,3 @@ class Plan:
 
     def __len__(self) -> int:
         return sum(len(write.numbers) for write in self.writes)
-
-    def __iter__(self) -> Iterator[Write]:
-        for write in self.writes:
-            if write.action is Action.STEP:
-                yield from (write._replace(numbers=range(number, number + 1)) for number in write.numbers)
-            else:
-                yield write

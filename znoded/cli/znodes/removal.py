@@ -139,7 +139,7 @@ def _print_plan(tree: LiveTree, plan: Plan, recursive: bool, as_json: bool) -> N
     A path that an ACL seems to protect is still listed, since a server may be configured to ignore ACLs.
     """
     paths, deleted_children = [], Counter[str]()
-    for write in plan:
+    for write in plan.writes:
         path, stat = write.znode.path, write.znode.stat
         if stat and not recursive and stat.num_children > deleted_children[path]:
             warn(failure(path, NotEmptyError()).message)
