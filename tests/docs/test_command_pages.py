@@ -56,6 +56,8 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert page.run("znoded load", places).startswith("6 created")
     sample = re.search(r"```json\n(.*?)```", (ROOT / "docs" / "reference/command-line.md").read_text(), re.S)[1]
     assert znoded.json("load", "/sample", stdin=sample.encode())["created"] == 4
+    znoded.ok("create", "-p", "/solr/configs/products/solrconfig.xml", "<config/>")
+    assert "nothing to do" in page.run("--directory", {"./products": tmp_path / "products"})
     assert "/app" in page.run("znoded du", places)
     assert '"processes"' in page.run("znoded top", places)
     assert "tolerates 1 more failure" in page.run("znoded status", places)
