@@ -32,11 +32,14 @@ from znoded.recipes.connection import send_request
 
 BOTH = tuple(f"digest:{make_digest_acl_credential(name, 'pw')}:cdrwa" for name in ("ann", "bob"))
 OPEN, WITHOUT_ANN = ("world:anyone:cdrwa",), BOTH[1:]
-ACLS = [OPEN, BOTH, (*BOTH, "world:anyone:r"), (*BOTH, "world:anyone:cr")]
+#: From the narrowest to the widest.
+ACLS = [BOTH, (*BOTH, "world:anyone:r"), (*BOTH, "world:anyone:cr"), OPEN]
 CONTAINER, TTL_MS = 0, 10**8
 WRITES = {Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL, Op.DELETE, Op.SET_DATA, Op.SET_ACL, Op.MULTI}
 #: The other writer acts before so many of a command's writes.
 INTERLEAVED_WRITES = 3
+#: A seed that kills the mutants for which tests/mutants/killers.toml names the quick test.
+QUICK_SEED = 13
 HEADER_BYTES = 8
 #: More than any operation adds to a multi, besides its path, value and ACL.
 OPERATION_BYTES = 64
@@ -156,10 +159,10 @@ class Run:
                 self.connection.result(send_request(self.client, *request, lambda _data, _at: None))
                 self.tree = self.tree | {path: node if self.history else node._replace(kind=None)}
 
-    def other_writer(self, is_free):
-        """Create, change or delete a few of the znodes that are free to it."""
+    def other_writer(self, is_free, favoured=()):
+        """Create, change or delete a few of the znodes that are free to it, often `favoured` ones."""
         for _ in range(4):
-            path = self.random.choice([*sorted(self.tree), self.path()])
+            path = self.random.choice([*sorted(self.tree), self.path(), *sorted(favoured) * 6])
             path = self.random.choice([path, posixpath.join(path, "job")])
             if path == "/" or not is_free(path):
                 continue
@@ -301,6 +304,8 @@ class Run:
         """Return a case after which every znode still fits a plain create, and a chroot for it."""
         while True:
             case = getattr(self, f"plan_{name}")()
+            if case.after is None and self.random.random() < 0.6:  # most random moves are refused
+                continue
             if all(self.room(path, node) >= 0 for path, node in (case.after or {}).items()):
                 break
         levels = posixpath.commonpath(case.paths).rstrip("/").split("/")
@@ -348,7 +353,8 @@ class Run:
 
     def check_tree(self):
         found = self.read()
-        assert {path: (found.get(path), self.tree.get(path)) for path in differing(found, self.tree)} == {}
+        wrong = {path: (found.get(path), self.tree.get(path)) for path in differing(found, self.tree)}
+        assert not wrong, wrong
 
     def check_denied(self, root, run):
         """With an unreadable znode in its subtree, a command refuses, and changes nothing."""
@@ -361,7 +367,7 @@ class Run:
     def check_undo(self, znoded, command, case, before, own):
         after, needed = self.tree, {path: None for path in own if path not in self.tree}
         self.deleted_by_other.clear()
-        self.other_writer(lambda path: not below(needed, path))
+        self.other_writer(lambda path: not below(needed, path), own & after.keys())
         done = znoded(*arguments_of(command), *ANN, stdin=b"y\n")
         if "may be another cluster" in done.err:  # without an id, a znode that the command saw stands for the cluster
             assert (done.status, self.connection.is_znoded) == (1, False)
@@ -373,7 +379,11 @@ class Run:
         old = {path: before[path] for path in own - theirs if path in before and not before[path].is_ephemeral}
         if case.words[0] == "mv":
             source, target = case.paths
-            old = without(old, [path for path in below(old, source) if target + path[len(source) :] not in self.tree])
+            for path, node in below(old, source).items():
+                if copy := self.tree.get(target + path[len(source) :]):
+                    old[path] = node._replace(acl=min(node.acl, copy.acl, key=ACLS.index))
+                else:
+                    del old[path]
         self.tree = pruned(self.tree | old, own - theirs - before.keys())
         self.check_tree()
 
@@ -405,8 +415,8 @@ class RandomCommands(Chrooted):
         return run_seed
 
     def test_random_commands(self, run_seed):
-        run_seed(0)
+        run_seed(QUICK_SEED)
 
-    @pytest.mark.parametrize("seed", range(1, 25))
+    @pytest.mark.parametrize("seed", [seed for seed in range(25) if seed != QUICK_SEED])
     def test_more_random_commands(self, run_seed, seed):
         run_seed(seed)
