@@ -15,7 +15,7 @@ from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.options import connection_of, given_flags
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree import change_size
+from znoded.cli.subtree import history_limit
 from znoded.cli.subtree.footprint import Footprint
 from znoded.cli.subtree.history_limit import HistoryLimit
 from znoded.cli.subtree.plan import EMPTY_STAT, compare, plan_writes
@@ -162,14 +162,14 @@ def test_find_counts_only_what_it_deletes_and_a_large_move_is_saved_in_a_file(sc
 
 
 def record(path):
-    return change_size.RECORD_BYTES + 2 * len(f"/chroot{path}".encode())
+    return history_limit.RECORD_BYTES + 2 * len(f"/chroot{path}".encode())
 
 
 def test_each_write_records_its_znode_before_and_after(monkeypatch):
     def size(then, now):
         difference = counted(compare(state(then), state(now), skip_denied=False))
         tree, plan = LiveTree(Connection("h:1/chroot"), None), plan_writes(difference, AS_ANN, "/")
-        return change_size.revert_bytes(tree, plan, difference.then, difference.now)
+        return history_limit.revert_bytes(tree, plan, difference.then, difference.now)
 
     for then, now, records, other_bytes in [
         ("123", None, 1, 3 + OPEN_ACL_BYTES),
@@ -181,7 +181,7 @@ def test_each_write_records_its_znode_before_and_after(monkeypatch):
     ]:
         assert size({"/é": then}, {"/é": now}) == records * record("/é") + other_bytes
     for name, value, blocks in ("BLOCK_CHANGES", 3, 2), ("BLOCK_BYTES", 2 * record("/a"), 3), ("BLOCK_BYTES", 1, 6):
-        monkeypatch.setattr(change_size, name, value)
+        monkeypatch.setattr(history_limit, name, value)
         assert size({f"/{each}": "" for each in "abcdef"}, {}) == 6 * record("/a") + blocks * OPEN_ACL_BYTES
 
 
@@ -192,11 +192,12 @@ def test_a_sample_stands_for_the_acls_of_a_deletion_and_the_listener_knows_the_u
         tree, admin = LiveTree(connection, client), connection.admin
         top, *leaves = (znode for znode, _ in Walk(tree, "/a"))
         assert (
-            change_size.deletion_bytes(tree, [top, *leaves], admin, 0) == records + 10 + OPEN_ACL_BYTES + ANNS_ACL_BYTES
+            history_limit.deletion_bytes(tree, [top, *leaves], admin, 0)
+            == records + 10 + OPEN_ACL_BYTES + ANNS_ACL_BYTES
         )
         assert not scene.server.sent("/znode/sizes")
-        monkeypatch.setattr(change_size, "BLOCK_CHANGES", 3)
-        size = partial(change_size.deletion_bytes, tree, [top, *(each._replace(stat=EMPTY_STAT) for each in leaves)])
+        monkeypatch.setattr(history_limit, "BLOCK_CHANGES", 3)
+        size = partial(history_limit.deletion_bytes, tree, [top, *(each._replace(stat=EMPTY_STAT) for each in leaves)])
         known = records + 2 + 2 * OPEN_ACL_BYTES
         assert (size(admin, 0), size(None, known + 1)) == (known + 10, known + 3)
         scene.server.refuse("/znode/sizes", 429, times=1)

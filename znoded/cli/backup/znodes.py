@@ -12,7 +12,7 @@ from znoded.cli.backup.restore import read_backup, reading_errors, seed_from_dir
 from znoded.cli.backup.source import BackupSource, is_data_directory
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.cli.subtree.tree_reader import Znode, server_path
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.jute.primitives import Reader
 from znoded.member.offline_tree import read_copy
 from znoded.tree.acl import OPEN_ACL
@@ -44,7 +44,7 @@ class BackupTree:
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         tree = self._tree
         for path in paths:
-            key = server_path(self.connection, path).encode()
+            key = self.connection.server_path(path).encode()
             if (node := tree.nodes.get(key)) is not None:
                 acl = [
                     ACL(perms, Id(_text(scheme), _text(name))) for perms, scheme, name in tree.acls.get(key, OPEN_ACL)
@@ -52,7 +52,7 @@ class BackupTree:
                 yield Znode(path, parsed_stat(node), Reader(node).buffer(), acl, tree.kinds.get(key))
 
     def children(self, path: str) -> list[str]:
-        paths = self._tree.children.get(server_path(self.connection, path).encode(), ())
+        paths = self._tree.children.get(self.connection.server_path(path).encode(), ())
         return sorted(_text(each.rpartition(b"/")[2]) for each in paths)
 
 

@@ -31,7 +31,8 @@ from znoded.cli.connection.zk_client import ERRORS, Connection, checked_path, er
 from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
-from znoded.cli.subtree.tree_reader import LiveTree, Walk, child_path
+from znoded.cli.subtree.paths import child_path
+from znoded.cli.subtree.tree_reader import LiveTree, Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.common.kazoo_types import KazooLike

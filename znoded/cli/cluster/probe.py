@@ -18,7 +18,7 @@ from znoded.cli.connection.zk_client import Connection, errors_for
 from znoded.cli.output import print_json, print_line, time_text
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.cli.subtree.tree_reader import child_path
+from znoded.cli.subtree.paths import child_path
 from znoded.common.addresses import Address
 
 LOCK_NAME = "znoded-probe"

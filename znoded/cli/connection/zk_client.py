@@ -11,6 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from copy import copy
 from dataclasses import dataclass, replace
 from functools import cache, cached_property, partial
 from typing import Any, TypeVar
@@ -175,6 +176,16 @@ class Connection:
         chroot = checked_path(self._parse_hosts()[1] or "/")
         return "" if chroot == "/" else chroot
 
+    def server_path(self, path: str) -> str:
+        """Return the path as the server sees it, prefixed with the chroot."""
+        return (self.chroot + path).rstrip("/") or "/"
+
+    def without_chroot(self) -> Connection:
+        """Return a copy that takes paths as the server sees them."""
+        whole = copy(self)
+        vars(whole)["chroot"] = ""
+        return whole
+
     def _parse_hosts(self) -> tuple[list[tuple[str, int]], str | None]:
         hosts = DEFAULT_HOSTS if self.hosts is None else self.hosts
         try:
@@ -230,9 +241,9 @@ class Connection:
     def fresh_copy(self, **changes: Any) -> Connection:
         """Return a copy with `changes` applied that discovers its cluster from scratch. Raises ClickException."""
         profile_id = self.profile_cluster and self.profile_cluster.fresh_copy().query_cluster_id()
-        copy = replace(self, cluster_id=profile_id or self.cluster_id, **changes)
-        vars(copy).update(_tls=self._tls)  # the TLS files may be pipes, which can be read only once
-        return copy
+        fresh = replace(self, cluster_id=profile_id or self.cluster_id, **changes)
+        vars(fresh).update(_tls=self._tls)  # the TLS files may be pipes, which can be read only once
+        return fresh
 
     def _rediscover(self, everywhere: list[Address], dialled: Address) -> Discovery | None:
         """Ask the servers afresh for their cluster id, which a restore or recovery changes. None if they disagree."""

@@ -15,17 +15,8 @@ from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import BeyondHistory, history_reach
-from znoded.cli.subtree.tree_reader import (
-    SYSTEM,
-    PastTree,
-    Znode,
-    child_path,
-    parent_path,
-    path_hint,
-    server_path,
-    whole_znode,
-    znode_of,
-)
+from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
+from znoded.cli.subtree.tree_reader import PastTree, Znode, path_hint, whole_znode, znode_of
 from znoded.cli.suggestions import similar_name
 
 #: The timeout for one page of a subtree's changes, for which the server may have to search its whole history.
@@ -108,5 +99,5 @@ def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> 
 
 
 def _route(connection: Connection, root: str, **parameters: object) -> str:
-    query = {"path": server_path(connection, root), "fold": "false", "limit": PAGE_CHANGES, "own_hash": 1}
+    query = {"path": connection.server_path(root), "fold": "false", "limit": PAGE_CHANGES, "own_hash": 1}
     return f"/znode/changes?{urlencode(query | parameters)}"

@@ -27,7 +27,7 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.subtree.tree_reader import PastTree, is_missing, server_path, stat_fields, znode_of
+from znoded.cli.subtree.tree_reader import PastTree, is_missing, stat_fields, znode_of
 from znoded.common.units import counted
 
 _COLOURS = {"created": "green", "deleted": "red"}
@@ -114,7 +114,7 @@ class _Pages:
     def __init__(self, admin: AdminClient, connection: Connection, path: str, limit: int) -> None:
         self.admin = admin
         self._chroot = connection.chroot
-        self._query: dict[str, object] = {"path": server_path(connection, path), "limit": limit}
+        self._query: dict[str, object] = {"path": connection.server_path(path), "limit": limit}
         self.shown = self.hidden = self.omitted = self.oldest = 0
         self.hides_authors = self.has_more = self.had_children = False
         #: The revision before the latest mass deletion that may include znodes created after that revision.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import posixpath
 import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -24,11 +23,11 @@ from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, Request
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
 from znoded.cli.subtree.change import Change
-from znoded.cli.subtree.change_size import revert_bytes
-from znoded.cli.subtree.dump_writer import temporary_dump
+from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
-from znoded.cli.subtree.history_limit import HistoryLimit
+from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
 from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, Point, history_reach, point_of
+from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
 from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, compare, only_deleted, with_counters
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
 from znoded.cli.subtree.present import Present, read_paths, read_subtree
@@ -36,15 +35,12 @@ from znoded.cli.subtree.tree_reader import (
     LiveTree,
     PastTree,
     TreeReader,
-    existing_depth,
-    parent_path,
+    missing_levels,
     path_hint,
     require_outside_system,
-    server_path,
-    with_ancestors,
 )
 from znoded.cli.subtree.undo import Undo
-from znoded.cli.subtree.undo_command import command_line, present_revision, print_command
+from znoded.cli.subtree.undo_command import command_line, print_command
 from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.platforms import require_posix
@@ -212,12 +208,12 @@ class _Revert:
         if not options.yes:
             _ask(connection)
             with _before_the_first_write(history):
-                revision = present_revision(connection, live.client)
+                revision = live.sync()
                 if not (options.deleted_only or options.only):  # with these options, the per-write checks suffice
                     _require_unchanged(self._now, _read_again(self._past(revision), live, path))
         self.has_begun = True
         footprint = Footprint.of(difference, self._present.rights, connection, revision)
-        top = posixpath.commonpath(list(footprint.paths) or [path])
+        top = common_root(footprint.paths or [path])
         self._undo = Undo(connection, footprint, top, history.url, limit, size_bytes, skips_denied=options.skip_denied)
         self._write(change, limit, size_bytes)
 
@@ -307,9 +303,8 @@ def _states(
                 raise Refusal(reason, f"{AUTH_ADVICE}; --skip-denied brings back the others")
             warn(reason)
     now = read_subtree(present, path)
-    if then and not now and path != "/":
-        count = path.count("/") - existing_depth(present, path) - len(list(present.read(["/"])))  # a chroot may be gone
-        missing = [path := parent_path(path) for _ in range(count)]
+    if then and not now:
+        missing = missing_levels(present, path)[-2::-1]
         old = deletions.of_ancestors(set(missing)) if deletions else target.read(missing, full=True)
         parents = {each.path: each for each in old if each.stat or deletions}
         for each in missing:
@@ -358,7 +353,7 @@ def _fetch_highest(
 ) -> tuple[dict[str, int | None], int | None]:
     """Fetch the highest counter of each path's past znodes (None if denied), and the oldest revision (None on 0.4)."""
     history, found, oldest = connection.admin, dict[str, int | None](), 0
-    for part in _path_batches([server_path(connection, path) for path in paths]):
+    for part in _path_batches([connection.server_path(path) for path in paths]):
         request = partial(history.json_if_found, "POST", COUNTERS_ROUTE, {"paths": part, "after": after})
         if (reply := when_available(connection, partial(request, connection.timeout_s))) is None:
             return {}, None
@@ -441,7 +436,7 @@ def _save(difference: Difference, root: str) -> str | None:
     paths = with_acl.union(difference.values)
     if not paths:
         return None
-    root = posixpath.commonpath([root, *paths])  # it moves up to a missing parent
+    root = common_root([root, *paths])  # it moves up to a missing parent
     old = ((each, path in with_acl) for path, each in difference.then.items() if path in paths)
     try:
         name = temporary_dump("revert", root, old)

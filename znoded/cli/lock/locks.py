@@ -18,7 +18,8 @@ from znoded.cli.output import (
     time_text,
     value_fields,
 )
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, child_path, reader_options
+from znoded.cli.subtree.paths import child_path
+from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_options
 from znoded.common.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
 from znoded.recipes.names import Queue
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from znoded.cli.subtree.tree_reader import SYSTEM, is_within
+from znoded.cli.subtree.paths import SYSTEM, is_within
 from znoded.jute.stat import Stat
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -14,13 +13,13 @@ from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.change_size import revert_bytes
-from znoded.cli.subtree.dump_writer import temporary_dump
+from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint
-from znoded.cli.subtree.history_limit import HistoryLimit
+from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
+from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
 from znoded.cli.subtree.plan import Difference, State, hides_hashes, stat_of
 from znoded.cli.subtree.present import Present
-from znoded.cli.subtree.tree_reader import Znode, parent_path, with_ancestors
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.undo import Undo
 from znoded.cli.subtree.writes import Plan
 
@@ -43,7 +42,7 @@ def change_undo(
     elif history:
         limit = HistoryLimit(history, connection.timeout_s)
         if limit.can_hold(size_bytes := revert_bytes(present.live, plan, difference.then, difference.now)):
-            root = posixpath.commonpath(list(footprint.paths))
+            root = common_root(footprint.paths)
             return Undo(connection, footprint, root, history.url, limit, size_bytes, is_secret=is_secret)
     footprint, root, file = _save(present, difference, footprint)
     url = connection.admin.url if connection.named_by is NamedBy.ADMIN else ""
@@ -66,7 +65,7 @@ def _save(present: Present, difference: Difference, footprint: Footprint) -> tup
         landmarks = {path: stat_of(old[path]).ctime for path in staying[:1]}
         hosts = [] if landmarks else list(map(str, present.live.connection.addresses))
         footprint = replace(footprint, landmarks=landmarks, hosts=hosts)
-    top = posixpath.commonpath([*paths, *gone])
+    top = common_root([*paths, *gone])
     saved = [old[path] for path in sorted(old) if path in paths or path in gone]
     return footprint, top, temporary_dump("undo", top, _restorable(saved, {*gone, *difference.acls}, present.rights))
 

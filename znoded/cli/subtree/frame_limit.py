@@ -44,7 +44,9 @@ class FrameLimit:
     def _probe(self, body_bytes: int) -> bool:
         """Send one probe. A lost connection is a refusal only the second time, since a failover may be its cause."""
         connection, client, retrier = self._tree.connection, self._tree.client, Retrier(count=1)
-        body = PathWatchRequest(self._tree.server_path("/").encode(), False).encode().ljust(body_bytes, b"\0")
+        body = (
+            PathWatchRequest(self._tree.connection.server_path("/").encode(), False).encode().ljust(body_bytes, b"\0")
+        )
         while True:
             try:
                 with suppress(NoAuthError, NoNodeError):

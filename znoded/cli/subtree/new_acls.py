@@ -12,8 +12,9 @@ from kazoo.security import ACL
 from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import Rights, grants_more, is_open
 from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.paths import parent_path, with_ancestors
 from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, parent_path, with_ancestors
+from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
 from znoded.tree.acl import CREATE, DELETE, READ

@@ -13,7 +13,8 @@ from kazoo.exceptions import NoNodeError
 from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection, without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.tree_reader import Znode, parent_path, tree_order
+from znoded.cli.subtree.paths import parent_path, tree_order
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.common.lock_queue import sequence_of
 from znoded.jute.stat import Stat
@@ -233,10 +234,7 @@ def plan_writes(
     by_growth = sorted(difference.values, key=lambda path: len(then[path].value or b"") - len(now[path].value or b""))
     writes += (Write(Action.SET_VALUE, then[path]) for path in by_growth)
     for path, znode in then.items():
-        if path in created_empty:
-            writes.append(Write(Action.CREATE, znode._replace(value=b"", acl=first.get(path, znode.acl))))
-            writes.append(Write(Action.SET_VALUE, znode))
-        elif path not in now:
+        if path not in now:
             writes.append(Write(Action.CREATE, znode._replace(acl=first[path]) if path in first else znode))
         if path in counters and difference.kind(path) is None:  # the steps need quota, so the real children follow
             start = created_count(stat_of(now[path])) if path in now else 0
@@ -246,7 +244,7 @@ def plan_writes(
     writes += deletions if deletes_last else []
     writes += (write(Action.SET_ACL, path, then[path].acl) for path in last)
     expected = {path: stat_of(now[path]) for path in difference.guarded}
-    return Plan(tuple(writes), expected, is_guarded=True, temporary=tuple(temporary))
+    return Plan(tuple(writes), expected, is_guarded=True, temporary=tuple(temporary)).creating_empty(created_empty)
 
 
 def _acls_for_writing(

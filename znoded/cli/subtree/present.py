@@ -13,18 +13,9 @@ from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.paths import child_path, is_within, parent_path
 from znoded.cli.subtree.plan import Refusal, State, without_subtrees
-from znoded.cli.subtree.tree_reader import (
-    LiveTree,
-    PastTree,
-    TreeReader,
-    Walk,
-    Znode,
-    child_path,
-    is_within,
-    parent_path,
-)
-from znoded.cli.subtree.undo_command import present_revision
+from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, missing_levels
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.ops import Perm
 
@@ -65,7 +56,7 @@ class Present:
     def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.live = LiveTree(connection, client)
         self.rights = Rights.of(connection, client)
-        self.revision = present_revision(connection, client)
+        self.revision = self.live.sync()
         #: The admin listener that serves the history. None if there is none, or once a read from it has failed.
         self.history = connection.admin_if_found() if connection.is_znoded else None
 
@@ -85,18 +76,16 @@ class Present:
             self.history = None
         return read_subtree(self.live, root, depth)
 
-    def parents(self, path: str) -> tuple[list[str], Znode | None]:
-        """Return the missing ancestors of `path`, parents first, and the nearest existing ancestor if readable."""
-        missing: list[str] = []
-        while path := parent_path(path):
-            for znode in self.live.read([path], full=True):
-                if znode.stat and znode.stat.ephemeral_owner:
-                    raise Refusal(f"{path} is ephemeral, and cannot have children")
-                return missing, znode if znode.stat else None
-            missing.insert(0, path)
-        if not list(self.live.read(["/"])):
-            raise Refusal(f"the chroot {self.live.connection.chroot} does not exist", "create it first")
-        return missing, None
+
+def missing_parents(live: LiveTree, path: str) -> tuple[list[str], Znode | None]:
+    """Return the missing ancestors of `path`, parents first, and the nearest existing ancestor if readable."""
+    missing = missing_levels(live, parent_path(path) or "/")
+    if "/" in missing:
+        raise Refusal(f"the chroot {live.connection.chroot} does not exist", "create it first")
+    above = next(live.read(filter(None, [parent_path([*missing, path][0])]), full=True), None)
+    if above and above.stat and above.stat.ephemeral_owner:
+        raise Refusal(f"{above.path} is ephemeral, and cannot have children")
+    return missing, above if above and above.stat else None
 
 
 def warn_of_denied(state: State) -> list[str]:

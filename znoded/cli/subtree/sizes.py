@@ -14,7 +14,6 @@ from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_listener import MAX_RESPONSE_BYTES
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.progress import count_progress
-from znoded.cli.subtree.tree_reader import server_path
 
 #: A subtree's sizes, in the format of `Sizes.report`.
 Report = dict[str, Any]
@@ -34,7 +33,7 @@ class Query:
 
 def fetch_sizes(connection: Connection, admin: AdminClient, query: Query) -> Report:
     """Fetch a subtree's size report from the admin listener, showing progress. Raises ClickException."""
-    root = server_path(connection, query.path)
+    root = connection.server_path(query.path)
     parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
     try:
         with (

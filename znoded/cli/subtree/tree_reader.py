@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import base64
+import posixpath
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial, wraps
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import click
 from kazoo.exceptions import NoAuthError, NoNodeError
@@ -21,6 +22,7 @@ from znoded.cli.connection.repeats import repeated, repeated_result, when_availa
 from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, errors_for, failure
 from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
+from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, with_ancestors
 from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
@@ -31,8 +33,6 @@ MAX_TYPOS = 10
 #: The admin listener closes the connection at about this length of a request line.
 MAX_QUERY_CHARACTERS = 16_000
 SUBTREE_ROUTE = "/znode/subtree"
-#: The subtree that the server owns.
-SYSTEM = "/zookeeper"
 
 
 class Znode(NamedTuple):
@@ -91,18 +91,23 @@ class LiveTree:
                     continue
 
     def children(self, path: str) -> list[str]:
-        return sorted(repeated_result(self.connection, self.client, lambda: self.client.get_children_async(path)))
+        return sorted(self.result(lambda: self.client.get_children_async(path)))
 
-    def server_path(self, path: str) -> str:
-        """Return the path to put into a request that Kazoo does not encode. It heeds `without_chroot`."""
-        return (self.client.chroot + path).rstrip("/") or "/"
+    def result(self, send: Callable[[], Any]) -> Any:
+        """Send a request that may be repeated after a lost connection, and return its result."""
+        return repeated_result(self.connection, self.client, send)
+
+    def sync(self) -> int:
+        """Return a revision that includes every write committed before the call, even on a lagging server."""
+        self.result(lambda: self.client.sync_async("/"))
+        return int(self.client.last_zxid)
 
     @contextmanager
-    def without_chroot(self) -> Iterator[None]:
-        """Take paths as the server sees them during the block."""
+    def without_chroot(self) -> Iterator[LiveTree]:
+        """Yield the tree as the server sees it. This one must not be used meanwhile."""
         chroot, self.client.chroot = self.client.chroot, ""
         try:
-            yield
+            yield LiveTree(self.connection.without_chroot(), self.client)
         finally:
             self.client.chroot = chroot
 
@@ -145,8 +150,10 @@ class PastTree:
 
     def _fetch_page(self, root: str, first: Znode) -> None:
         self._page, self._names = {first.path: first}, {}
+        if len(quote(self.connection.server_path(first.path))) > MAX_QUERY_CHARACTERS // 2:  # the query has two paths
+            return
         try:
-            page = self._fetch(SUBTREE_ROUTE, root, after=server_path(self.connection, first.path))
+            page = self._fetch(SUBTREE_ROUTE, root, after=self.connection.server_path(first.path))
         except AdminError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
@@ -170,7 +177,7 @@ class PastTree:
                 return names
 
     def _fetch(self, route: str, path: str, **parameters: object) -> Any:
-        query = urlencode({"path": server_path(self.connection, path), **self._options, **parameters})
+        query = urlencode({"path": self.connection.server_path(path), **self._options, **parameters})
         try:
             request = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
             return when_available(self.connection, request)
@@ -187,43 +194,9 @@ class PastTree:
             raise
 
 
-def server_path(connection: Connection, path: str) -> str:
-    """Return the path as the server sees it, prefixed with the connection's chroot."""
-    return (connection.chroot + path).rstrip("/") or "/"
-
-
-def child_path(parent: str, name: str) -> str:
-    return f"{parent.rstrip('/')}/{name}"
-
-
-def parent_path(path: str) -> str:
-    """Return the parent's path, or "" for the root."""
-    return "" if path == "/" else path.rpartition("/")[0] or "/"
-
-
-def is_within(path: str, top: str) -> bool:
-    """Return whether `path` is `top` or a descendant of it."""
-    return f"{path}/".startswith(child_path(top, ""))
-
-
-def tree_order(path: str) -> str:
-    """Return a sort key that puts each subtree right after its parent."""
-    return path.replace("/", "\0")
-
-
-def with_ancestors(paths: Iterable[str]) -> list[str]:
-    """Return the paths and all their ancestors, in depth-first order with parents first."""
-    found: set[str] = set()
-    for path in paths:
-        while path and path not in found:
-            found.add(path)
-            path = parent_path(path)
-    return sorted(found, key=tree_order)
-
-
 def require_outside_system(connection: Connection, path: str, verb: str) -> None:
     """Raise ClickException if `path` is within /zookeeper."""
-    if is_within(server_path(connection, path), SYSTEM):
+    if is_within(connection.server_path(path), SYSTEM):
         raise click.ClickException(f"refusing to {verb} {SYSTEM}: it belongs to the server")
 
 
@@ -260,24 +233,24 @@ def is_missing(tree: TreeReader, path: str) -> bool:
     return False
 
 
-def existing_depth(tree: TreeReader, path: str) -> int:
-    """Return how many levels of a path exist, by bisection. A denied znode counts as existing."""
-    parts = path.split("/")
-    return bisect_left(range(2, len(parts) + 1), True, key=lambda end: not list(tree.read(["/".join(parts[:end])])))
+def missing_levels(tree: TreeReader, path: str) -> list[str]:
+    """Return `path` and its ancestors as far as they do not exist, parents first. A missing chroot is "/"."""
+    levels = with_ancestors([path])
+    return levels[bisect_left(levels, True, key=lambda level: not list(tree.read([level]))) :]
 
 
 def similar_path(tree: TreeReader, path: str) -> str | None:
     """Return the readable path that `path` is probably a typo for, or None. Read errors also give None."""
     with suppress(click.ClickException, *ERRORS):
-        parts = path.split("/")
+        found = path
         for _ in range(MAX_TYPOS + 1):
-            if (wrong := existing_depth(tree, found := "/".join(parts)) + 1) == len(parts):
+            if not (missing := missing_levels(tree, found)):
                 return read_one(tree, found)[0].path if found != path else None
-            parent = "/".join(parts[:wrong]) or "/"
+            parent, name = posixpath.split(missing[0])
             is_narrow = read_one(tree, parent)[1].num_children <= PAGE_CHILDREN
-            if not is_narrow or (similar := similar_name(parts[wrong], tree.children(parent))) is None:
+            if not is_narrow or (similar := similar_name(name, tree.children(parent))) is None:
                 return None
-            parts[wrong] = similar
+            found = child_path(parent, similar) + found.removeprefix(missing[0])
     return None
 
 

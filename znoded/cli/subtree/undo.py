@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
-from znoded.cli.subtree.change_size import deletion_bytes
 from znoded.cli.subtree.footprint import Footprint, only_arguments
-from znoded.cli.subtree.history_limit import HistoryLimit
+from znoded.cli.subtree.history_limit import HistoryLimit, deletion_bytes
+from znoded.cli.subtree.paths import common_root
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
-from znoded.cli.subtree.undo_command import command_line, present_revision, print_command
+from znoded.cli.subtree.undo_command import command_line, print_command
 from znoded.cli.subtree.writer import Writer
 
 HEADING = "to undo this"
@@ -111,12 +110,12 @@ def deletion_undo(tree: LiveTree, znodes: Sequence[Znode], subtree: str | None =
     admin = connection.admin_if_found()
     limit = HistoryLimit(admin, connection.timeout_s, servers[0])
     limit.warn_if_too_small(size_bytes := deletion_bytes(tree, znodes, admin, limit.size_bytes))
-    revision = present_revision(connection, tree.client)
+    revision = tree.sync()
     footprint = Footprint(connection.cluster.cluster_id, connection.chroot, revision)
     return Undo(
         connection,
         replace(footprint, deletes_all=True) if subtree else replace(footprint, deleted=paths),
-        subtree or posixpath.commonpath(paths),
+        subtree or common_root(paths),
         admin.url if admin else connection.admin_urls or next(servers[0].admin_urls(), ""),
         limit,
         size_bytes,

@@ -11,18 +11,10 @@ from itertools import groupby
 
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import FLAGS, given_flags
-from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
-from znoded.common.kazoo_types import KazooLike
 
 _NOT_REPEATED = ("auth", "add_auth", "admin_urls", "cluster_id", "timeout_s")
-
-
-def present_revision(connection: Connection, client: KazooLike) -> int:
-    """Sync, and return a revision that includes every write committed before the call, even on a lagging server."""
-    repeated_result(connection, client, lambda: client.sync_async("/"))
-    return int(client.last_zxid)
 
 
 def command_line(connection: Connection, arguments: Sequence[str], admin_url: str = "") -> str:

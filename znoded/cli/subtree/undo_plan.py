@@ -8,6 +8,7 @@ from dataclasses import replace
 from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, intersection, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
 from znoded.cli.subtree.new_acls import new_parent
+from znoded.cli.subtree.paths import is_within, parent_path, with_ancestors
 from znoded.cli.subtree.plan import (
     Difference,
     Refusal,
@@ -18,7 +19,7 @@ from znoded.cli.subtree.plan import (
     stat_of,
     with_counter_of,
 )
-from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, with_ancestors
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.tree.acl import DELETE
 from znoded.tree.znode import created_count
 

@@ -25,7 +25,8 @@ from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
 from znoded.cli.subtree.access_rights import stored_acl, without_hashes
 from znoded.cli.subtree.frame_limit import FrameLimit
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_path, path_hint
+from znoded.cli.subtree.paths import child_path, parent_path
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint
 from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.jute.fields import Record
 from znoded.jute.multi import MULTI_HEADER, MultiReply, MultiRequest
@@ -249,9 +250,9 @@ class Writer:
     def _operations(self, write: Write) -> list[tuple[Op, Record]]:
         action, znode = write.action, write.znode
         if action is Action.STEP:
-            child = self._tree.server_path(child_path(znode.path, self._step_name)).encode()
+            child = self._tree.connection.server_path(child_path(znode.path, self._step_name)).encode()
             return [(Op.CREATE, CreateRequest(child, b"", OPEN_ACL, 0)), (Op.DELETE, DeleteRequest(child, -1))]
-        path, stat = self._tree.server_path(znode.path).encode(), self.stats.get(znode.path)
+        path, stat = self._tree.connection.server_path(znode.path).encode(), self.stats.get(znode.path)
         if action is Action.DELETE:
             return [(Op.DELETE, DeleteRequest(path, stat.version if stat else write.version))]
         if action is Action.SET_VALUE:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Container, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -63,3 +63,13 @@ class Plan:
 
     def __len__(self) -> int:
         return sum(len(write.numbers) for write in self.writes)
+
+    def creating_empty(self, paths: Container[str]) -> Plan:
+        """Return a plan that creates `paths` empty and then sets their values, since their ACLs leave no room."""
+        writes = []
+        for write in self.writes:
+            if write.action is Action.CREATE and write.znode.path in paths:
+                writes.append(Write(Action.CREATE, write.znode._replace(value=b"")))
+                write = Write(Action.SET_VALUE, write.znode)
+            writes.append(write)
+        return replace(self, writes=tuple(writes))

@@ -20,17 +20,11 @@ from znoded.cli.subtree.change_undo import change_undo
 from znoded.cli.subtree.dump_format import BadDump, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
+from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, compare, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
-from znoded.cli.subtree.present import Present, read_paths, warn_of_denied
-from znoded.cli.subtree.tree_reader import (
-    Znode,
-    is_within,
-    parent_path,
-    require_outside_system,
-    tree_order,
-    with_ancestors,
-)
+from znoded.cli.subtree.present import Present, missing_parents, read_paths, warn_of_denied
+from znoded.cli.subtree.tree_reader import Znode, require_outside_system
 from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.load import sequence_steps_option
@@ -102,7 +96,7 @@ def apply(
         require_outside_system(connection, each, "write to")
     with connection.open(writes=not dry_run) as client, errors_for(path):
         present = Present(connection, client)
-        parents, above = present.parents(path)
+        parents, above = missing_parents(present.live, path)
         if only:
             listed, denied, extra = content.entries, [], list[str]()
             difference = _undo_difference(present, only, path, listed, skip_denied)

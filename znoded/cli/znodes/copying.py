@@ -14,10 +14,11 @@ from znoded.cli.subtree.change import Change, with_near_counters
 from znoded.cli.subtree.change_undo import change_undo
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
+from znoded.cli.subtree.paths import is_within
 from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import print_difference
-from znoded.cli.subtree.present import Present, warn_if_forbidden, warn_of_denied
-from znoded.cli.subtree.tree_reader import Znode, is_within, require_outside_system, typo_hints
+from znoded.cli.subtree.present import Present, missing_parents, warn_if_forbidden, warn_of_denied
+from znoded.cli.subtree.tree_reader import Znode, require_outside_system, typo_hints
 from znoded.cli.subtree.undo import Undo
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.cli.znodes.load import sequence_steps_option
@@ -118,7 +119,7 @@ def mv(
         for path in (*difference.acls, *change.plan.temporary):
             raise Refusal(f"the ACL of {path} would have to be set, which a multi cannot do", _BY_COPY)
         if dry_run:
-            warn_if_forbidden(present.rights, present.parents(source)[1], Perm.DELETE)
+            warn_if_forbidden(present.rights, missing_parents(present.live, source)[1], Perm.DELETE)
             warn_if_forbidden(present.rights, None if target in replaced else above, Perm.CREATE)
         else:
             try:
@@ -141,7 +142,7 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
 
 def _parents(present: Present, target: str, are_open: bool) -> tuple[dict[str, Znode], Znode | None]:
     """Return the missing parents of `target` as znodes to create, and its nearest existing ancestor, None if denied."""
-    missing, above = present.parents(target)
+    missing, above = missing_parents(present.live, target)
     if are_open or not missing:
         return {path: Znode(path, EMPTY_STAT, b"", OPEN_ACL_UNSAFE) for path in missing}, above
     parents = {path: new_parent(path, above, present.rights) for path in missing}

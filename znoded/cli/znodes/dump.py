@@ -17,7 +17,7 @@ from znoded.cli.connection.zk_client import RequestFailed
 from znoded.cli.output import json_option, print_json, print_table, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.dump_writer import write_dump
+from znoded.cli.subtree.dump_format import write_dump
 from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, read_one, reader_options
 from znoded.cli.znodes.dump_directory import FilePlan, lock, plan_files, write_files
 from znoded.cli.znodes.exclusions import Exclusions

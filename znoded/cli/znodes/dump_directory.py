@@ -16,8 +16,8 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.retries import Retrier
 from znoded.cli.subtree.access_rights import has_no_other_readers
+from znoded.cli.subtree.paths import child_path, parent_path, with_ancestors
 from znoded.cli.subtree.plan import Refusal, State, stat_of, without_subtrees
-from znoded.cli.subtree.tree_reader import child_path, parent_path, with_ancestors
 from znoded.cli.znodes.source_directory import NULL, PARTIAL, RECORD, SPECIAL_NAMES, Record, read_record, record_bytes
 from znoded.common.atomic_file import atomic_file
 from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, lock_file

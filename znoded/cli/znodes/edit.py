@@ -15,7 +15,6 @@ from pathlib import Path
 import click
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import is_terminal, json_option, print_json, printable, warn
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, stat_fields, typo_hints
@@ -38,7 +37,7 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
     file = None
     try:
         with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), path):
-            value, stat = repeated_result(connection, client, lambda: client.get_async(path))
+            value, stat = tree.result(lambda: client.get_async(path))
             old, stats = value or b"", {path: Stat(*stat)}
             # The directory stays private even if the editor replaces the file. The suffix selects syntax highlighting.
             file = Path(tempfile.mkdtemp(prefix="znoded-edit-"), re.sub(r"[^A-Za-z0-9.]", "_", path)[-100:])

@@ -15,7 +15,8 @@ from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.age import Age
-from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, Znode, require_outside_system, tree_order, typo_hints
+from znoded.cli.subtree.paths import SYSTEM, tree_order
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, require_outside_system, typo_hints
 from znoded.cli.subtree.undo import deletion_undo
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write

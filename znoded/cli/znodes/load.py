@@ -14,15 +14,15 @@ from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNo
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection, errors_for
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import open_acl_warning, warn_of_wider_acls
+from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order
 from znoded.cli.subtree.plan import State, stat_of
-from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, Znode, parent_path, read_one, server_path, tree_order
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, read_one
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS, REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.writing import create_path
@@ -78,7 +78,7 @@ def load(
     for denied in dump.denied:
         warn(f"warning: {prefix}{denied} and its children are not loaded: `dump --skip-denied` left them out")
     entries = [each._replace(path=prefix + each.path or "/") for each in dump.entries if not each.is_ephemeral]
-    if any(server_path(connection, each.path) == SYSTEM for each in entries):
+    if any(connection.server_path(each.path) == SYSTEM for each in entries):
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
     with connection.open(writes=True) as client, errors_for(path):
         tree = LiveTree(connection, client)
@@ -100,7 +100,7 @@ def load(
         )
         with open_acl_warning(tree, {each.path: each.acl for each in entries if each.path not in existing}):
             if entries and not dry_run:
-                create_path(tree, server_path(connection, parent_path(path)))
+                create_path(tree, connection.server_path(parent_path(path)))
                 if entries[0].path == "/" and "/" not in existing:  # a new chroot, which gets its value in any case
                     existing, overwrite = {"/": read_one(tree, "/", full=True)[0]}, True
                 implied = {prefix + each for each in dump.implied if prefix + each}
@@ -148,12 +148,14 @@ class _Loader:
 
     def run(self, implied: Sequence[str], max_steps: int) -> None:
         """Write the entries, and the missing parents between them that the dump leaves out (`implied`)."""
-        connection, client = self._tree.connection, self._tree.client
         if self._extended:
             self._require_login()
-            repeated_result(connection, client, lambda: client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
+            self._tree.result(lambda: self._tree.client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
         try:
-            Writer(self._tree, self._plan(implied, max_steps)).run("loading")
+            writer = Writer(self._tree, self._plan(implied, max_steps))
+            if split := {each.znode.path for each, _ in writer.too_large()} & self._extended.keys():
+                writer = Writer(self._tree, writer.plan.creating_empty(split))
+            writer.run("loading")
         finally:
             failed = self._remove_own_entries()
         if failed:
@@ -161,11 +163,10 @@ class _Loader:
 
     def _require_login(self) -> None:
         """Raise ClickException if the dump has an `auth` ACL entry but this client has no login. Writes nothing."""
-        connection, client = self._tree.connection, self._tree.client
         if entry := next(filter(_has_auth_entry, self._written), None):
-            send = partial(client.set_acls_async, entry.path, list(entry.acl), IMPOSSIBLE_VERSION)
+            send = partial(self._tree.client.set_acls_async, entry.path, list(entry.acl), IMPOSSIBLE_VERSION)
             with errors_for(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
-                repeated_result(connection, client, send)
+                self._tree.result(send)
 
     def _plan(self, implied: Sequence[str], max_steps: int) -> Plan:
         """Order the writes: old readers are removed, values replaced, new readers added, and then znodes created."""

@@ -19,8 +19,8 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import ERRORS, NOTICES_ROOT, Connection
 from znoded.cli.subtree.age import Age, Bounds, Witnesses
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
-from znoded.cli.subtree.undo_command import present_revision
+from znoded.cli.subtree.paths import child_path, parent_path
+from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.jute.stat import Stat
 
 #: Limits on the search outside the subtree: total Stats, Stats per parent, and the size of a child list to fetch.
@@ -35,13 +35,13 @@ class OlderThan:
     def __init__(self, tree: LiveTree, age_ms: int) -> None:
         self._tree = tree
         limit_ms, history = _fetch_cutoff(tree.connection, age_ms)
-        present_revision(tree.connection, tree.client)  # sync, since a follower may lag
-        with tree.without_chroot():
-            self._witnesses = Witnesses(limit_ms, history, _read_moves(tree))
+        tree.sync()
+        with tree.without_chroot() as whole:
+            self._witnesses = Witnesses(limit_ms, history, _read_moves(whole))
 
     def add(self, path: str, stat: Stat) -> None:
         """Remember the times of a znode's czxid and mzxid, which help to date the pzxids of other znodes."""
-        self._witnesses.add(server_path(self._tree.connection, path), stat)
+        self._witnesses.add(self._tree.connection.server_path(path), stat)
 
     def ages(self, root: str, stats: Mapping[str, Stat]) -> dict[str, Age]:
         """Return for each znode in `stats` whether it is old, recent, or impossible to date.
@@ -52,12 +52,12 @@ class OlderThan:
         connection = self._tree.connection
 
         def age(path: str) -> Age:
-            return self._witnesses.age(server_path(connection, path), stats[path])
+            return self._witnesses.age(connection.server_path(path), stats[path])
 
         unproved = [path for path in stats if age(path) is Age.UNPROVED]
         deadline_s = time.monotonic() + connection.timeout_s
-        outside = islice(_znodes_outside(self._tree, server_path(connection, root)), MAX_STATS)
-        with self._tree.without_chroot(), suppress(click.ClickException, *ERRORS):  # the rest stays unproved
+        with self._tree.without_chroot() as whole, suppress(click.ClickException, *ERRORS):  # the rest stays unproved
+            outside = islice(_znodes_outside(whole, connection.server_path(root)), MAX_STATS)
             while unproved and time.monotonic() < deadline_s and (znode := next(outside, None)):
                 if znode.stat:
                     self._witnesses.add(znode.path, znode.stat)

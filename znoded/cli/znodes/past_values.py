@@ -9,7 +9,7 @@ import click
 
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree.tree_reader import Znode, server_path, znode_of
+from znoded.cli.subtree.tree_reader import Znode, znode_of
 
 #: The time budget for the lookups of one batch of changes. Lookups are slower than writes, and the watch must keep up.
 BUDGET_S = 2.0
@@ -34,7 +34,7 @@ class PastValues:
         start_s = time.monotonic()
         if self._remaining_s <= 0 or start_s < self._retry_at_s:
             return None
-        query = urlencode({"path": server_path(self._connection, path), "revision": revision})
+        query = urlencode({"path": self._connection.server_path(path), "revision": revision})
         try:
             return znode_of(path, self._connection.admin.json("GET", f"/znode?{query}", timeout_s=BUDGET_S))
         except (click.ClickException, KeyError, TypeError) as error:  # another program may have the port

@@ -23,7 +23,8 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, child_path, read_one, reader_options, stat_fields
+from znoded.cli.subtree.paths import child_path
+from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, read_one, reader_options, stat_fields
 
 HEX_LINE_BYTES = 16
 

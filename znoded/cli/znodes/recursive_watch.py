@@ -16,7 +16,6 @@ from kazoo.protocol.serialization import Watch
 from znoded.cli.connection.kazoo_handler import dialled_by
 from znoded.cli.connection.servers import query_server
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree.tree_reader import server_path
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.word_client import IDENTITY_REQUEST, connect
 from znoded.jute.ops import AddWatchMode, EventType, Op
@@ -46,7 +45,7 @@ class RecursiveWatch:
     def __init__(self, connection: Connection, client: KazooLike, root: str, wake: Callable[[], None]) -> None:
         self._connection = connection
         self._client = client
-        self._root = server_path(connection, root).encode()
+        self._root = connection.server_path(root).encode()
         self._wake = wake
         self._lock = threading.Lock()
         self._pending: deque[Notification] = deque()

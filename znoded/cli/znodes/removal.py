@@ -11,25 +11,14 @@ import click
 from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import MAX_REPEATS, repeated_result
+from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights, is_open
+from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, tree_order
 from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
 from znoded.cli.subtree.present import warn_if_forbidden
-from znoded.cli.subtree.tree_reader import (
-    SYSTEM,
-    LiveTree,
-    Walk,
-    Znode,
-    child_path,
-    is_within,
-    parent_path,
-    path_hint,
-    server_path,
-    tree_order,
-    typo_hints,
-)
+from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode, path_hint, typo_hints
 from znoded.cli.subtree.undo import deletion_undo
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
@@ -67,7 +56,7 @@ def rm(
     paths = sorted(set(paths), key=tree_order)
     if "/" in paths and not (recursive and everything):
         raise click.ClickException("refusing to delete /; rm -r / --everything deletes all znodes below it")
-    if any(server_path(connection, path) == SYSTEM for path in paths):
+    if any(connection.server_path(path) == SYSTEM for path in paths):
         raise click.ClickException(f"refusing to delete {SYSTEM}: it belongs to the server")
     is_single = len(paths) == 1 and not recursive
     if version != -1 and not is_single:
@@ -125,11 +114,11 @@ def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: boo
 
 def _count_descendants(tree: LiveTree, path: str) -> int | None:
     """Ask znoded for the number of a znode's descendants. ZooKeeper would scan its whole tree, so it is not asked."""
-    if tree.connection.is_znoded and (full_path := tree.server_path(path)) != "/":
+    if tree.connection.is_znoded and (full_path := tree.connection.server_path(path)) != "/":
         op, body = Op.GET_ALL_CHILDREN_NUMBER, PathRequest(full_path.encode()).encode()
         send = partial(send_request, tree.client, op, body, lambda data, at: Reader(data, at).int())
         with suppress(NoAuthError, NoNodeError):
-            return int(repeated_result(tree.connection, tree.client, send))
+            return int(tree.result(send))
     return None
 
 

@@ -8,10 +8,11 @@ from typing import Any
 
 from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError, QuotaExceededError, UnimplementedError
 
-from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result
+from znoded.cli.connection.repeats import BatchSize, repeated
 from znoded.cli.connection.zk_client import errors_for
 from znoded.cli.subtree.frame_limit import FrameLimit
-from znoded.cli.subtree.tree_reader import LiveTree, child_path, server_path
+from znoded.cli.subtree.paths import child_path
+from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.jute.multi import MultiItems, encode_requests, reader_of_items
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
@@ -71,14 +72,12 @@ class Scan:
     def _read(self, batch: list[tuple[Op, str, bool]]) -> list[Any]:
         """Return the replies to a batch of reads, using one multiRead if possible, else one request per znode."""
         connection, client = self._tree.connection, self._tree.client
-        reads = tuple((op, PathWatchRequest(server_path(connection, path).encode(), False)) for op, path, _ in batch)
+        reads = tuple((op, PathWatchRequest(connection.server_path(path).encode(), False)) for op, path, _ in batch)
         body, replies = encode_requests(reads), None
         if self._has_multi_read and len(body) <= PATHS_BYTES and self._limit.allows_batch(len(body)):
             try:
                 with suppress(QuotaExceededError, NoAuthError):  # the reply is too large, or a path in another cell
-                    replies = repeated_result(
-                        connection, client, lambda: send_request(client, Op.MULTI_READ, body, self._decode)
-                    )
+                    replies = self._tree.result(lambda: send_request(client, Op.MULTI_READ, body, self._decode))
             except UnimplementedError:  # ZooKeeper before 3.6
                 self._has_multi_read = False
         replies = replies or list(self._read_each(reads))

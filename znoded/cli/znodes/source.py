@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from znoded.cli.subtree.access_rights import has_no_other_readers
 from znoded.cli.subtree.dump_format import Entry
+from znoded.cli.subtree.paths import parent_path, with_ancestors
 from znoded.cli.subtree.plan import State, without_subtrees
-from znoded.cli.subtree.tree_reader import parent_path, with_ancestors
 from znoded.cli.znodes.exclusions import Exclusions
 
 #: The source's znodes by path, parents first. None means that the znode must exist, with any value.

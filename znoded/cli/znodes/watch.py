@@ -26,7 +26,8 @@ from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, errors_
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
-from znoded.cli.subtree.tree_reader import LiveTree, child_path, parent_path, path_hint
+from znoded.cli.subtree.paths import child_path, parent_path
+from znoded.cli.subtree.tree_reader import LiveTree, path_hint
 from znoded.cli.znodes.past_values import PastValues
 from znoded.cli.znodes.recursive_watch import Notification, RecursiveWatch
 from znoded.common.backoff import Backoff

@@ -15,13 +15,7 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS
-from znoded.cli.connection.zk_client import (
-    Command,
-    Connection,
-    RequestFailed,
-    checked_path,
-    errors_for,
-)
+from znoded.cli.connection.zk_client import Command, Connection, RequestFailed, checked_path, errors_for
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S
@@ -29,18 +23,9 @@ from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, open_acl_warning
-from znoded.cli.subtree.tree_reader import (
-    LiveTree,
-    Znode,
-    existing_depth,
-    parent_path,
-    path_hint,
-    server_path,
-    stat_fields,
-    typo_hints,
-    with_ancestors,
-)
-from znoded.cli.subtree.undo_command import present_revision
+from znoded.cli.subtree.paths import parent_path
+from znoded.cli.subtree.present import missing_parents
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_levels, path_hint, stat_fields, typo_hints
 from znoded.cli.subtree.writer import ConcurrentChange, Writer
 from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.jute.stat import Stat
@@ -99,7 +84,7 @@ def create(
     """Create a znode and print its path. If VALUE is `-`, read it from standard input."""
     path = checked_path(path + "0")[:-1] if sequential and path else checked_path(path)
     content, acl = _value(value, file, is_null), parse_arguments(entries)
-    full_parent = parent_path(server_path(connection, f"{path}0" if sequential else path)) or "/"
+    full_parent = parent_path(connection.server_path(f"{path}0" if sequential else path)) or "/"
     if parents:
         require_target(connection.chroot + path)
     with connection.open(writes=True) as client, errors_for(path):
@@ -132,15 +117,14 @@ def create_path(tree: LiveTree, full_path: str, value: bytes | None = b"", *, in
 
     They get the open ACL, or with `inherits` that of the nearest znode above them.
     """
-    with tree.without_chroot():
-        present_revision(tree.connection, tree.client)  # sync, since a follower may lag
-        levels, acl = with_ancestors([full_path]), OPEN_ACL_UNSAFE
-        missing = levels[existing_depth(tree, full_path) + 1 :]
+    with tree.without_chroot() as whole:
+        whole.sync()
+        missing, acl = missing_levels(whole, full_path), OPEN_ACL_UNSAFE
         if inherits and missing:
-            parent = next(tree.read([parent_path(missing[0])], full=True), None)
-            acl = new_parent(missing[0], parent, Rights.of(tree.connection, tree.client)).acl
+            above = missing_parents(whole, missing[0])[1]
+            acl = new_parent(missing[0], above, Rights.of(tree.connection, tree.client)).acl
         znodes = (Znode(path, None, value if path == full_path else b"", acl) for path in missing)
-        writer = Writer(tree, Plan(tuple(Write(Action.CREATE, znode, (NodeExistsError,)) for znode in znodes)))
+        writer = Writer(whole, Plan(tuple(Write(Action.CREATE, znode, (NodeExistsError,)) for znode in znodes)))
         writer.run("creating")
     return full_path in writer.changed
 
@@ -176,7 +160,7 @@ def set_(
             except NoNodeError:
                 if not may_create:
                     raise
-            require_target(full_path := server_path(connection, path))
+            require_target(full_path := connection.server_path(path))
             if create_path(tree, full_path, content, inherits=True):
                 stat = next(tree.read([path]), Znode(path, None)).stat
                 break
