@@ -10,7 +10,7 @@ MUTANTS = [
     Mutant("dump-prunes-any-file", FILES, " if (origin, found[name], name) in old}", "}"),
     Mutant("dump-prunes-below-a-denied-znode", FILES, "without_subtrees(found, leave)", "found"),
     Mutant("dump-follows-a-link", FILES, " and os.path.realpath(entry) == entry.path", ""),
-    Mutant("dump-misses-a-stricter-acl", FILES, " | (self.private & shared)", ""),
-    Mutant("dump-records-a-file-too-late", FILES, "record_bytes(plan.old | plan.new)", "record_bytes(plan.old)"),
+    Mutant("dump-misses-a-stricter-acl", FILES, " | (private & shared & values.keys())", ""),
+    Mutant("dump-records-a-file-too-late", FILES, "directory.record | plan.record", "directory.record"),
 ]
 TESTS = ["tests/cli/znodes/test_dump_directory.py"]

@@ -20,7 +20,7 @@ MUTANTS = [
     Mutant("undo-ignores-the-landmark", PLAN, "stat.ctime != ctime", "False"),
     Mutant("undo-runs-on-any-cluster", "subtree/footprint.py", 'self.cluster_id not in ("",', 'not ("",'),
     Mutant("undo-releases-a-login", "subtree/undo_command.py", " and not is_held_back", ""),
-    Mutant("undo-is-never-corrected", "subtree/undo.py", "self._correct(writer, is_printed=fits)", "pass"),
+    Mutant("undo-is-never-corrected", "subtree/undo.py", "self._correct(writer) and fits", "False"),
     Mutant("new-parent-locks-its-creator-out", "subtree/new_acls.py", "CREATE | DELETE | READ", "0"),
     Mutant("load-writes-before-it-protects", "znodes/load.py", "*closing, *values", "*values, *closing"),
     Mutant("writer-ignores-the-frame-limit", "subtree/writer.py", "self._limit.allows_batch(batch_bytes)", "True"),

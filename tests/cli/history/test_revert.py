@@ -416,7 +416,9 @@ class TestHistoryLimit:
         self.fill(client, count)
         ask = history_limit.HistoryLimit._fetch_status
         with patch.object(
-            history_limit.HistoryLimit, "_fetch_status", lambda *each: ask(*each) | {"history_limit_bytes": None}
+            history_limit.HistoryLimit,
+            "_fetch_status",
+            lambda *each: ask(*each) | {"history_limit_bytes": None},
         ):
             message = znoded("rm", "-r", "/a").err
         assert message.startswith("it may not be possible to undo this")

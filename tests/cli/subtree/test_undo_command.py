@@ -2,7 +2,6 @@
 
 import subprocess
 from contextlib import suppress
-from functools import partial
 from unittest.mock import Mock
 
 import click
@@ -18,7 +17,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree import history_limit
 from znoded.cli.subtree.footprint import Footprint
 from znoded.cli.subtree.history_limit import HistoryLimit
-from znoded.cli.subtree.plan import EMPTY_STAT, compare, plan_writes
+from znoded.cli.subtree.plan import compare, plan_writes
 from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode
 from znoded.cli.subtree.undo import Undo
 from znoded.cli.subtree.undo_command import command_line, print_command
@@ -84,23 +83,24 @@ def test_the_heading_says_where_a_left_out_login_goes(with_flags, capsys, monkey
             assert (heading[:7], place in heading, command) == ("heading", "typed" in flags.values(), "  znoded ls")
 
 
-def limit_of(limit_bytes, oldest=None, is_proxy=False):
+def limit_of(limit_bytes, change_bytes, oldest=None, is_proxy=False):
     answer = {"history_limit_bytes": limit_bytes, "oldest_revision": oldest, "is_proxy": is_proxy}
-    return HistoryLimit(Mock(json=Mock(return_value=answer)), 5, Server(history_limit_bytes=77, is_proxy=True))
+    listener = Mock(json=Mock(return_value=answer))
+    return HistoryLimit(listener, change_bytes, Server(history_limit_bytes=77, is_proxy=True))
 
 
 def test_a_change_needs_room_beside_one_segment_and_one_block(capsys):
     for limit_bytes, free_bytes in (None, 768 * KIB), (2 * MIB, 1664 * KIB), (64 * MIB, 63 * MIB - 128 * KIB):
-        assert [limit_of(limit_bytes).can_hold(free_bytes + more) for more in (0, 1)] == [True, False]
-    assert [limit_of(MIB).is_exceeded(MIB + more) for more in (0, 1)] == [False, True]
-    for limit, size in (3 * MIB, 0), (3 * MIB, 3 * MIB), (3 * MIB, 9 * MIB), (None, MIB):
-        limit_of(limit).warn_if_too_small(size)
-    limit_of(MIB, 0, True).warn_if_too_small(MIB)
+        assert [limit_of(limit_bytes, free_bytes + more).fits for more in (0, 1)] == [True, False]
+        assert [limit_of(limit_bytes, free_bytes // 2 + more).fits_twice for more in (0, 1)] == [True, False]
+    assert [limit_of(MIB, MIB + more).is_exceeded for more in (0, 1)] == [False, True]
+    for sizes in (3 * MIB, 0), (3 * MIB, 3 * MIB), (3 * MIB, 9 * MIB), (None, MIB), (MIB, MIB, 0, True):
+        limit_of(*sizes).warn_if_too_small()
     warnings = capsys.readouterr().err.splitlines()
     assert ([" 3.0 MiB" in each for each in warnings], len(set(warnings))) == ([True, True, False, False], 4)
     for listener in None, Mock(json=Mock(side_effect=AdminError("down"))):
-        limit = HistoryLimit(listener, 5, Server(history_limit_bytes=77, is_proxy=True))
-        assert (limit.size_bytes, limit.is_of_proxy, limit.keeps(5)) == (77, True, None)
+        limit = HistoryLimit(listener, 78, Server(history_limit_bytes=77, is_proxy=True))
+        assert (limit.is_exceeded, limit.is_of_proxy, limit.keeps(5)) == (True, True, None)
 
 
 def test_an_undo_is_promised_only_while_the_history_has_its_revision(with_flags, capsys):
@@ -112,26 +112,25 @@ def test_an_undo_is_promised_only_while_the_history_has_its_revision(with_flags,
         assert ("ZNODED_ADMIN" in message) == ("member" in found)
         return found
 
-    for limit, change_bytes, is_stopped, *expected in [
-        (limit_of(MIB, 50), KIB, False, "url", "", True),
-        (limit_of(MIB), KIB, False, "url", "", True),
-        (limit_of(MIB, 51), KIB, True, "url", "!", False),
-        (limit_of(MIB, 50), MIB, False, "!", "url", True),
-        (limit_of(None), 2 * MIB, False, "!", "?url", True),
-        (limit_of(MIB, 50), 2 * MIB, False, "!", "", False),
-        (limit_of(MIB, 50), 2 * MIB, True, "!", "url", True),
-        (limit_of(MIB, 50, True), KIB, False, "url", "", True),
-        (limit_of(MIB, 51, True), KIB, False, "url", "!?member", True),
-        (limit_of(MIB, 51, True), 2 * MIB, False, "!", "?member", True),
+    for limit, is_stopped, *expected in [
+        (limit_of(MIB, KIB, 50), False, "url", "", True),
+        (limit_of(MIB, KIB), False, "url", "", True),
+        (limit_of(MIB, KIB, 51), True, "url", "!", False),
+        (limit_of(MIB, MIB, 50), False, "!", "url", True),
+        (limit_of(None, 2 * MIB), False, "!", "?url", True),
+        (limit_of(MIB, 2 * MIB, 50), False, "!", "", False),
+        (limit_of(MIB, 2 * MIB, 50), True, "!", "url", True),
+        (limit_of(MIB, KIB, 50, True), False, "url", "", True),
+        (limit_of(MIB, KIB, 51, True), False, "url", "!?member", True),
+        (limit_of(MIB, 2 * MIB, 51, True), False, "!", "?member", True),
     ]:
-        limit.warn_if_too_small(change_bytes)
+        limit.warn_if_too_small()
         undo = Undo(
             with_flags(hosts="h:1"),
             Footprint(revision=50, deleted=["/a"]),
             "/a",
             "u",
             limit,
-            change_bytes,
             heading="heading",
         )
         writer = Mock(plan=Plan((Write(Action.DELETE, Znode("/a", None)),)), written={"/a"})
@@ -169,7 +168,7 @@ def test_each_write_records_its_znode_before_and_after(monkeypatch):
     def size(then, now):
         difference = counted(compare(state(then), state(now), skip_denied=False))
         tree, plan = LiveTree(Connection("h:1/chroot"), None), plan_writes(difference, AS_ANN, "/")
-        return history_limit.revert_bytes(tree, plan, difference.then, difference.now)
+        return history_limit.revert_bytes(tree, plan, difference)
 
     for then, now, records, other_bytes in [
         ("123", None, 1, 3 + OPEN_ACL_BYTES),
@@ -185,21 +184,13 @@ def test_each_write_records_its_znode_before_and_after(monkeypatch):
         assert size({f"/{each}": "" for each in "abcdef"}, {}) == 6 * record("/a") + blocks * OPEN_ACL_BYTES
 
 
-def test_a_sample_stands_for_the_acls_of_a_deletion_and_the_listener_knows_the_unread_values(scene, monkeypatch):
+def test_the_first_znodes_of_a_deletion_stand_for_the_acls_of_the_rest(scene, monkeypatch):
     scene.put({"/a": "12", "/a/b": "345", "/a/c": "", "/a/longer": "6789", "/a/x": "", "/a/y": ("1", "ann")})
-    records = record("/a") + 4 * record("/a/b") + record("/a/longer")
+    records = record("/a") + 4 * record("/a/b") + record("/a/longer") + 10
     with (connection := Connection(scene.hosts, ANN[1])).open() as client:
-        tree, admin = LiveTree(connection, client), connection.admin
-        top, *leaves = (znode for znode, _ in Walk(tree, "/a"))
-        assert (
-            history_limit.deletion_bytes(tree, [top, *leaves], admin, 0)
-            == records + 10 + OPEN_ACL_BYTES + ANNS_ACL_BYTES
-        )
-        assert not scene.server.sent("/znode/sizes")
+        tree = LiveTree(connection, client)
+        znodes = [*(znode for znode, _ in Walk(tree, "/a")), Znode("/a/hidden", None)]
+        assert history_limit.deletion_bytes(tree, znodes) == records + OPEN_ACL_BYTES + ANNS_ACL_BYTES
         monkeypatch.setattr(history_limit, "BLOCK_CHANGES", 3)
-        size = partial(history_limit.deletion_bytes, tree, [top, *(each._replace(stat=EMPTY_STAT) for each in leaves)])
-        known = records + 2 + 2 * OPEN_ACL_BYTES
-        assert (size(admin, 0), size(None, known + 1)) == (known + 10, known + 3)
-        scene.server.refuse("/znode/sizes", 429, times=1)
-        scene.put({"/a/z": ("hidden", "bob")})
-        assert size(admin, MIB) == size(admin, MIB) == known + 8
+        scene.delete("/a/b")
+        assert history_limit.deletion_bytes(tree, znodes) == records + 2 * OPEN_ACL_BYTES

@@ -71,13 +71,13 @@ def test_many_children_go_in_growing_transactions_after_the_undo_is_printed(scen
 
 
 def test_leaves_of_a_wide_parent_are_not_read_and_large_values_make_smaller_transactions(scene):
-    for is_zookeeper, reads, sizes in (False, 0, [2, 4]), (True, 7, [2, 2, 2]):
+    for is_zookeeper, reads in (False, 0), (True, 7):
         scene.server.is_zookeeper = is_zookeeper
         scene.fill("/a", 7, bytes(60_000))
         scene.server.requests.clear()
         assert scene.run("rm", "-r", "/a") == (0, {"deleted": 8}, [])
         assert sum(b"/a/" in body for body in scene.server.sent(Op.EXISTS)) == reads
-        assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == sizes
+        assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == [2, 2, 2]
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
@@ -142,3 +142,11 @@ def test_several_paths_are_checked_before_the_first_is_deleted(scene):
     status, report, warnings = scene.run("rm", "/app", "/other")
     assert (status, report, warnings[0], to_restore(scene)[-1]) == (1, {"deleted": 1}, "/app", ["/other"])
     assert scene.znoded("rm").status == 2
+
+
+def test_an_unreadable_leaf_of_a_wide_parent_is_named_and_the_undo_skips_it(scene):
+    scene.fill("/a", 5)
+    was = scene.state()
+    scene.put({"/a/hidden": ("", "ann")})
+    assert scene.run("rm", "-r", "/a") == (0, {"deleted": 7}, ["/a/hidden"])
+    assert (scene.undo().status, scene.state()) == (0, was)

@@ -16,7 +16,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import BeyondHistory, history_reach
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
-from znoded.cli.subtree.tree_reader import PastTree, Znode, path_hint, whole_znode, znode_of
+from znoded.cli.subtree.tree_reader import PastTree, Znode, path_hint, znode_of
 from znoded.cli.suggestions import similar_name
 
 #: The timeout for one page of a subtree's changes, for which the server may have to search its whole history.
@@ -79,7 +79,7 @@ class Deletions:
 
     def _znode(self, path: str, change: Any) -> Znode:
         if "acl" in change["previous"]:
-            return whole_znode(path, change["previous"])
+            return znode_of(path, change["previous"])
         before = PastTree(self._connection, self._admin, change["revision"] - 1, own_hash=True)  # znoded 0.5
         return next(before.read([path]), Znode(path, None))._replace(value=znode_of(path, change["previous"]).value)
 

@@ -200,8 +200,8 @@ class _Revert:
             warn(f"{path}: no such znode{hint}")
         if options.deleted_only and options.backup is not None:
             warn("a backup lacks the values and znodes that were written after it; --to finds them in the history")
-        limit = HistoryLimit(history, connection.timeout_s)
-        limit.warn_if_too_small(size_bytes := revert_bytes(live, change.plan, difference.then, difference.now))
+        limit = HistoryLimit(history, revert_bytes(live, change.plan, difference))
+        limit.warn_if_too_small()
         if options.dry_run or not change.plan:
             return
         revision = self._present.revision
@@ -214,14 +214,14 @@ class _Revert:
         self.has_begun = True
         footprint = Footprint.of(difference, self._present.rights, connection, revision)
         top = common_root(footprint.paths or [path])
-        self._undo = Undo(connection, footprint, top, history.url, limit, size_bytes, skips_denied=options.skip_denied)
-        self._write(change, limit, size_bytes)
+        self._undo = Undo(connection, footprint, top, history.url, limit, skips_denied=options.skip_denied)
+        self._write(change, limit)
 
-    def _write(self, change: Change, limit: HistoryLimit, size_bytes: int) -> None:
+    def _write(self, change: Change, limit: HistoryLimit) -> None:
         """Send the writes. If they stop partway, keep the old state, and print the command that does the rest."""
         options, is_history = self._options, self._options.backup is None
         # The history also holds the change that is reverted, which is about as large.
-        saved = _save(self._difference, options.path) if is_history and not limit.can_hold(2 * size_bytes) else None
+        saved = _save(self._difference, options.path) if is_history and not limit.fits_twice else None
         try:
             change.write("reverting", self._undo)
         except (click.ClickException, KeyboardInterrupt):
@@ -304,10 +304,10 @@ def _states(
             warn(reason)
     now = read_subtree(present, path)
     if then and not now:
-        missing = missing_levels(present, path)[-2::-1]
+        missing = list(missing_levels(present, path))[:-1]
         old = deletions.of_ancestors(set(missing)) if deletions else target.read(missing, full=True)
         parents = {each.path: each for each in old if each.stat or deletions}
-        for each in missing:
+        for each in reversed(missing):
             if each not in parents:
                 raise Refusal(f"the parent {each} is missing, and this identity may not read what it was", AUTH_ADVICE)
         then = dict(sorted(parents.items())) | then
@@ -353,29 +353,18 @@ def _fetch_highest(
 ) -> tuple[dict[str, int | None], int | None]:
     """Fetch the highest counter of each path's past znodes (None if denied), and the oldest revision (None on 0.4)."""
     history, found, oldest = connection.admin, dict[str, int | None](), 0
-    for part in _path_batches([connection.server_path(path) for path in paths]):
-        request = partial(history.json_if_found, "POST", COUNTERS_ROUTE, {"paths": part, "after": after})
-        if (reply := when_available(connection, partial(request, connection.timeout_s))) is None:
+    full_paths = list(map(connection.server_path, paths))
+    count = max(1, PATHS_BYTES // max((len(json.dumps(path)) + 2 for path in full_paths), default=1))
+    for start in range(0, len(paths), count):
+        body = {"paths": full_paths[start : start + count], "after": after}
+        request = partial(history.json_if_found, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
+        if (reply := when_available(connection, request)) is None:
             return {}, None
         oldest = reply["oldest_revision"]
         if after and oldest > after:
             raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(history)}")
         found |= {key.removeprefix(connection.chroot) or "/": counter for key, counter in reply["counters"].items()}
     return found, oldest
-
-
-def _path_batches(paths: Sequence[str]) -> Iterator[list[str]]:
-    part: list[str] = []
-    size_bytes = 0
-    for path in paths:
-        path_bytes = len(json.dumps(path)) + 2
-        if part and size_bytes + path_bytes > PATHS_BYTES:
-            yield part
-            part, size_bytes = [], 0
-        part.append(path)
-        size_bytes += path_bytes
-    if part:
-        yield part
 
 
 def _headline(difference: Difference, has_writes: bool, source: _Source, options: _Options) -> str:

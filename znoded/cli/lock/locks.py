@@ -19,7 +19,7 @@ from znoded.cli.output import (
     value_fields,
 )
 from znoded.cli.subtree.paths import child_path
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_options
+from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_options, report_denied
 from znoded.common.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
 from znoded.recipes.names import Queue
 
@@ -40,7 +40,7 @@ def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
     else:
         rows = (row for lock, queue in found for row in _rows(lock, queue, waiters))
         print_table(("LOCK", "STATE", "OWNER", "TOKEN", "QUEUED", "SESSION", "WAITERS"), rows)
-    return walk.report()
+    return report_denied(tree, walk.denied)
 
 
 def _queue(tree: TreeReader, lock: str, names: list[str]) -> list[tuple[Znode, str]]:

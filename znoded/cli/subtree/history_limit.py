@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from itertools import groupby, islice
+from itertools import islice
 from typing import Any
 
-import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.repeats import repeated
 from znoded.cli.connection.servers import Server
 from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import stored_acl
-from znoded.cli.subtree.paths import parent_path
-from znoded.cli.subtree.plan import EMPTY_STAT, State
-from znoded.cli.subtree.sizes import Query, fetch_sizes
+from znoded.cli.subtree.plan import Difference
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writes import Action, Plan
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES, MIN_SEGMENTS, SEGMENT_BYTES
-from znoded.tree.sizes import ORDERS
 
 #: The minimum of `history.bytes`. Assumed for a server that does not report its limit, such as znoded 0.5.
 MIN_LIMIT_BYTES = 1 << 20
@@ -32,91 +29,73 @@ RECORD_BYTES = 140
 
 
 class HistoryLimit:
-    """The size limit of a server's history of past changes, which bounds how much `znoded revert` can undo."""
+    """Whether a server's history can hold a change of `change_bytes`, so that `znoded revert` can undo it."""
 
-    def __init__(self, listener: AdminClient | None, timeout_s: float, server: Server | None = None) -> None:
+    def __init__(self, listener: AdminClient | None, change_bytes: int, server: Server | None = None) -> None:
         """Ask the admin listener for the history's size limit. Without an answer, use the limit noted in `server`."""
         self._listener = listener
-        self._timeout_s = timeout_s
         reply, server = self._fetch_status(DIAGNOSIS_TIMEOUT_S), server or Server()
         self._known_bytes: int | None = reply.get("history_limit_bytes") if reply else server.history_limit_bytes
         self.is_of_proxy = bool(reply.get("is_proxy") if reply else server.is_proxy)
-        self.size_bytes = self._known_bytes or MIN_LIMIT_BYTES
+        size_bytes = self._known_bytes or MIN_LIMIT_BYTES
+        free_bytes = (
+            size_bytes - min(SEGMENT_BYTES, size_bytes // MIN_SEGMENTS) - BLOCK_BYTES
+        )  # it drops whole segments
+        self.fits, self.fits_twice = change_bytes <= free_bytes, 2 * change_bytes <= free_bytes
+        self.is_exceeded = change_bytes > (self._known_bytes or change_bytes)
 
-    def can_hold(self, change_bytes: int) -> bool:
-        """Return whether the server's change history can hold this many bytes, though it drops old data in segments."""
-        return change_bytes <= self.size_bytes - min(SEGMENT_BYTES, self.size_bytes // MIN_SEGMENTS) - BLOCK_BYTES
-
-    def is_exceeded(self, change_bytes: int) -> bool:
-        """Return whether the change is larger than the history's limit. False if the limit is unknown."""
-        return self._known_bytes is not None and change_bytes > self._known_bytes
-
-    def warn_if_too_small(self, change_bytes: int) -> None:
-        """Warn if a change of this size may be too large for `znoded revert` to undo."""
+    def warn_if_too_small(self) -> None:
+        """Warn if the change may be too large for `znoded revert` to undo."""
         doubt = "it may not be possible to undo this"
-        limit = f"the server's history of {self.size_bytes / (1 << 20):.1f} MiB (history.bytes)"
-        if self.can_hold(change_bytes):
+        limit = f"the server's history of {(self._known_bytes or 0) / (1 << 20):.1f} MiB (history.bytes)"
+        if self.fits:
             return
         if self._known_bytes is None:
             warn(f"{doubt}: it is large, and the size of the server's history is unknown")
         elif self.is_of_proxy:
             warn(f"{doubt}: this proxy's history is too small, but a member may keep more")
-        elif self.is_exceeded(change_bytes):
+        elif self.is_exceeded:
             warn(f"this cannot be undone without a backup: it is larger than {limit}")
         else:
             warn(f"{doubt}: it is about as large as {limit}")
 
     def keeps(self, revision: int) -> bool | None:
         """Ask the server whether its history still contains `revision`. Return None if it does not say."""
-        oldest = self._fetch_status(self._timeout_s).get("oldest_revision")
+        oldest = self._fetch_status().get("oldest_revision")
         return None if oldest is None else oldest <= revision
 
-    def _fetch_status(self, timeout_s: float) -> dict[str, Any]:
+    def _fetch_status(self, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
         if self._listener is not None:
             with suppress(AdminError):
                 return dict(self._listener.json("GET", "/znode/revision", timeout_s=timeout_s))
         return {}
 
 
-def deletion_bytes(tree: LiveTree, znodes: Sequence[Znode], listener: AdminClient | None, limit_bytes: int) -> int:
-    """Estimate how many bytes deleting `znodes` adds to the history. May stop past `limit_bytes`.
-
-    The size of ACLs is extrapolated from a sample. Leaves that were not read have EMPTY_STAT; asking `listener` for the
-    size of their values is far faster than reading them.
-    """
-    sizes = {znode.path: record_bytes(tree, znode.path) + znode.stat.data_length for znode in znodes if znode.stat}
-    sample = dict(islice(sizes.items(), BLOCK_CHANGES))
-    acl_bytes = _acl_bytes(list(_acls(tree, sample)), sum(sample.values())) * len(sizes) // (len(sample) or 1)
-    total_bytes = sum(sizes.values()) + acl_bytes
-    for parent, paths in groupby((znode.path for znode in znodes if znode.stat is EMPTY_STAT), parent_path):
-        if listener is not None:
-            with suppress(click.ClickException):
-                report = fetch_sizes(tree.connection, listener, Query(parent, 0, 1, ORDERS[0]))
-                if not report["denied_count"]:  # the client port may allow more
-                    total_bytes += report["bytes"]
-                    continue
-        for znode in tree.read(paths):
-            if total_bytes > limit_bytes:
-                return total_bytes
-            total_bytes += znode.stat.data_length if znode.stat else 0
-    return total_bytes
+def deletion_bytes(tree: LiveTree, znodes: Sequence[Znode]) -> int:
+    """Estimate how many bytes deleting `znodes` adds to the history. The ACLs of the first stand for the others."""
+    sizes = {znode.path: _record_bytes(tree, znode.path) + znode.stat.data_length for znode in znodes if znode.stat}
+    sample, acls = dict(islice(sizes.items(), BLOCK_CHANGES)), []
+    for _, (request,), _ in repeated(tree.connection, tree.client, sample, lambda at: [tree.client.get_acls_async(at)]):
+        with suppress(NoAuthError, NoNodeError):
+            acls.append(tree.connection.result(request)[0])
+    return sum(sizes.values()) + _acl_bytes(acls, sum(sample.values())) * len(sizes) // (len(sample) or 1)
 
 
-def revert_bytes(tree: LiveTree, plan: Plan, then: State, now: State) -> int:
-    """Estimate how many bytes `plan` adds to the history. `now` is the state before it, `then` the state after."""
+def revert_bytes(tree: LiveTree, plan: Plan, difference: Difference) -> int:
+    """Estimate how many bytes the plan for `difference` adds to the history."""
     total_bytes, acls = 0, []
     for action, znode, _, numbers, _ in plan.writes:
-        ends = [state[znode.path] for state in (now, then) if znode.path in state]
+        ends = [state[znode.path] for state in (difference.now, difference.then) if znode.path in state]
         if action is Action.STEP:  # a step creates and deletes an empty child
             ends = [Znode(znode.path, None)] * 2
         elif action is Action.SET_ACL:
             ends = [ends[0], ends[-1]]
-        total_bytes += len(numbers) * sum(record_bytes(tree, each.path) + len(each.value or b"") for each in ends)
+        total_bytes += len(numbers) * sum(_record_bytes(tree, each.path) + len(each.value or b"") for each in ends)
         acls.append(ends[0].acl)
     return total_bytes + _acl_bytes(acls, total_bytes)
 
 
-def record_bytes(tree: LiveTree, path: str) -> int:
+def _record_bytes(tree: LiveTree, path: str) -> int:
     """Estimate a history record's size without value and ACL. The path counts twice: a segment also indexes it."""
     return RECORD_BYTES + 2 * len(tree.connection.server_path(path).encode())
 
@@ -126,10 +105,3 @@ def _acl_bytes(acls: Sequence[Sequence[Any]], records_bytes: int) -> int:
     per_block = max(1, min(BLOCK_CHANGES, len(acls) * BLOCK_BYTES // (records_bytes or 1)))
     distinct = {(index // per_block, tuple(acl)) for index, acl in enumerate(acls)}
     return sum(len(encode_acl(stored_acl(acl))) for _, acl in distinct)
-
-
-def _acls(tree: LiveTree, paths: Iterable[str]) -> Iterator[Sequence[Any]]:
-    connection, client = tree.connection, tree.client
-    for _, (request,), _ in repeated(connection, client, paths, lambda path: [client.get_acls_async(path)]):
-        with suppress(NoAuthError, NoNodeError):
-            yield connection.result(request)[0]

@@ -5,16 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from kazoo.exceptions import NoAuthError
-
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.paths import child_path, is_within, parent_path
-from znoded.cli.subtree.plan import Refusal, State, without_subtrees
+from znoded.cli.subtree.plan import Refusal, without_subtrees
 from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, missing_levels
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.ops import Perm
@@ -79,20 +77,13 @@ class Present:
 
 def missing_parents(live: LiveTree, path: str) -> tuple[list[str], Znode | None]:
     """Return the missing ancestors of `path`, parents first, and the nearest existing ancestor if readable."""
-    missing = missing_levels(live, parent_path(path) or "/")
+    missing = list(missing_levels(live, parent_path(path) or "/"))
     if "/" in missing:
         raise Refusal(f"the chroot {live.connection.chroot} does not exist", "create it first")
     above = next(live.read(filter(None, [parent_path([*missing, path][0])]), full=True), None)
     if above and above.stat and above.stat.ephemeral_owner:
         raise Refusal(f"{above.path} is ephemeral, and cannot have children")
     return missing, above if above and above.stat else None
-
-
-def warn_of_denied(state: State) -> list[str]:
-    """Warn about each unreadable znode in `state`, and return their paths."""
-    for path in (denied := [path for path, znode in state.items() if not znode.stat]):
-        warn(failure(path, NoAuthError()).message)
-    return denied
 
 
 def warn_if_forbidden(rights: Rights, parent: Znode | None, needed: Perm) -> None:

@@ -8,17 +8,14 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
-from kazoo.exceptions import NoAuthError, NoNodeError
-
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_listener import MAX_RESPONSE_BYTES
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.progress import count_progress
+from znoded.cli.subtree.tree_reader import ADMIN_REFUSALS
 
 #: A subtree's sizes, in the format of `Sizes.report`.
 Report = dict[str, Any]
-
-_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
 
 
 @dataclass(frozen=True)
@@ -52,8 +49,8 @@ def fetch_sizes(connection: Connection, admin: AdminClient, query: Query) -> Rep
                 "denied": [path[start:] or "/" for path in line["denied"]],
             }
     except AdminError as error:
-        if error.code in _REFUSALS:
-            raise failure(query.path, _REFUSALS[error.code]()) from error
+        if error.code in ADMIN_REFUSALS:
+            raise failure(query.path, ADMIN_REFUSALS[error.code]()) from error
         if error.code == "no_such_route":
             raise AdminError(f"{admin.url} is too old to count a subtree; --hosts works with any server") from error
         raise

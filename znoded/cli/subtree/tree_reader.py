@@ -22,7 +22,7 @@ from znoded.cli.connection.repeats import repeated, repeated_result, when_availa
 from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, errors_for, failure
 from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
-from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, with_ancestors
+from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path
 from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
@@ -33,6 +33,7 @@ MAX_TYPOS = 10
 #: The admin listener closes the connection at about this length of a request line.
 MAX_QUERY_CHARACTERS = 16_000
 SUBTREE_ROUTE = "/znode/subtree"
+ADMIN_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
 
 
 class Znode(NamedTuple):
@@ -138,7 +139,7 @@ class PastTree:
                 yield self._page[path]
                 continue
             try:
-                znode = whole_znode(path, self._fetch("/znode", path))
+                znode = znode_of(path, self._fetch("/znode", path))
             except NoAuthError:
                 yield Znode(path, None)
             except NoNodeError:
@@ -162,7 +163,7 @@ class PastTree:
         chroot = self.connection.chroot
         for fields in page["znodes"]:
             path = fields["path"].removeprefix(chroot)
-            znode = self._page[path] = Znode(path, None) if fields.get("denied") else whole_znode(path, fields)
+            znode = self._page[path] = Znode(path, None) if fields.get("denied") else znode_of(path, fields)
             self._names.setdefault(parent_path(path), []).append(znode.name)
 
     def children(self, path: str) -> list[str]:
@@ -185,10 +186,8 @@ class PastTree:
             if not error.status and len(query) > MAX_QUERY_CHARACTERS:
                 size = f"{len(path)} characters and {path.count('/')} levels"
                 raise AdminError(f"a path of {size} is beyond the limit of the admin listener") from error
-            if error.code == "no_node":
-                raise NoNodeError from error
-            if error.code == "no_auth":
-                raise NoAuthError from error
+            if error.code in ADMIN_REFUSALS:
+                raise ADMIN_REFUSALS[error.code] from error
             if error.status == HTTPStatus.NOT_FOUND and route != SUBTREE_ROUTE:
                 raise click.ClickException(f"{self._admin.url} serves no history: --at needs znoded 0.2") from error
             raise
@@ -200,17 +199,12 @@ def require_outside_system(connection: Connection, path: str, verb: str) -> None
         raise click.ClickException(f"refusing to {verb} {SYSTEM}: it belongs to the server")
 
 
-def whole_znode(path: str, fields: Any) -> Znode:
-    """Build a Znode from the admin listener's JSON, including its ACL and its container or TTL kind."""
-    acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in fields["acl"]]
-    return znode_of(path, fields)._replace(acl=acl, kind=0 if fields.get("container") else fields.get("ttl_ms"))
-
-
-def znode_of(path: str, version: Any) -> Znode:
-    """Build a Znode, with only its Stat and value, from `version`, a JSON object from the admin listener."""
-    stat = {**version["stat"], "ephemeral_owner": int(version["stat"]["ephemeral_owner"] or "0", 16)}
-    encoded = version["value_base64"]
-    return Znode(path, Stat(**stat), None if encoded is None else base64.b64decode(encoded))
+def znode_of(path: str, fields: Any) -> Znode:
+    """Build a Znode from the admin listener's JSON, with its ACL and its container or TTL kind if those are given."""
+    stat = Stat(**{**fields["stat"], "ephemeral_owner": int(fields["stat"]["ephemeral_owner"] or "0", 16)})
+    value = None if fields["value_base64"] is None else base64.b64decode(fields["value_base64"])
+    acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in fields.get("acl", ())]
+    return Znode(path, stat, value, acl, 0 if fields.get("container") else fields.get("ttl_ms"))
 
 
 def stat_fields(stat: Stat) -> dict[str, object]:
@@ -233,10 +227,11 @@ def is_missing(tree: TreeReader, path: str) -> bool:
     return False
 
 
-def missing_levels(tree: TreeReader, path: str) -> list[str]:
-    """Return `path` and its ancestors as far as they do not exist, parents first. A missing chroot is "/"."""
-    levels = with_ancestors([path])
-    return levels[bisect_left(levels, True, key=lambda level: not list(tree.read([level]))) :]
+def missing_levels(tree: TreeReader, path: str) -> Iterator[str]:
+    """Yield the levels of `path` that do not exist, parents first, by bisection. A missing chroot is "/"."""
+    ends = sorted({1, len(path), *(index for index, each in enumerate(path) if index and each == "/")})
+    first = bisect_left(ends, True, key=lambda end: not list(tree.read([path[:end]])))
+    return (path[:end] for end in ends[first:])
 
 
 def similar_path(tree: TreeReader, path: str) -> str | None:
@@ -244,13 +239,13 @@ def similar_path(tree: TreeReader, path: str) -> str | None:
     with suppress(click.ClickException, *ERRORS):
         found = path
         for _ in range(MAX_TYPOS + 1):
-            if not (missing := missing_levels(tree, found)):
+            if (missing := next(missing_levels(tree, found), None)) is None:
                 return read_one(tree, found)[0].path if found != path else None
-            parent, name = posixpath.split(missing[0])
+            parent, name = posixpath.split(missing)
             is_narrow = read_one(tree, parent)[1].num_children <= PAGE_CHILDREN
             if not is_narrow or (similar := similar_name(name, tree.children(parent))) is None:
                 return None
-            found = child_path(parent, similar) + found.removeprefix(missing[0])
+            found = child_path(parent, similar) + found.removeprefix(missing)
     return None
 
 
@@ -322,12 +317,12 @@ class Walk:
             paths = [child_path(znode.path, name) for name in names]
             levels.append(self._tree.read([path for path in paths if path != self._left_out], full=self._full))
 
-    def report(self) -> int:
-        """Warn about each unreadable path, and return the exit status: 1 if there were any."""
-        for path in self.denied:
-            denied, tree = failure(path, NoAuthError()), self._tree
-            warn((tree.connection.explain_move(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
-        return 1 if self.denied else 0
+
+def report_denied(tree: TreeReader, paths: Sequence[str]) -> int:
+    """Warn that each of `paths` is denied, and return the exit status: 1 if there are any."""
+    for denied in (failure(path, NoAuthError()) for path in paths):
+        warn((tree.connection.explain_move(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
+    return int(bool(paths))
 
 
 def reader_options(command: Command) -> Command:

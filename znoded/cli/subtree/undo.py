@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from itertools import filterfalse
 
+from kazoo.security import OPEN_ACL_UNSAFE
+
+from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
+from znoded.cli.subtree.access_rights import Rights, has_no_other_readers
+from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments
-from znoded.cli.subtree.history_limit import HistoryLimit, deletion_bytes
-from znoded.cli.subtree.paths import common_root
+from znoded.cli.subtree.history_limit import HistoryLimit, deletion_bytes, revert_bytes
+from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
+from znoded.cli.subtree.plan import Difference, State, hides_hashes, stat_of
+from znoded.cli.subtree.present import Present
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.undo_command import command_line, print_command
 from znoded.cli.subtree.writer import Writer
+from znoded.cli.subtree.writes import Plan
 
 HEADING = "to undo this"
 
@@ -26,9 +37,8 @@ class Undo:
     footprint: Footprint
     root: str
     admin_url: str
-    #: The limit of the history that has to hold a change of `change_bytes`. None if `file` has the old znodes.
+    #: The history that has to hold the change. None if `file` has the old znodes.
     limit: HistoryLimit | None
-    change_bytes: int = 0
     file: str = ""
     skips_denied: bool = False
     #: Whether a password could be guessed from the checksums in the footprint, so that it goes into a private file.
@@ -43,23 +53,26 @@ class Undo:
 
         If the history may be too small, the command is printed afterwards, provided that its revision is still there.
         """
-        fits = self.limit is None or self.limit.can_hold(self.change_bytes)
+        fits = self.limit is None or self.limit.fits
         if self.limit and self.limit.is_of_proxy and not fits:
             self._use_member()
-        self._make_command(is_printed=fits)
+        if fits:
+            self._print()
         is_lost = False
         try:
             yield
-            is_lost = bool(self.limit and self.limit.is_exceeded(self.change_bytes))  # a partial change may fit
+            is_lost = bool(self.limit and self.limit.is_exceeded)  # a partial change may fit
         finally:
-            self._correct(writer, is_printed=fits)
-            if is_lost:
-                self.command = None
-            elif self.limit:
+            if self._correct(writer) and fits:
+                self._print()
+            if self.limit and not is_lost:
                 self._check(self.limit, is_held_back=not fits)
 
-    def _correct(self, writer: Writer, is_printed: bool) -> None:
-        """Limit the command to the paths that were written, so that it takes back nothing that another client did."""
+    def _correct(
+        self,
+        writer: Writer,
+    ) -> bool:
+        """Limit the undo to the paths that were written, so that it spares other clients. Return if it changed."""
         written, footprint = writer.written, self.footprint
         planned = {znode.path for _, znode, *_ in writer.plan.writes if not (znode.stat and znode.stat.ephemeral_owner)}
         if not written:
@@ -67,7 +80,7 @@ class Undo:
         elif (planned if footprint.deletes_all else planned & footprint.paths) - written:
             warn("not all changes were made as planned; the next command takes back just those that were")
             self.footprint, self.heading = footprint.limited_to(written), HEADING
-            self._make_command(is_printed)
+        return self.footprint is not footprint
 
     def _check(self, limit: HistoryLimit, is_held_back: bool) -> None:
         revision = self.footprint.revision
@@ -75,20 +88,18 @@ class Undo:
         if is_kept is False and limit.is_of_proxy:
             warn(f"this proxy's history no longer has revision {revision}, but a member may keep more")
             self._use_member()
-            self._make_command(is_printed=True, is_certain=False)
+            self._print(is_certain=False)
         elif is_kept is False:
             warn(f"this cannot be undone after all: the server's history no longer has revision {revision}")
             self.command = None
         elif is_held_back:
-            self._make_command(is_printed=True, is_certain=bool(is_kept))
+            self._print(is_certain=bool(is_kept))
 
     def _use_member(self) -> None:
         """Point the printed `revert` at a member, whose URL the user must supply, instead of at this proxy."""
-        self.admin_url, self.limit = "", HistoryLimit(None, self.connection.timeout_s)
+        self.admin_url, self.limit = "", HistoryLimit(None, 0)
 
-    def _make_command(self, is_printed: bool, is_certain: bool = True) -> None:
-        if not is_printed:
-            return
+    def _print(self, is_certain: bool = True) -> None:
         words = ["apply", self.root, self.file] if self.file else ["revert", self.root, "--to", self.footprint.revision]
         words += only_arguments(self.footprint, is_secret=self.is_secret) + ["--skip-denied"] * self.skips_denied
         self.command = command_line(self.connection, list(map(str, words)), self.admin_url)
@@ -108,17 +119,79 @@ def deletion_undo(tree: LiveTree, znodes: Sequence[Znode], subtree: str | None =
     if not (servers and znodes):
         return None
     admin = connection.admin_if_found()
-    limit = HistoryLimit(admin, connection.timeout_s, servers[0])
-    limit.warn_if_too_small(size_bytes := deletion_bytes(tree, znodes, admin, limit.size_bytes))
+    limit = HistoryLimit(admin, deletion_bytes(tree, znodes), servers[0])
+    limit.warn_if_too_small()
     revision = tree.sync()
-    footprint = Footprint(connection.cluster.cluster_id, connection.chroot, revision)
-    return Undo(
-        connection,
-        replace(footprint, deletes_all=True) if subtree else replace(footprint, deleted=paths),
-        subtree or common_root(paths),
-        admin.url if admin else connection.admin_urls or next(servers[0].admin_urls(), ""),
-        limit,
-        size_bytes,
-        skips_denied=not all(znode.stat for znode in znodes),
-        heading=f"the subtree is whole at revision {revision}; to get it back",
-    )
+    footprint = Footprint(connection.cluster.cluster_id, connection.chroot, revision, deleted=paths)
+    if subtree:
+        footprint = replace(footprint, deleted=(), deletes_all=True)
+    url = admin.url if admin else connection.admin_urls or next(servers[0].admin_urls(), "")
+    root, has_denied = subtree or common_root(paths), not all(znode.stat for znode in znodes)
+    heading = f"the subtree is whole at revision {revision}; to get it back"
+    return Undo(connection, footprint, root, url, limit, skips_denied=has_denied, heading=heading)
+
+
+def change_undo(
+    present: Present, difference: Difference, plan: Plan, *, shows_values: bool = False, moved: Sequence[str] = ()
+) -> Undo | None:
+    """Return the undo for `plan`, or None if it changes no znode. Raises OSError if saving the old znodes fails.
+
+    Unless the command `shows_values` anyway, the checksums of values that an ACL protects are kept secret.
+    """
+    connection, history = present.live.connection, present.history
+    footprint = replace(Footprint.of(difference, present.rights, connection, present.revision), moved=moved)
+    if not footprint.paths:
+        return None
+    acls = (difference.then[path].acl for path in footprint.values)
+    is_secret = not (shows_values or all(has_no_other_readers(OPEN_ACL_UNSAFE, each) for each in acls))
+    if hidden := [path for path in difference.deleted if hides_hashes(difference.now[path])]:
+        warn(f"an undo puts your identity in place of password hashes that you may not read, as for {hidden[0]}")
+    elif history and (limit := HistoryLimit(history, revert_bytes(present.live, plan, difference))).fits:
+        return Undo(connection, footprint, common_root(footprint.paths), history.url, limit, is_secret=is_secret)
+    footprint, root, file = _save(present, difference, footprint)
+    url = connection.admin.url if connection.named_by is NamedBy.ADMIN else ""
+    return Undo(connection, footprint, root, url, None, file=file, is_secret=is_secret)
+
+
+def _save(present: Present, difference: Difference, footprint: Footprint) -> tuple[Footprint, str, str]:
+    """Dump the znodes that are about to change. Return the footprint that knows its cluster, the root and the file.
+
+    The dump includes parents that become empty, since the server removes them if they are containers.
+    """
+    paths = footprint.paths
+    known = [path for path in with_ancestors(paths) if path != "/"]
+    others = present.live.read((path for path in known if path not in paths), full=True)
+    old = {each.path: each for each in others if each.stat}
+    old |= {path: znode for path, znode in difference.now.items() if path in paths}
+    gone = _deleted_or_emptied(difference, old)
+    if not footprint.cluster_id:
+        staying = [path for path in known if path in old and path not in gone]
+        landmarks = {path: stat_of(old[path]).ctime for path in staying[:1]}
+        hosts = [] if landmarks else list(map(str, present.live.connection.addresses))
+        footprint = replace(footprint, landmarks=landmarks, hosts=hosts)
+    top = common_root([*paths, *gone])
+    saved = [old[path] for path in sorted(old) if path in paths or path in gone]
+    return footprint, top, temporary_dump("undo", top, _restorable(saved, {*gone, *difference.acls}, present.rights))
+
+
+def _restorable(znodes: Sequence[Znode], needing_acl: set[str], rights: Rights) -> Iterator[tuple[Znode, bool]]:
+    """Yield (znode, whether to dump its ACL) for each of `znodes`, with an ACL that can be written back.
+
+    ACL entries whose password hash the server hides are replaced with entries for this client. An ACL that was
+    altered this way is dumped only for the paths in `needing_acl`.
+    """
+    for znode in znodes:
+        is_hidden = any(map(lacks_hash, znode.acl))
+        acl = [*filterfalse(lacks_hash, znode.acl), *(rights.own_entries() if is_hidden else ())]
+        yield znode._replace(acl=acl), znode.path in needing_acl or not is_hidden
+
+
+def _deleted_or_emptied(difference: Difference, old: State) -> set[str]:
+    """Return the paths that `difference` deletes, and each ancestor all of whose children are in the result too."""
+    gone, lost_children = set(difference.deleted), Counter[str]()
+    lost_children.subtract(map(parent_path, difference.created))
+    for path in sorted(old, key=len, reverse=True):
+        if path in gone or 0 < lost_children[path] == stat_of(old[path]).num_children:
+            gone.add(path)
+            lost_children[parent_path(path)] += 1
+    return gone

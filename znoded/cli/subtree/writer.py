@@ -6,9 +6,11 @@ expects are also compared just before each batch, and again in the replies.
 
 from __future__ import annotations
 
+import math
 import secrets
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
 from itertools import takewhile
 from operator import itemgetter
@@ -24,7 +26,6 @@ from znoded.cli.output import printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
 from znoded.cli.subtree.access_rights import stored_acl, without_hashes
-from znoded.cli.subtree.frame_limit import FrameLimit
 from znoded.cli.subtree.paths import child_path, parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint
 from znoded.cli.subtree.writes import Action, Plan, Write
@@ -38,6 +39,7 @@ from znoded.jute.records import (
     CreateTtlRequest,
     DeleteRequest,
     ErrorReply,
+    PathWatchRequest,
     SetAclRequest,
     SetDataRequest,
     StatReply,
@@ -51,8 +53,8 @@ BATCH_WRITES = 500
 #: The first batch of a guarded plan. Other plans begin with one write, which passes any tenant's rate limit.
 FIRST_BATCH_WRITES = 32
 BATCH_BYTES = 128_000
-#: The largest request body that servers accept by default.
-MULTI_BYTES = 0xFFFFF - 8
+#: The largest request body that servers accept by default, and one that every server accepts.
+MULTI_BYTES, SMALL_BYTES = 0xFFFFF - 8, 1000
 
 _REPLIES_WITH_STAT: dict[Op, type[Create2Reply | StatReply]] = {
     **dict.fromkeys((Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL), Create2Reply),
@@ -72,6 +74,48 @@ class ConcurrentChange(click.ClickException):
 
     def __init__(self, path: str, how: str = "changed") -> None:
         super().__init__(printable(f"{path} was {how} by another client meanwhile"))
+
+
+class FrameLimit:
+    """Probes the server's limit with padded `exists` requests, and remembers the answers."""
+
+    def __init__(self, tree: LiveTree) -> None:
+        self._tree = tree
+        self._accepted_bytes, self._refused_bytes = SMALL_BYTES, math.inf
+
+    def accepts(self, body_bytes: int) -> bool:
+        """Return whether the server accepts a request body of this size."""
+        if self._accepted_bytes < body_bytes < self._refused_bytes:
+            if self._probe(body_bytes):
+                self._accepted_bytes = body_bytes
+            else:
+                self._refused_bytes = body_bytes
+        return body_bytes <= self._accepted_bytes
+
+    def allows_batch(self, body_bytes: int) -> bool:
+        """Return whether a batch may grow to this size. Probes in doublings, so it may deny up to half of the limit."""
+        while body_bytes > self._accepted_bytes and self.accepts(2 * self._accepted_bytes):
+            pass
+        return body_bytes <= self._accepted_bytes
+
+    def _probe(self, body_bytes: int) -> bool:
+        """Send one probe. A lost connection is a refusal only the second time, since a failover may be its cause."""
+        connection, client, retrier = self._tree.connection, self._tree.client, Retrier(count=1)
+        body = (
+            PathWatchRequest(self._tree.connection.server_path("/").encode(), False).encode().ljust(body_bytes, b"\0")
+        )
+        while True:
+            try:
+                with suppress(exceptions.NoAuthError, NoNodeError):
+                    connection.result(send_request(client, Op.EXISTS, body, lambda _data, _at: None))
+                return True
+            except exceptions.BadArgumentsError:
+                return False
+            except CONNECTION_LOST:
+                may_repeat = retrier.pause()
+                wait_for_reconnect(connection, client)
+                if not may_repeat:
+                    return False
 
 
 class Writer:

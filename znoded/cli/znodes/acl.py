@@ -10,7 +10,7 @@ from znoded.cli.connection.options import path_argument
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.output import json_option, print_json, print_table
 from znoded.cli.subtree.acl_text import entry_text, parse_arguments
-from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Walk, Znode, read_one, reader_options
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Walk, Znode, read_one, reader_options, report_denied
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 
@@ -43,7 +43,7 @@ def acl(
     failed = writer.warn_of_skipped()
     if as_json:
         print_json({"changed": len(writer.changed)})
-    return walk.report() or int(bool(failed))
+    return report_denied(tree, walk.denied) or int(bool(failed))
 
 
 def _show(tree: TreeReader, path: str, recursive: bool, as_json: bool) -> int:
@@ -56,4 +56,4 @@ def _show(tree: TreeReader, path: str, recursive: bool, as_json: bool) -> int:
         print_table(("PATH", "ENTRY"), ((each, entry) for each, entries in acls.items() for entry in entries))
     else:
         print_table((), ([entry] for entry in acls[path]))
-    return walk.report()
+    return report_denied(tree, walk.denied)

@@ -16,15 +16,15 @@ from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.change import Change, with_near_counters
-from znoded.cli.subtree.change_undo import change_undo
 from znoded.cli.subtree.dump_format import BadDump, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
 from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, compare, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
-from znoded.cli.subtree.present import Present, missing_parents, read_paths, warn_of_denied
-from znoded.cli.subtree.tree_reader import Znode, require_outside_system
+from znoded.cli.subtree.present import Present, missing_parents, read_paths
+from znoded.cli.subtree.tree_reader import Znode, report_denied, require_outside_system
+from znoded.cli.subtree.undo import change_undo
 from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.load import sequence_steps_option
@@ -101,7 +101,8 @@ def apply(
             listed, denied, extra = content.entries, [], list[str]()
             difference = _undo_difference(present, only, path, listed, skip_denied)
         else:
-            denied = warn_of_denied(before := present.read(path))
+            before = present.read(path)
+            report_denied(present.live, denied := [each for each in before if not before[each].stat])
             listed, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
             wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights)
             difference = compare(wanted, now, skip_denied=skip_denied)

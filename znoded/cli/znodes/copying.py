@@ -11,15 +11,14 @@ from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.access_rights import is_open, without_hashes
 from znoded.cli.subtree.change import Change, with_near_counters
-from znoded.cli.subtree.change_undo import change_undo
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
 from znoded.cli.subtree.paths import is_within
 from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import print_difference
-from znoded.cli.subtree.present import Present, missing_parents, warn_if_forbidden, warn_of_denied
-from znoded.cli.subtree.tree_reader import Znode, require_outside_system, typo_hints
-from znoded.cli.subtree.undo import Undo
+from znoded.cli.subtree.present import Present, missing_parents, warn_if_forbidden
+from znoded.cli.subtree.tree_reader import Znode, report_denied, require_outside_system, typo_hints
+from znoded.cli.subtree.undo import Undo, change_undo
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.common.units import counted
@@ -135,7 +134,7 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
     with typo_hints(present.live, root):
         if not (found := present.read(root, depth)):
             raise NoNodeError
-    if denied := warn_of_denied(found):
+    if report_denied(present.live, denied := [path for path in found if not found[path].stat]):
         raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", f"{AUTH_ADVICE}, or use `dump --skip-denied`")
     return found
 

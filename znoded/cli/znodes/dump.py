@@ -6,7 +6,8 @@ import io
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
+from hashlib import sha256
 from typing import Any, TextIO
 
 import click
@@ -18,10 +19,12 @@ from znoded.cli.output import json_option, print_json, print_table, printable, w
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.dump_format import write_dump
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, read_one, reader_options
-from znoded.cli.znodes.dump_directory import FilePlan, lock, plan_files, write_files
+from znoded.cli.subtree.plan import State
+from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, read_one, reader_options
+from znoded.cli.znodes.dump_directory import Directory, FilePlan, lock, plan_files, scan_directory, write_files
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.common.atomic_file import atomic_file
+from znoded.tree.tenants.state import ROOT as POLICIES
 
 
 @click.command()
@@ -49,36 +52,53 @@ def dump(
             write_dump(file, path, _znodes_to_dump(tree, path, no_acl, skip_denied, omit_denied, advance))
 
 
-def _dump_files(tree: TreeReader, root: str, directory: str, globs: Sequence[str], dry_run: bool, **flag: bool) -> None:
-    top, prefix, excludes = os.path.realpath(directory), root.rstrip("/"), Exclusions(root, globs, directory).covers
+def _dump_files(
+    tree: TreeReader, root: str, directory: str, globs: Sequence[str], prune: bool, dry_run: bool, **flags: bool
+) -> None:
+    connection, top, prefix = tree.connection, os.path.realpath(directory), root.rstrip("/")
+    excludes = Exclusions(root, globs, directory).covers
 
-    def make_plan() -> FilePlan:
-        walk, connection = Walk(tree, root, full=True, system=False), tree.connection
+    def make_plan() -> tuple[Directory, FilePlan]:
+        walk = Walk(tree, root, full=True, system=False)
         znodes = {znode.path.removeprefix(prefix) or "/": znode for znode, _ in walk if not excludes(znode.path)}
         read_one(tree, root, full=True)  # a root that is unreadable, or was deleted meanwhile, is not an empty one
-        if not flag["skip_denied"] and (denied := [path for path in walk.denied if not excludes(path)]):
+        if not flags["skip_denied"] and (denied := [path for path in walk.denied if not excludes(path)]):
             raise RequestFailed(denied[0], NoAuthError(), "permission denied; give --auth, or --skip-denied")
         source = connection.cluster.cluster_id or sorted(map(str, connection.addresses)), connection.chroot + prefix
-        return plan_files(top, znodes, lambda name: flag["prune"] and not excludes(prefix + name), repr(source))
+        origin, state = sha256(repr(source).encode()).hexdigest()[:16], scan_directory(top, znodes)
+        prunable = {name for name in state.found if prune and not excludes(prefix + name)}
+        return state, plan_files(znodes, state, prunable, _protected_by_roles(tree, znodes), origin)
 
     try:
         if not dry_run and not os.path.isdir(top):  # plan first, so that a refusal creates nothing
-            os.makedirs(top, 0o700 if "/" in make_plan().private else 0o777, exist_ok=True)
+            os.makedirs(top, 0o700 if "/" in make_plan()[1].private else 0o777, exist_ok=True)
         with ExitStack() as held:
-            lock(top, tree.connection.timeout_s, held)  # before the read, so that the last dump has the newest values
-            plan = make_plan()
+            lock(top, connection.timeout_s, held)  # before the read, so that the last dump has the newest values
+            state, plan = make_plan()
             if not dry_run:
-                write_files(top, plan)
+                write_files(top, state, plan)
     except (OSError, UnicodeError) as error:
         raise click.ClickException(printable(f"cannot dump to {directory}: {error}")) from error
-    leave = [{"path": root if name == "/" else prefix + name, "reason": why} for name, why in plan.leave]
+    leave = [
+        {"path": root if name == "/" else prefix + name, "reason": plan.leave[name]} for name in sorted(plan.leave)
+    ]
     for each in leave:
         warn(f"{each['path']}: skipped: {each['reason']}")
     steps = {"delete": [name[1:] for name in plan.delete], "write": [name[1:] for name in plan.write]}
-    if flag["as_json"]:
+    if flags["as_json"]:
         print_json({"path": root, "dry_run": dry_run, "changed": any(steps.values()), **steps, "leave": leave})
     else:
         print_table((), ((verb, os.path.join(directory, name)) for verb in steps for name in steps[verb]))
+
+
+def _protected_by_roles(tree: TreeReader, znodes: State) -> set[str]:
+    """Return the keys of the znodes that belong to a tenant with roles. Such a tenant's policy is hidden from most."""
+    tenants = {name: tree.connection.server_path(znode.path).split("/")[1] for name, znode in znodes.items()}
+    past = PastTree(tree.connection.without_chroot(), tree.connection.admin, None)
+    with tree.without_chroot() if isinstance(tree, LiveTree) else nullcontext(past) as whole:
+        policies = whole.read((f"{POLICIES.decode()}/{name}" for name in set(tenants.values()) if name), full=True)
+        with_roles = {each.name for each in policies if not each.stat or b'"roles"' in (each.value or b"")}
+    return {name for name, tenant in tenants.items() if tenant in with_roles}
 
 
 def _znodes_to_dump(

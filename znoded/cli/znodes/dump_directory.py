@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import ExitStack, suppress
 from hashlib import sha256
 from pathlib import Path
 from tempfile import NamedTemporaryFile
+from typing import NamedTuple
 from unicodedata import normalize
 
 from kazoo.security import OPEN_ACL_UNSAFE
@@ -28,43 +30,65 @@ MAX_NAME_BYTES, MAX_PATH_BYTES = 255, 4000 if sys.platform == "linux" else 1000
 _NOT_ON_WINDOWS = re.compile(r'(?i)[\\:*?"<>|]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)')
 
 
-class FilePlan:
-    """The steps that turn the checksums `found` into `znodes`. Others can access the files in `shared`. No I/O."""
+class Directory(NamedTuple):
+    """What a directory holds, as far as it concerns the dump."""
 
-    def __init__(
-        self, znodes: State, found: dict[str, str], shared: set[str], prunable: set[str], old: Record, origin: str
-    ) -> None:
-        stored = {name: znode for name, znode in znodes.items() if znode.stat and not znode.stat.ephemeral_owner}
-        leave = {name: "ephemeral" if znodes[name].stat else "unreadable" for name in znodes.keys() - stored}
-        parents, wanted, self.private = {"/", *map(parent_path, stored)}, dict[str, str](), set[str]()
-        for name, znode in stored.items():
-            is_bare = not znode.value and (stat_of(znode).num_children or found.get(name) == DIRECTORY)
-            wanted[name] = DIRECTORY if name in parents or is_bare else sha256(znode.value or b"").hexdigest()
-            if parent_path(name) in self.private or not has_no_other_readers(OPEN_ACL_UNSAFE, znode.acl):
-                self.private.add(name)
-        self.stored, self.files = stored, {name: stored[name].value for name in wanted if wanted[name] != DIRECTORY}
-        stale = {name for name in without_subtrees(found, leave) if name in prunable and name not in wanted}
-        misfits = {name for name in wanted.keys() & found if (found[name] == DIRECTORY) == (name in self.files)}
-        unwanted = {name for name in stale | misfits if (origin, found[name], name) in old}
-        unwanted |= {name for name in found if name.endswith(f"/{PARTIAL}")}
-        staying = {name: found[name] for name in with_ancestors(found.keys() - unwanted)}
-        for name in (name for name in wanted if name in staying and (name in misfits or found[name] == OTHER)):
+    #: Name -> a file's checksum, DIRECTORY or OTHER.
+    found: dict[str, str]
+    #: The files that others than their owner can access.
+    shared: set[str]
+    record: Record
+
+
+class FilePlan(NamedTuple):
+    """The steps that make a directory equal to a subtree. A name to write that is not in `values` is a directory."""
+
+    delete: list[str]
+    write: list[str]
+    values: dict[str, bytes | None]
+    private: set[str]
+    #: Name -> why it is left out or left alone.
+    leave: dict[str, str]
+    record: Record
+
+
+def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: set[str], origin: str) -> FilePlan:
+    """Plan the steps. `origin` is the cluster and path, and roles protect `secret`. No I/O. Raises Refusal."""
+    found, shared, old = directory
+    stored = {name: znode for name, znode in znodes.items() if znode.stat and not znode.stat.ephemeral_owner}
+    leave = {name: "ephemeral" if znodes[name].stat else "unreadable" for name in znodes if name not in stored}
+    parents, wanted, private = {"/", *map(parent_path, stored)}, dict[str, str](), set(secret)
+    for name, znode in stored.items():
+        is_empty_directory = not znode.value and (stat_of(znode).num_children or found.get(name) == DIRECTORY)
+        wanted[name] = DIRECTORY if name in parents or is_empty_directory else sha256(znode.value or b"").hexdigest()
+        if parent_path(name) in private or not has_no_other_readers(OPEN_ACL_UNSAFE, znode.acl):
+            private.add(name)
+    values = {name: stored[name].value for name in wanted if wanted[name] != DIRECTORY}
+
+    # Only what this origin wrote, and nobody has edited, may go. A directory stays if anything in it does.
+    stale = {name for name in without_subtrees(found, leave) if name in prunable and name not in wanted}
+    of_other_kind = {name for name in wanted.keys() & found if (found[name] == DIRECTORY) == (name in values)}
+    unwanted = {name for name in stale | of_other_kind if (origin, found[name], name) in old}
+    unwanted |= {name for name in found if name.endswith(f"/{PARTIAL}")}
+    staying = {name: found[name] for name in with_ancestors(found.keys() - unwanted)}
+    for name in wanted:
+        if name in staying and (name in of_other_kind or found[name] == OTHER):
             advice = "move it away or --exclude the znode; --prune deletes the files of earlier dumps"
             raise Refusal(f"{stored[name].path}: a link or another kind of file is in its place", advice)
-        self.delete = {name: found[name] for name in sorted(found.keys() - staying.keys(), reverse=True)}
-        self.write = sorted({name for name, _ in wanted.items() - staying.items()} | (self.private & shared))
-        leave |= {name: "not this dump's to prune" for _, _, name in old if name in stale and name in staying}
-        leave |= {name: "the value of a directory" for name in wanted.keys() - self.files if stored[name].value}
-        self.leave = sorted(leave.items())
-        still_true = {*(staying | wanted).items(), *((name, NULL) for name in staying.keys() - wanted.keys())}
-        self.old, self.new = old, {(by, mark, name) for by, mark, name in old if (name, mark) in still_true}
-        self.new |= {(origin, wanted[name], name) for name in self.write}
-        self.new |= {(origin, NULL, name) for name, value in self.files.items() if value is None}
+    write = sorted({name for name in wanted if wanted[name] != staying.get(name)} | (private & shared & values.keys()))
+    leave |= {name: "not this dump's to prune" for _, _, name in old if name in stale and name in staying}
+    leave |= {name: "the value of a directory" for name in wanted if name not in values and stored[name].value}
+
+    still_true = {*(staying | wanted).items(), *((name, NULL) for name in staying if name not in wanted)}
+    record = {(by, mark, name) for by, mark, name in old if (name, mark) in still_true}
+    record |= {(origin, wanted[name], name) for name in write}
+    record |= {(origin, NULL, name) for name, value in values.items() if value is None}
+    return FilePlan(sorted(found.keys() - staying, reverse=True), write, values, private, leave, record)
 
 
-def plan_files(top: str, znodes: State, prunes: Callable[[str], bool], source: str) -> FilePlan:
-    """Look at the directory `top`, following no link in it, and return the plan. Raises Refusal or OSError."""
-    record, origin = read_record(top), sha256(source.encode()).hexdigest()[:16]
+def scan_directory(top: str, znodes: State) -> Directory:
+    """Look at the names of `znodes` and of earlier dumps in `top`, following no link. Raises Refusal or OSError."""
+    record = read_record(top)
     names = {*znodes, f"/{RECORD}", *with_ancestors(name for _, _, name in record or ())}
     found, shared, directories = {"/": DIRECTORY}, set[str](), ["/"] if os.path.lexists(top) else []
     for parent in directories:
@@ -78,14 +102,15 @@ def plan_files(top: str, znodes: State, prunes: Callable[[str], bool], source: s
                 directories.append(name)
     if f"/{RECORD}" in found and (record is None or found[f"/{RECORD}"] == OTHER):
         raise Refusal(f"{top}/{RECORD} is not the record of a dump", "move it away")
-    plan = FilePlan(znodes, found, shared, set(filter(prunes, found)), record or set(), origin)
-    _require_file_names(top, plan.stored, found)
-    return plan
+    _require_file_names(top, znodes, found)
+    return Directory(found, shared, record or set())
 
 
 def _require_file_names(top: str, znodes: State, found: Collection[str]) -> None:
     spellings, advice = {normalize("NFD", name).casefold(): Path(name).name for name in found}, "--exclude skips it"
     for name, znode in znodes.items():
+        if not znode.stat or znode.stat.ephemeral_owner:
+            continue
         last = name.rpartition("/")[2]
         is_long = len(os.fsencode(last)) > MAX_NAME_BYTES or len(os.fsencode(top + name)) > MAX_PATH_BYTES
         if is_long or last.casefold() in SPECIAL_NAMES or (not IS_POSIX and _NOT_ON_WINDOWS.search(last)):
@@ -108,29 +133,32 @@ def lock(top: str, timeout_s: float, held: ExitStack) -> None:
                 raise Refusal(f"another dump is writing to {top}", "a longer --timeout waits for it")
 
 
-def write_files(top: str, plan: FilePlan) -> None:
+def write_files(top: str, directory: Directory, plan: FilePlan) -> None:
     """Carry out the plan. A file is in the record before it exists, so that a repeat can finish after a kill."""
-    for name, kind in plan.delete.items():
-        (os.rmdir if kind == DIRECTORY else os.unlink)(top + name)
+    for name in plan.delete:
+        (os.rmdir if directory.found[name] == DIRECTORY else os.unlink)(top + name)
     if plan.write:
-        _replace(Path(top, RECORD), record_bytes(plan.old | plan.new), bool(plan.private))
+        _replace(Path(top, RECORD), record_bytes(directory.record | plan.record), bool(plan.private))
     for name in plan.write:
-        if name in plan.files:
-            _replace(Path(top + name), plan.files[name] or b"", name in plan.private)
+        if name in plan.values:
+            _replace(Path(top + name), plan.values[name] or b"", name in plan.private)
         else:
             os.mkdir(top + name, 0o700 if name in plan.private else 0o777)
-    if plan.new != plan.old:
-        _replace(Path(top, RECORD), record_bytes(plan.new), bool(plan.private))
+    if plan.record != directory.record:
+        _replace(Path(top, RECORD), record_bytes(plan.record), bool(plan.private))
 
 
 def _replace(path: Path, content: bytes, is_private: bool) -> None:
     """Replace a file, so that none of its hard links changes. It keeps its owner if possible, and gains no right."""
-    old = path.lstat() if path.exists() else None
-    with atomic_file(path, 0o600 if is_private or old else 0o666, temporary=str(path.with_name(PARTIAL))) as file:
+    old, partial = path.lstat() if path.exists() else None, path.with_name(PARTIAL)
+    with atomic_file(path, 0o600 if is_private or old else 0o666, temporary=str(partial)) as file:
         if old and sys.platform != "win32":
             with suppress(OSError):
                 os.fchown(file.fileno(), -1, old.st_gid)
                 os.fchown(file.fileno(), old.st_uid, -1)
             rights = 0o700 if is_private else 0o777 if os.fstat(file.fileno()).st_gid == old.st_gid else 0o707
+            if rights == 0o777:  # without its POSIX ACL, the ACL's mask would become the group's rights
+                shutil.copystat(path, partial)
+                os.utime(partial)
             os.fchmod(file.fileno(), old.st_mode & rights)
         file.write(content)

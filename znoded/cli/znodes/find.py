@@ -11,12 +11,12 @@ import click
 from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.paths import SYSTEM, tree_order
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, require_outside_system, typo_hints
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, report_denied, require_outside_system, typo_hints
 from znoded.cli.subtree.undo import deletion_undo
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
@@ -118,8 +118,7 @@ def find(
                 for each in deleted if delete else matches:
                     print_line(each)
         refused = [each for each, error in writer.skipped.items() if isinstance(error, NoAuthError)]
-        for each in (*denied, *refused):
-            warn(connection.explain_move(client, failure(each, NoAuthError())).message)
+        status = report_denied(tree, [*denied, *refused])
     if as_json:
         outcome = {"deleted": deleted, "refused": refused} if delete else {}
         outcome |= {"unproved": unproved} if unproved else {}
@@ -129,7 +128,7 @@ def find(
         warn(f"kept {counted(kept, 'znode')}: with children, changed meanwhile, or ephemeral without --ephemeral")
     if denied:
         warn(f"{counted(len(denied), 'znode')} could not be read, and nothing below was searched")
-    return int(bool(denied or refused))
+    return status
 
 
 def _has_match(pattern: re.Pattern[str], value: bytes) -> bool:

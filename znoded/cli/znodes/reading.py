@@ -24,7 +24,7 @@ from znoded.cli.output import (
     warn,
 )
 from znoded.cli.subtree.paths import child_path
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, read_one, reader_options, stat_fields
+from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, read_one, reader_options, report_denied, stat_fields
 
 HEX_LINE_BYTES = 16
 
@@ -80,7 +80,7 @@ def tree_(tree: TreeReader, path: str, depth: int | None, values: bool, as_json:
     else:
         for znode, _ in walk:
             print_table((), [[znode.path, preview(znode.value) if znode.stat else None] if values else [znode.path]])
-    return walk.report()
+    return report_denied(tree, walk.denied)
 
 
 def _draw(walk: Walk, values: bool) -> None:

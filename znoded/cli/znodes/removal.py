@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
-from functools import partial
 
 import click
-from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
+from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS
@@ -18,16 +17,16 @@ from znoded.cli.subtree.access_rights import Rights, is_open
 from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, tree_order
 from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
 from znoded.cli.subtree.present import warn_if_forbidden
+from znoded.cli.subtree.sizes import Query, fetch_sizes
 from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode, path_hint, typo_hints
 from znoded.cli.subtree.undo import deletion_undo
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.writing import version_option
 from znoded.common.units import counted
-from znoded.jute.ops import Op, Perm
-from znoded.jute.primitives import Reader
-from znoded.jute.records import PathRequest
-from znoded.recipes.connection import send_request
+from znoded.jute.ops import Perm
+from znoded.jute.stat import Stat
+from znoded.tree.sizes import ORDERS
 
 #: With so many children, asking whether all of them are leaves is faster than reading each.
 MANY_CHILDREN = 250
@@ -98,7 +97,7 @@ def _read(tree: LiveTree, paths: Sequence[str], force: bool) -> list[Znode]:
 
 
 def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: bool) -> list[Znode]:
-    """Return the subtrees of `znodes` in tree order, without "/". Leaves that were not read have EMPTY_STAT."""
+    """Return the subtrees of `znodes` in tree order, without "/". Unless `reads_all`, some Stats are estimates."""
     tops: list[Znode] = []
     for znode in znodes:
         if not (tops and is_within(znode.path, tops[-1].path)):
@@ -106,19 +105,20 @@ def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: boo
     found: list[Znode] = []
     for znode, names in Walk(tree, "/", system=False).starting_at(tops):
         found.append(znode)
-        if len(names) >= MANY_CHILDREN and not reads_all and _count_descendants(tree, znode.path) == len(names):
-            found += (Znode(child_path(znode.path, name), EMPTY_STAT) for name in names)
+        if len(names) >= MANY_CHILDREN and not reads_all and (stat := _average_leaf(tree, znode.path, len(names))):
+            found += (Znode(child_path(znode.path, name), stat) for name in names)
             names.clear()
     return [znode for znode in found if znode.path != "/"]
 
 
-def _count_descendants(tree: LiveTree, path: str) -> int | None:
-    """Ask znoded for the number of a znode's descendants. ZooKeeper would scan its whole tree, so it is not asked."""
-    if tree.connection.is_znoded and (full_path := tree.connection.server_path(path)) != "/":
-        op, body = Op.GET_ALL_CHILDREN_NUMBER, PathRequest(full_path.encode()).encode()
-        send = partial(send_request, tree.client, op, body, lambda data, at: Reader(data, at).int())
-        with suppress(NoAuthError, NoNodeError):
-            return int(tree.result(send))
+def _average_leaf(tree: LiveTree, parent: str, count: int) -> Stat | None:
+    """If znoded reports that all `count` children are readable leaves, return a Stat with their average size."""
+    connection = tree.connection
+    if connection.is_znoded and connection.server_path(parent) != "/" and (admin := connection.admin_if_found()):
+        with suppress(click.ClickException):
+            report = fetch_sizes(connection, admin, Query(parent, 0, 1, ORDERS[0]))
+            if report["znodes"] == count + 1 and not report["denied_count"]:
+                return EMPTY_STAT._replace(data_length=report["bytes"] // count)
     return None
 
 

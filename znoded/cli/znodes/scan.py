@@ -10,9 +10,9 @@ from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError, QuotaExceeded
 
 from znoded.cli.connection.repeats import BatchSize, repeated
 from znoded.cli.connection.zk_client import errors_for
-from znoded.cli.subtree.frame_limit import FrameLimit
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.tree_reader import LiveTree
+from znoded.cli.subtree.writer import FrameLimit
 from znoded.jute.multi import MultiItems, encode_requests, reader_of_items
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader

@@ -119,7 +119,7 @@ def create_path(tree: LiveTree, full_path: str, value: bytes | None = b"", *, in
     """
     with tree.without_chroot() as whole:
         whole.sync()
-        missing, acl = missing_levels(whole, full_path), OPEN_ACL_UNSAFE
+        missing, acl = list(missing_levels(whole, full_path)), OPEN_ACL_UNSAFE
         if inherits and missing:
             above = missing_parents(whole, missing[0])[1]
             acl = new_parent(missing[0], above, Rights.of(tree.connection, tree.client)).acl
