@@ -90,6 +90,18 @@ def test_the_next_command_takes_what_create_prints_and_errors_stay_escaped(scene
         assert scene.znoded.fails("create", created)[:-1].isprintable()
 
 
+def test_locks_prints_the_name_of_a_contender_exactly(scene):
+    path = scene.client.create(f"{PATHS[0]}/{NAMES[1]}__lock__", ephemeral=True, sequence=True, makepath=True)
+    assert scene.znoded.ok("locks").split("\t")[:3] == [PATHS[0], "holds", path.rpartition("/")[2]]
+
+
+@pytest.mark.parametrize("flags", [(), ("--diff",)])
+def test_a_login_is_escaped_in_a_pipe(scene, flags):
+    with connected(scene.hosts, auth_data=[("digest", "a\u2028\u202eb:pw")]) as client:
+        client.create("/a")
+    assert r"a\u2028\u202eb" in scene.znoded.ok("history", "/a", *flags, "--data-dir", scene.server.data_dir)
+
+
 def test_watch_gives_exact_paths_and_escaped_values(znoded_server):
     znoded, path = Znoded(znoded_server.hosts), "/" + "".join(NAMES)
     znoded.ok("create", path, ODD)

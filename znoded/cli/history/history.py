@@ -23,6 +23,7 @@ from znoded.cli.output import (
     print_json,
     print_line,
     print_table,
+    printable,
     time_text,
     value_fields,
     warn,
@@ -194,7 +195,7 @@ def _print_diff(change: Any) -> None:
         change["kind"],
         change.get("path"),
         _folded_text(change),
-        author and f"by {author}",
+        author and f"by {printable(author)}",
     )
     print_line("  ".join([f"revision {change['revision']}", *filter(None, parts)]), "bold")
     print_diff(*((change[each] and znode_of("", change[each]).value) or b"" for each in ("previous", "current")))

@@ -10,6 +10,7 @@ import click
 from znoded.cli.connection.options import path_argument
 from znoded.cli.output import (
     Coloured,
+    Name,
     json_option,
     preview,
     print_json,
@@ -58,7 +59,7 @@ def _rows(lock: str, queue: list[tuple[Znode, str]], with_waiters: bool) -> Iter
     for znode, state in queue:
         if state == WAITS and not with_waiters:
             continue
-        stat, owner = znode.stat, preview(znode.value) if znode.value else znode.name
+        stat, owner = znode.stat, preview(znode.value) if znode.value else Name(znode.name)
         details = (stat.czxid, time_text(stat.ctime), session_text(stat.ephemeral_owner)) if stat else (None,) * 3
         yield lock, Coloured(state, _COLOURS[state]), owner, *details, None if state == WAITS else waiting
 

@@ -37,17 +37,15 @@ HEX_LINE_BYTES = 16
 def ls(tree: TreeReader, path: str, is_long: bool, as_json: bool) -> None:
     """List the children of a znode."""
     names = tree.children(path)
-    if not is_long:
-        if as_json:
-            print_json(names)
-        else:
-            print_table((), ([Name(name)] for name in names))
-        return
-    znodes = tree.read(child_path(path, name) for name in names)
-    if as_json:
+    znodes = tree.read(child_path(path, name) for name in names if is_long)
+    if as_json and is_long:
         print_json([{"name": each.name, "stat": each.stat and stat_fields(each.stat)} for each in znodes])
-    else:
+    elif as_json:
+        print_json(names)
+    elif is_long:
         print_table(("NAME", "BYTES", "CHILDREN", "VERSION", "MODIFIED", "SESSION"), map(_long_row, znodes))
+    else:
+        print_table((), ([Name(name)] for name in names))
 
 
 def _long_row(znode: Znode) -> tuple[object, ...]:
