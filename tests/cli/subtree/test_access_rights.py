@@ -22,6 +22,7 @@ from znoded.cli.subtree.access_rights import (
 from znoded.cli.subtree.acl_text import entry_text, lacks_hash, parse_arguments, parse_entries, parse_entry
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
 from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.jute.ops import Op, Perm
 from znoded.tree.acl import SUPER
 
@@ -106,5 +107,7 @@ def test_a_new_parent_has_the_acl_above_and_admits_its_creator():
 
 def test_wider_acls_are_counted(capsys):
     old = {"/closed": acl("all"), "/unknown": (), "/a": acl("ann"), "/b": acl("bob:r")}
-    warn_of_wider_acls(old, dict.fromkeys([*old, "/new"], acl("bob")))
+    warn_of_wider_acls(
+        {path: Znode(path, None, acl=each) for path, each in old.items()}, dict.fromkeys([*old, "/new"], acl("bob"))
+    )
     assert facts(capsys.readouterr().err) == ["2 /a"]

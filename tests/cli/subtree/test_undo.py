@@ -76,6 +76,13 @@ class TestWithHistory(UndoCommands, RandomCommands):
         undo(znoded, last_undo(znoded("find", "--empty", "--delete")))
         assert len(client.get_children("/")) == 121
 
+    def test_an_undo_names_no_path_that_the_locale_cannot_encode(self, znoded, client):
+        client.create("/jobs/\u5728/a", makepath=True)
+        with patch("sys.getfilesystemencoding", lambda: "latin-1"):
+            command = last_undo(znoded("find", "/jobs", "--empty", "--delete"))
+        undo(znoded, command)
+        assert (command.isascii(), client.get_children("/jobs/\u5728")) == (True, ["a"])
+
     def test_an_undo_stays_at_its_cluster(self, hosts, other, monkeypatch):
         monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", hosts)
         znoded = Znoded("", other.admin_port)

@@ -3,17 +3,19 @@
 import errno
 import fcntl
 import itertools
+import json
 import os
 import random
 import shutil
 import stat
+import struct
 from hashlib import sha256
 from unittest.mock import patch
 
 import pytest
 
 from tests.cli.running import Znoded, connected
-from tests.cli.scene import ANN, acl
+from tests.cli.scene import ANN, acl, entries
 from tests.cli.znodes.subtree_commands import write_files
 from znoded.cli.znodes import dump_directory
 
@@ -338,6 +340,35 @@ def test_a_protected_znode_is_private_from_its_first_byte(scene, dump, top):
     scene.put({"/p/open": ("1", "ann"), "/p/secret": ("4", "all")})
     assert dump(*ANN)["write"] == ["open", "secret"]
     assert (mode(top / "open"), mode(top / "secret"), dump(*ANN)["changed"]) == (0o600, 0o600, False)
+
+
+@pytest.mark.parametrize("at", [False, True])
+def test_all_of_a_tenant_with_roles_is_private(scene, top, at):
+    scene.put({"/p/a": "1"})
+    for name, roles, expected in (
+        ("open", {}, 0o644),
+        ("closed", {"roles": {"reader": [entries("ann")[0].rpartition(":")[0]]}}, 0o600),
+    ):
+        operator = "--data-dir", scene.server.data_dir
+        Znoded(scene.server.address).ok(
+            "tenant", "set", "chroot", "--file=-", *operator, stdin=json.dumps(roles).encode()
+        )
+        scene.znoded.ok("dump", "/p", "--directory", top / name, *ANN, *["--at", scene.revision] * at)
+        assert mode(top / name / "a") == expected
+
+
+def test_a_replaced_file_keeps_its_posix_acl_unless_it_becomes_private(scene, dump, top):
+    file, name = write_files(top, {"a": b"0"}) / "a", "system.posix_acl_access"
+    owner, user, group, mask, others = (1, 6, -1), (2, 6, 12), (4, 4, -1), (16, 6, -1), (32, 0, -1)
+    stored = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *each) for each in (owner, user, group, mask, others))
+    os.setxattr(file, name, stored)
+    os.utime(file, (1, 1))
+    scene.put({"/p/a": ""})
+    dump()
+    assert (os.getxattr(file, name), file.stat().st_mtime > 1) == (stored, True)
+    scene.put({"/p/a": ("2", "ann")})
+    dump(*ANN)
+    assert (name in os.listxattr(file), mode(file)) == (False, 0o600)
 
 
 def test_a_new_directory_for_a_protected_root_is_private(scene, dump, top):

@@ -50,6 +50,11 @@ def test_a_missing_chroot_and_unlisted_parents_are_created(scene):
     assert found == {"": "top", "/a/b/c": "1", "/a/d/e": "2", "/f/g": "3"}
 
 
+def test_an_unlisted_parent_is_created_below_a_protected_znode(scene):
+    scene.znoded.ok("load", "/", stdin=dump({"/a": ("1", "bob"), "/a/b/c": "2"}))
+    assert scene.state() == {"/a": ("1", "bob"), "/a/b": "", "/a/b/c": "2"}
+
+
 def test_an_open_child_of_a_protected_new_znode_is_named(scene):
     file = dump({"/": ("", "bob"), "/given": ("", "all"), "/open": "", "/open/too": ""})
     assert scene.run("load", "/a", stdin=file).err == ["/a/open /a"]

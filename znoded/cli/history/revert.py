@@ -22,13 +22,13 @@ from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, errors_for
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
-from znoded.cli.subtree.change import Change
+from znoded.cli.subtree.change import Change, sequence_steps_option
 from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
 from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, Point, history_reach, point_of
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
-from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, compare, only_deleted, with_counters
+from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, compare, with_counters
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
 from znoded.cli.subtree.present import Present, read_paths, read_subtree
 from znoded.cli.subtree.tree_reader import (
@@ -39,9 +39,8 @@ from znoded.cli.subtree.tree_reader import (
     path_hint,
     require_outside_system,
 )
-from znoded.cli.subtree.undo import Undo
-from znoded.cli.subtree.undo_command import command_line, print_command
-from znoded.cli.subtree.undo_plan import undo_difference
+from znoded.cli.subtree.undo import Undo, command_line, print_command
+from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
@@ -92,14 +91,7 @@ class _Source(NamedTuple):
 @click.option("-y", "--yes", is_flag=True, help="Do not ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
-@click.option(
-    "--max-sequence-steps",
-    metavar="N",
-    type=click.IntRange(0),
-    default=MAX_SEQUENCE_STEPS,
-    show_default=True,
-    help="Refuse if a sequence counter is farther behind. Each step is two writes.",
-)
+@sequence_steps_option(help="Refuse if a sequence counter is farther behind. Each step is two writes.")
 @click.option(ALLOW_REUSE, is_flag=True, help="Leave such a counter behind instead, so that its numbers repeat.")
 @json_option
 @connection_options

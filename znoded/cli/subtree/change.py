@@ -16,7 +16,17 @@ from znoded.cli.subtree.present import Present
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.undo import Undo
 from znoded.cli.subtree.writer import Writer
-from znoded.cli.subtree.writes import Action
+from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS, Action
+
+sequence_steps_option = partial(
+    click.option,
+    "--max-sequence-steps",
+    metavar="N",
+    type=click.IntRange(0),
+    default=MAX_SEQUENCE_STEPS,
+    show_default=True,
+    help="Leave a sequence counter that is farther behind, with a warning. Each step is two writes.",
+)
 
 
 def with_near_counters(difference: Difference, max_steps: int) -> Difference:

@@ -13,7 +13,7 @@ from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import Rights, grants_more, is_open
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.paths import parent_path, with_ancestors
-from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
+from znoded.cli.subtree.plan import EMPTY_STAT, Refusal, State
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
@@ -35,15 +35,17 @@ def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
     return Znode(path, EMPTY_STAT, b"", acl)
 
 
-def warn_of_wider_acls(old: Mapping[str, Sequence[Any]], new: Mapping[str, Sequence[Any]]) -> None:
+def warn_of_wider_acls(old: State, new: Mapping[str, Sequence[Any]]) -> None:
     """Warn if overwriting gives an existing znode an ACL that allows more than its present one."""
-    if wider := [path for path, acl in new.items() if old.get(path) and grants_more(acl, old[path])]:
+    if wider := [
+        path for path, acl in new.items() if path in old and old[path].acl and grants_more(acl, old[path].acl)
+    ]:
         warn(f"warning: --overwrite makes the ACL of {counted(len(wider), 'znode')} more open, such as {wider[0]}")
 
 
 @contextmanager
-def open_acl_warning(tree: LiveTree, acls: Mapping[str, Sequence[Any]]) -> Iterator[None]:
-    """Warn after the block if it creates a znode with the default open ACL under a protected parent.
+def open_acl_warning(tree: LiveTree, acls: Mapping[str, Sequence[Any]]) -> Iterator[list[str]]:
+    """Yield the missing parents. Warn after the block if a new znode gets the open ACL under a protected parent.
 
     The keys of `acls` are the paths to create. An empty ACL means the default, which missing parents get too.
     """
@@ -51,7 +53,7 @@ def open_acl_warning(tree: LiveTree, acls: Mapping[str, Sequence[Any]]) -> Itera
     existing = {each.path: each.acl for each in tree.read((path for path in paths if path not in acls), full=True)}
     known = existing | {path: acl for path, acl in acls.items() if acl}
     protected = {path for path, acl in known.items() if not is_open(acl)}
-    yield
+    yield [path for path in paths if path not in acls and path not in existing]
     if opened := [path for path in paths if path not in known and parent_path(path) in protected]:
         more = f" (and {len(opened) - 1} more)" if opened[1:] else ""
         reason = f"{opened[0]}{more} gets the open ACL, although {parent_path(opened[0])} is protected"

@@ -13,7 +13,7 @@ from kazoo.exceptions import NoNodeError
 from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection, without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.paths import parent_path, tree_order
+from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.common.lock_queue import sequence_of
@@ -93,7 +93,7 @@ def compare(then: State, now: State, *, skip_denied: bool) -> Difference:
     for path in (*created, *acls):
         if not then[path].acl:
             raise Refusal(f"{path} had an ACL too long for the history to keep", "use --from-backup")
-    replaced = [path for path, znode in then.items() if path not in now or not _is_same(now[path], znode)]
+    replaced = [path for path, znode in then.items() if path not in now or not is_same(now[path], znode)]
     return Difference(then, now, created, deleted, values, acls, left, list(now), replaced)
 
 
@@ -124,52 +124,6 @@ def with_counters(
     return replace(difference, counters=near), far
 
 
-def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denied: bool) -> Difference:
-    """Return the changes that recreate the `old` znodes that are missing from `now`. `old` may be in any order.
-
-    Only those znodes and their ancestors up to `top` are compared, so other changes do not matter. Raises Refusal.
-    """
-    old = {path: znode for path, znode in old.items() if not (znode.stat and znode.stat.ephemeral_owner)}
-    then = {path: znode for path, znode in old.items() if path not in now or is_unfinished(now[path], znode, rights)}
-    parents = [path for path in set(map(parent_path, then)) if path in old and path not in then]
-    for path in list(then):
-        while path != top and (path := parent_path(path)) not in then:
-            then[path] = now.get(path, Znode(path, None))  # missing from both states if ACLs hide its deletion
-    then |= {path: with_counter_of(now[path], old[path]) for path in parents}
-    then = dict(sorted(then.items(), key=lambda each: tree_order(each[0])))
-    difference = compare(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
-    left = dict(difference.left)
-    for path in sorted((old.keys() & now.keys()).difference(difference.acls)):
-        is_untouched = now[path].stat and old[path].stat and _is_same(now[path], old[path])
-        if not is_untouched and content_of(now[path]) != content_of(old[path]):
-            left.setdefault(path, "it exists again, and keeps its present value and ACL")
-    replaced = [*difference.replaced, *(path for path in parents if path in difference.then)]
-    return replace(difference, guarded=difference.acls, replaced=replaced, left=left)
-
-
-def with_counter_of(parent: Znode, old: Znode) -> Znode:
-    """Return `parent` with the sequence counter of its earlier version `old`, so that child names are not reused."""
-    if not (parent.stat and old.stat):
-        return parent
-    stat = parent.stat._replace(cversion=old.stat.cversion, num_children=old.stat.num_children, ephemeral_owner=0)
-    return parent._replace(stat=stat)
-
-
-def content_of(znode: Znode) -> object:
-    """Return what two znodes must share to be equal: value, ACL without password hashes, and ephemeral owner."""
-    return znode.value, without_hashes(znode.acl), znode.stat and znode.stat.ephemeral_owner
-
-
-def is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
-    """Return whether the znode `now` is a restored copy of `then` that an interrupted `znoded revert` left unfinished.
-
-    Such a znode still has the extra ACL entries that this client (`rights`) added in order to create its children.
-    """
-    is_new = now.stat is not None and not (now.stat.version or now.stat.aversion) and now.value == then.value
-    is_temporary = is_new and set(now.acl) == {*then.acl, *rights.own_entries()}
-    return is_temporary and bool(rights.missing(then.acl, CREATE | DELETE))
-
-
 def _hidden_znodes(then: State, now: State) -> Iterator[tuple[str, str]]:
     """Yield (path, reason) for each znode to skip, as this client may not read it or the password hashes in its ACL."""
     for when, state in ("was then", then), ("is now", now):
@@ -191,7 +145,8 @@ def without_subtrees(state: Mapping[str, T], tops: Container[str]) -> dict[str, 
     return {path: znode for path, znode in state.items() if path not in gone}
 
 
-def _is_same(now: Znode, then: Znode) -> bool:
+def is_same(now: Znode, then: Znode) -> bool:
+    """Return whether two states are of one znode, which was not deleted and created again between them."""
     return (stat_of(now).czxid, stat_of(now).ctime) == (stat_of(then).czxid, stat_of(then).ctime)
 
 
@@ -203,7 +158,7 @@ def hides_hashes(znode: Znode) -> bool:
 def _acls_differ(now: Znode, then: Znode) -> bool:
     if not (hides_hashes(now) or hides_hashes(then)):
         return set(now.acl) != set(then.acl)
-    is_untouched = _is_same(now, then) and stat_of(now).aversion == stat_of(then).aversion
+    is_untouched = is_same(now, then) and stat_of(now).aversion == stat_of(then).aversion
     return not is_untouched or without_hashes(now.acl) != without_hashes(then.acl)
 
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
@@ -18,8 +17,7 @@ from znoded.cli.subtree.tree_reader import ADMIN_REFUSALS
 Report = dict[str, Any]
 
 
-@dataclass(frozen=True)
-class Query:
+class Query(NamedTuple):
     """The parameters of a size report: the subtree, the levels and number of rows to list, and the sort order."""
 
     path: str

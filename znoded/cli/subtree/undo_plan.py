@@ -1,4 +1,4 @@
-"""Plans an undo that reverts one command's changes and keeps later changes by other clients. No I/O."""
+"""Plans an undo or `revert --deleted-only`, which keep the later changes of other clients. No I/O."""
 
 from __future__ import annotations
 
@@ -8,19 +8,10 @@ from dataclasses import replace
 from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, intersection, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
 from znoded.cli.subtree.new_acls import new_parent
-from znoded.cli.subtree.paths import is_within, parent_path, with_ancestors
-from znoded.cli.subtree.plan import (
-    Difference,
-    Refusal,
-    State,
-    compare,
-    content_of,
-    is_unfinished,
-    stat_of,
-    with_counter_of,
-)
+from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
+from znoded.cli.subtree.plan import Difference, Refusal, State, compare, is_same, stat_of
 from znoded.cli.subtree.tree_reader import Znode
-from znoded.tree.acl import DELETE
+from znoded.tree.acl import CREATE, DELETE
 from znoded.tree.znode import created_count
 
 _CHANGED = "another client has changed it since"
@@ -94,7 +85,7 @@ class _Undo:
             return
         elif _is_placeholder(now) or is_unfinished(now, old, self._rights):
             self._restored[path] = old
-        elif content_of(now) != content_of(old):
+        elif _content_of(now) != _content_of(old):
             self._left[path] = "it exists again, and keeps its present value and ACL"
 
     def _undo_change(self, path: str, with_acl: bool) -> None:
@@ -151,7 +142,7 @@ class _Undo:
             elif path not in now:
                 then[path] = old.get(path) or new_parent(path, then.get(parent_path(path)), self._rights)
             elif now[path].stat and path not in self._deleted:
-                then[path] = with_counter_of(now[path], old.get(path, now[path])) if path in refilled else now[path]
+                then[path] = _with_counter_of(now[path], old.get(path, now[path])) if path in refilled else now[path]
         present = {path: now[path] for path in paths if path in now and (path in then or path in self._deleted)}
         difference = compare(then, present, skip_denied=skip_denied)
         recreated = (path for path in refilled & difference.then.keys() & now.keys() if self._is_new(now[path]))
@@ -170,10 +161,56 @@ def _moved_back(old: Znode, copy: Znode) -> Znode:
         return Znode(old.path, None)
     if acl_checksum(old.acl) != acl_checksum(copy.acl) and grants_more(old.acl, copy.acl):
         old = old._replace(acl=intersection(old.acl, copy.acl) or old.acl)
-    return with_counter_of(old, copy) if created_count(copy.stat) > created_count(stat_of(old)) else old
+    return _with_counter_of(old, copy) if created_count(copy.stat) > created_count(stat_of(old)) else old
 
 
 def _is_placeholder(znode: Znode) -> bool:
     """Return whether a znode looks like a parent auto-created by a client library: empty, open and never modified."""
     stat = stat_of(znode)
     return is_open(znode.acl) and not (znode.value or stat.version or stat.aversion or stat.ephemeral_owner)
+
+
+def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denied: bool) -> Difference:
+    """Return the changes that recreate the `old` znodes that are missing from `now`. `old` may be in any order.
+
+    Only those znodes and their ancestors up to `top` are compared, so other changes do not matter. Raises Refusal.
+    """
+    old = {path: znode for path, znode in old.items() if not (znode.stat and znode.stat.ephemeral_owner)}
+    then = {path: znode for path, znode in old.items() if path not in now or is_unfinished(now[path], znode, rights)}
+    parents = [path for path in set(map(parent_path, then)) if path in old and path not in then]
+    for path in list(then):
+        while path != top and (path := parent_path(path)) not in then:
+            then[path] = now.get(path, Znode(path, None))  # missing from both states if ACLs hide its deletion
+    then |= {path: _with_counter_of(now[path], old[path]) for path in parents}
+    then = dict(sorted(then.items(), key=lambda each: tree_order(each[0])))
+    difference = compare(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
+    left = dict(difference.left)
+    for path in sorted((old.keys() & now.keys()).difference(difference.acls)):
+        is_untouched = now[path].stat and old[path].stat and is_same(now[path], old[path])
+        if not is_untouched and _content_of(now[path]) != _content_of(old[path]):
+            left.setdefault(path, "it exists again, and keeps its present value and ACL")
+    replaced = [*difference.replaced, *(path for path in parents if path in difference.then)]
+    return replace(difference, guarded=difference.acls, replaced=replaced, left=left)
+
+
+def _with_counter_of(parent: Znode, old: Znode) -> Znode:
+    """Return `parent` with the sequence counter of its earlier version `old`, so that child names are not reused."""
+    if not (parent.stat and old.stat):
+        return parent
+    stat = parent.stat._replace(cversion=old.stat.cversion, num_children=old.stat.num_children, ephemeral_owner=0)
+    return parent._replace(stat=stat)
+
+
+def _content_of(znode: Znode) -> object:
+    """Return what two znodes must share to be equal: value, ACL without password hashes, and ephemeral owner."""
+    return znode.value, acl_checksum(znode.acl), znode.stat and znode.stat.ephemeral_owner
+
+
+def is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
+    """Return whether the znode `now` is a restored copy of `then` that an interrupted `znoded revert` left unfinished.
+
+    Such a znode still has the extra ACL entries that this client (`rights`) added in order to create its children.
+    """
+    is_new = now.stat is not None and not (now.stat.version or now.stat.aversion) and now.value == then.value
+    is_temporary = is_new and set(now.acl) == {*then.acl, *rights.own_entries()}
+    return is_temporary and bool(rights.missing(then.acl, CREATE | DELETE))

@@ -100,22 +100,18 @@ class FrameLimit:
 
     def _probe(self, body_bytes: int) -> bool:
         """Send one probe. A lost connection is a refusal only the second time, since a failover may be its cause."""
-        connection, client, retrier = self._tree.connection, self._tree.client, Retrier(count=1)
-        body = (
-            PathWatchRequest(self._tree.connection.server_path("/").encode(), False).encode().ljust(body_bytes, b"\0")
-        )
-        while True:
+        connection, client = self._tree.connection, self._tree.client
+        body = PathWatchRequest(connection.server_path("/").encode(), False).encode().ljust(body_bytes, b"\0")
+        for _ in range(2):
             try:
                 with suppress(exceptions.NoAuthError, NoNodeError):
                     connection.result(send_request(client, Op.EXISTS, body, lambda _data, _at: None))
                 return True
             except exceptions.BadArgumentsError:
-                return False
+                break
             except CONNECTION_LOST:
-                may_repeat = retrier.pause()
-                wait_for_reconnect(connection, client)
-                if not may_repeat:
-                    return False
+                self._tree.sync()  # waits for the reconnect
+        return False
 
 
 class Writer:

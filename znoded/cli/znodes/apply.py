@@ -15,8 +15,8 @@ from znoded.cli.connection.zk_client import Connection, checked_path, errors_for
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
-from znoded.cli.subtree.change import Change, with_near_counters
-from znoded.cli.subtree.dump_format import BadDump, read_dump
+from znoded.cli.subtree.change import Change, sequence_steps_option, with_near_counters
+from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
 from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
@@ -27,12 +27,12 @@ from znoded.cli.subtree.tree_reader import Znode, report_denied, require_outside
 from znoded.cli.subtree.undo import change_undo
 from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions
-from znoded.cli.znodes.load import sequence_steps_option
 from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
 from znoded.cli.znodes.source_checkout import GIT, UNFINISHED
 from znoded.cli.znodes.source_directory import MOUNT_LINK, read_directory
 from znoded.common.login_schemes import scheme_of
 from znoded.common.units import counted
+from znoded.jute.stat import Stat
 
 T = TypeVar("T")
 #: The maximum number of names listed in one warning.
@@ -59,7 +59,7 @@ SHOWN_NAMES = 50
 )
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
 @only_option
-@sequence_steps_option
+@sequence_steps_option()
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
 @json_option
 @session_options
@@ -204,16 +204,7 @@ def _warn_of(text: str, names: Sequence[str]) -> None:
 def _undo_difference(present: Present, only: Footprint, root: str, saved: Entries, skip_denied: bool) -> Difference:
     """Return the changes that undo the earlier command recorded in `only`, using the old znodes that it `saved`."""
     only.require_same_tree(present.live.connection)
-    old = {
-        path: Znode(
-            path,
-            EMPTY_STAT._replace(cversion=each.next_sequence, num_children=each.next_sequence),
-            each.value,
-            each.acl,
-        )
-        for path, each in saved.items()
-        if each
-    }
+    old = {path: Znode(path, _stat(EMPTY_STAT, each), each.value, each.acl) for path, each in saved.items() if each}
     now = read_paths(present.live, root, with_ancestors(only.paths_to_read))
     return undo_difference(only, root, old, now, present.rights, skip_denied=skip_denied)
 
@@ -238,14 +229,17 @@ def _wanted_state(entries: Entries, now: State, above: Znode | None, new_acl: Se
         acl = rights.resolved(entry.acl if entry and entry.acl else znode.acl)
         if not acl:
             if (parent := wanted.get(parent_path(path), above)) is None or hides_hashes(parent):
-                raise Refusal(
-                    f"{path} would get its parent's ACL, which this identity may not read whole", "give --acl"
-                )
+                reason = f"{path} would get its parent's ACL, which this identity may not read whole"
+                raise Refusal(reason, "give --acl")
             acl = list(parent.acl)
         for _, (scheme, name) in acl:
             if (is_valid := scheme_of(scheme.encode()).is_valid) and not is_valid((name or "").encode()):
                 raise Refusal(f"{path}: '{name}' is no valid id of the ACL scheme {scheme}")
-        counter = entry.next_sequence if entry else 0
-        stat = stat_of(znode)._replace(cversion=counter, num_children=counter, ephemeral_owner=0)
-        wanted[path] = znode._replace(stat=stat, value=(entry or znode).value, acl=acl)
+        wanted[path] = znode._replace(stat=_stat(stat_of(znode), entry), value=(entry or znode).value, acl=acl)
     return wanted
+
+
+def _stat(stat: Stat, entry: Entry | None) -> Stat:
+    """Return `stat` as that of a persistent znode with the sequence counter of `entry`."""
+    counter = entry.next_sequence if entry else 0
+    return stat._replace(cversion=counter, num_children=counter, ephemeral_owner=0)

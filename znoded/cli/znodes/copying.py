@@ -10,7 +10,7 @@ from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.access_rights import is_open, without_hashes
-from znoded.cli.subtree.change import Change, with_near_counters
+from znoded.cli.subtree.change import Change, sequence_steps_option, with_near_counters
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
 from znoded.cli.subtree.paths import is_within
@@ -20,7 +20,6 @@ from znoded.cli.subtree.present import Present, missing_parents, warn_if_forbidd
 from znoded.cli.subtree.tree_reader import Znode, report_denied, require_outside_system, typo_hints
 from znoded.cli.subtree.undo import Undo, change_undo
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
-from znoded.cli.znodes.load import sequence_steps_option
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
 
@@ -39,7 +38,7 @@ _shared_options = stacked(
 
 @click.command()
 @click.option("-r", "--recursive", is_flag=True, help="Copy the whole subtree, but for its ephemerals.")
-@sequence_steps_option
+@sequence_steps_option()
 @_shared_options
 def cp(
     connection: Connection,
@@ -63,14 +62,13 @@ def cp(
             raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
         existing = present.read(target, depth)
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
-        parents, above = _parents(present, target, open_parents)
-        difference = _whole_difference(parents | copies, replaced)
+        difference, above = _difference(present, target, copies, replaced, open_parents)
         if recursive or not stat_of(originals[source]).num_children:
             difference = with_near_counters(difference, max_sequence_steps)
         else:
             warn(f"the children of {source} are not copied; -r copies them")
         change = Change(present, difference, target, above)
-        warn_of_wider_acls(*({path: state[path].acl for path in difference.acls} for state in (replaced, copies)))
+        warn_of_wider_acls(replaced, {path: copies[path].acl for path in difference.acls})
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
         if not dry_run:
@@ -106,11 +104,9 @@ def mv(
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
         # Clear `kind`, so that a container that vanishes meanwhile is a conflict like any other znode.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
-        parents, above = _parents(present, target, open_parents)
-        difference = _whole_difference(parents | copies, now)
-        difference, far = (
-            (difference, {}) if allow_sequence_reuse else with_counters(difference, {}, MAX_SEQUENCE_STEPS)
-        )
+        (difference, above), far = _difference(present, target, copies, now, open_parents), dict[str, int]()
+        if not allow_sequence_reuse:
+            difference, far = with_counters(difference, {}, MAX_SEQUENCE_STEPS)
         steps = sum(map(len, difference.counters.values())) + sum(far.values())
         if steps > MAX_SEQUENCE_STEPS or not (change := Change(present, difference, target, None)).fits:
             counters = f"; --allow-sequence-reuse saves {counted(steps, 'step')} of sequence counters" if steps else ""
@@ -139,29 +135,24 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
     return found
 
 
-def _parents(present: Present, target: str, are_open: bool) -> tuple[dict[str, Znode], Znode | None]:
-    """Return the missing parents of `target` as znodes to create, and its nearest existing ancestor, None if denied."""
-    missing, above = missing_parents(present.live, target)
-    if are_open or not missing:
-        return {path: Znode(path, EMPTY_STAT, b"", OPEN_ACL_UNSAFE) for path in missing}, above
-    parents = {path: new_parent(path, above, present.rights) for path in missing}
-    acl, advice = parents[missing[0]].acl, "--open-parents gives it the open ACL"
-    if above is None or above.acl != acl:
-        users = (f"{scheme}:{name}" for perms, scheme, name in without_hashes(acl) if perms)
-        entries = ",".join(sorted(users)) or "the superuser"
-        reason = "this identity cannot read the ACL above it whole, or could not use it"
-        warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; {advice}")
-    elif not is_open(acl):
-        warn(f"the new parent {missing[0]} gets the ACL of {above.path}; {advice}")
-    return parents, above
-
-
-def _whole_difference(wanted: State, now: State) -> Difference:
-    """Return the changes from `now` to `wanted`. Raises Refusal if a znode is unreadable or cannot be replaced."""
-    difference = compare(wanted, now, skip_denied=True)
+def _difference(present: Present, to: str, copies: State, now: State, opens: bool) -> tuple[Difference, Znode | None]:
+    """Return the changes from `now` to `copies` with the missing parents of `to`, and the znode above if readable."""
+    missing, above = missing_parents(present.live, to)
+    acl, advice = OPEN_ACL_UNSAFE, "--open-parents gives it the open ACL"
+    if missing and not opens:
+        acl = new_parent(missing[0], above, present.rights).acl
+        if above is None or above.acl != acl:
+            users = (f"{scheme}:{name}" for perms, scheme, name in without_hashes(acl) if perms)
+            entries = ",".join(sorted(users)) or "the superuser"
+            reason = "this identity cannot read the ACL above it whole, or could not use it"
+            warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; {advice}")
+        elif not is_open(acl):
+            warn(f"the new parent {missing[0]} gets the ACL of {above.path}; {advice}")
+    parents = {path: Znode(path, EMPTY_STAT, b"", acl) for path in missing}
+    difference = compare({**parents, **copies}, now, skip_denied=True)
     for path, reason in difference.left.items():
         raise Refusal(f"{path}: {reason}", AUTH_ADVICE)
-    return difference
+    return difference, above
 
 
 def _copies(

@@ -12,7 +12,7 @@ from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import json_option, print_json, print_line, warn
+from znoded.cli.output import json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.paths import SYSTEM, tree_order
@@ -115,8 +115,7 @@ def find(
         finally:  # list the deleted paths even after an interrupt
             deleted = [each for each in leaves if each in writer.changed]
             if not as_json:
-                for each in deleted if delete else matches:
-                    print_line(each)
+                print_table((), ([each] for each in (deleted if delete else matches)))
         refused = [each for each, error in writer.skipped.items() if isinstance(error, NoAuthError)]
         status = report_denied(tree, [*denied, *refused])
     if as_json:

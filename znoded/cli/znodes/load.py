@@ -17,14 +17,15 @@ from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, errors_for
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
+from znoded.cli.subtree.change import sequence_steps_option
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import open_acl_warning, warn_of_wider_acls
-from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order
+from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import State, stat_of
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, read_one
 from znoded.cli.subtree.writer import Writer
-from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS, REFUSALS, Action, Plan, Write
+from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.writing import create_path
 from znoded.common.login_schemes import AUTH, DIGEST
 from znoded.common.units import counted
@@ -35,15 +36,6 @@ USER = "znoded-load"
 #: A setACL with this version fails, but only after the server has validated the ACL.
 IMPOSSIBLE_VERSION = -2
 
-sequence_steps_option = click.option(
-    "--max-sequence-steps",
-    metavar="N",
-    type=click.IntRange(0),
-    default=MAX_SEQUENCE_STEPS,
-    show_default=True,
-    help="Leave a sequence counter that is farther behind, with a warning. Each step is two writes.",
-)
-
 
 @click.command()
 @path_argument()
@@ -51,7 +43,7 @@ sequence_steps_option = click.option(
 @click.option("--overwrite", is_flag=True, help="Replace the values and ACLs of znodes that exist.")
 @click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
 @click.option("--no-acl", is_flag=True, help="Ignore the ACLs of the dump: new znodes get the open ACL.")
-@sequence_steps_option
+@sequence_steps_option()
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
 @json_option
 @session_options
@@ -95,17 +87,12 @@ def load(
         if any(map(_has_auth_entry, entries)):  # resolve now, or `auth` would include the loader's temporary login
             rights = Rights.of(connection, client)
             entries = [each._replace(acl=rights.resolved(each.acl)) for each in entries]
-        warn_of_wider_acls(
-            {path: each.acl for path, each in existing.items()}, {each.path: each.acl for each in entries}
-        )
-        with open_acl_warning(tree, {each.path: each.acl for each in entries if each.path not in existing}):
+        warn_of_wider_acls(existing, {each.path: each.acl for each in entries})
+        with open_acl_warning(tree, {each.path: each.acl for each in entries if each.path not in existing}) as parents:
             if entries and not dry_run:
-                create_path(tree, connection.server_path(parent_path(path)))
-                if entries[0].path == "/" and "/" not in existing:  # a new chroot, which gets its value in any case
-                    existing, overwrite = {"/": read_one(tree, "/", full=True)[0]}, True
-                implied = {prefix + each for each in dump.implied if prefix + each}
-                missing = implied.difference(znode.path for znode in tree.read(implied))
-                _Loader(tree, entries, existing, overwrite).run(list(missing), max_sequence_steps)
+                if create_path(tree, connection.server_path("/")) and entries[0].path == "/":
+                    existing, overwrite = {"/": read_one(tree, "/", full=True)[0]}, True  # to set the chroot's value
+                _Loader(tree, entries, existing, overwrite).run(set(parents) - {"/"}, max_sequence_steps)
     if as_json:
         print_json(counts)
     else:
@@ -136,7 +123,7 @@ class _Loader:
             for each in self._written
             if each.acl and each.path in existing and not has_no_other_readers(existing[each.path].acl, each.acl)
         }
-        parents = {parent_path(each.path) for each in entries}
+        parents = set(map(parent_path, with_ancestors(each.path for each in entries)))
         #: Path -> final ACL, for the znodes that get the temporary ACL entry.
         self._extended = {
             each.path: each.acl
@@ -146,8 +133,8 @@ class _Loader:
             and (each.path in parents or each.next_sequence or each.path in self._too_open)
         }
 
-    def run(self, implied: Sequence[str], max_steps: int) -> None:
-        """Write the entries, and the missing parents between them that the dump leaves out (`implied`)."""
+    def run(self, implied: set[str], max_steps: int) -> None:
+        """Write the entries, and the missing parents that the dump leaves out (`implied`)."""
         if self._extended:
             self._require_login()
             self._tree.result(lambda: self._tree.client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
@@ -168,20 +155,16 @@ class _Loader:
             with errors_for(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
                 self._tree.result(send)
 
-    def _plan(self, implied: Sequence[str], max_steps: int) -> Plan:
+    def _plan(self, implied: set[str], max_steps: int) -> Plan:
         """Order the writes: old readers are removed, values replaced, new readers added, and then znodes created."""
         closing, values, acls, steps = (list[Write]() for _ in range(4))
-        creations = [
-            Write(Action.CREATE, Znode(path, None, b"", OPEN_ACL_UNSAFE), (NodeExistsError,)) for path in implied
-        ]
-        new_children = Counter(
-            map(parent_path, {*implied, *(each.path for each in self._written)} - self._existing.keys())
-        )
+        parents = (Znode(path, None, b"", OPEN_ACL_UNSAFE) for path in implied)
+        creations = [Write(Action.CREATE, znode, (NodeExistsError,)) for znode in parents]
+        new = implied.union(each.path for each in self._written if each.path not in self._existing)
+        new_children = Counter(map(parent_path, new))
         for entry in self._written:
             path, old = entry.path, self._existing.get(entry.path)
-            znode = Znode(
-                path, None, entry.value, [*entry.acl, self._own_entry] if path in self._extended else entry.acl
-            )
+            znode = Znode(path, None, entry.value, [*entry.acl, *[self._own_entry] * (path in self._extended)])
             if old is None:
                 creations.append(Write(Action.CREATE, znode._replace(acl=znode.acl or OPEN_ACL_UNSAFE)))
             else:

@@ -12,7 +12,7 @@ from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import Connection, failure
-from znoded.cli.output import json_option, print_json, print_line, warn
+from znoded.cli.output import json_option, print_json, print_table, warn
 from znoded.cli.subtree.access_rights import Rights, is_open
 from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, tree_order
 from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
@@ -145,5 +145,4 @@ def _print_plan(tree: LiveTree, plan: Plan, recursive: bool, as_json: bool) -> N
     if as_json:
         print_json({"would_delete": paths})
     else:
-        for path in paths:
-            print_line(path)
+        print_table((), ([path] for path in paths))

@@ -15,8 +15,8 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS
-from znoded.cli.connection.zk_client import Command, Connection, RequestFailed, checked_path, errors_for
-from znoded.cli.output import json_option, print_json, print_line, printable, warn
+from znoded.cli.connection.zk_client import Connection, RequestFailed, checked_path, errors_for
+from znoded.cli.output import json_option, print_json, print_line, printable, stacked, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.subtree.access_rights import Rights
@@ -36,13 +36,11 @@ MAX_VALUE_BYTES = 64 << 20
 version_option = click.option(
     "--version", type=click.IntRange(-1, 2**31 - 1), default=-1, help="Only if the znode has this version."
 )
-
-
-def _value_options(command: Command) -> Command:
-    value = click.argument("value", required=False)
-    file = click.option("-f", "--file", type=click.File("rb"), help="Read the value from a file; - is standard input.")
-    null = click.option("--null", "is_null", is_flag=True, help="Store null, which differs from an empty value.")
-    return value(file(null(command)))
+_value_options = stacked(
+    click.argument("value", required=False),
+    click.option("-f", "--file", type=click.File("rb"), help="Read the value from a file; - is standard input."),
+    click.option("--null", "is_null", is_flag=True, help="Store null, which differs from an empty value."),
+)
 
 
 def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | None:
