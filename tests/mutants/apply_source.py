@@ -10,7 +10,7 @@ MUTANTS = [
     Mutant("apply-prunes-a-gap", SOURCE, "(excluded | unknown)", "(excluded)"),
     Mutant("apply-prunes-an-excluded-znode", SOURCE, "(excluded | unknown)", "(unknown)"),
     Mutant("dump-forgets-a-denied-znode", "znodes/dump.py", "yield znode, False", "pass"),
-    Mutant("temporary-dump-looks-complete", "subtree/dump_writer.py", "is_partial=True", "is_partial=False"),
+    Mutant("temporary-dump-looks-complete", "subtree/dump_format.py", "is_partial=True", "is_partial=False"),
     Mutant("sparse-checkout-looks-complete", CHECKOUT, ' or tag != "H"', ""),
     Mutant("sparse-checkout-looks-complete-without-git", CHECKOUT, "(git.is_sparse or ", "("),
     Mutant("partial-checkout-looks-complete", CHECKOUT, "and git.is_partial:", "and False:"),

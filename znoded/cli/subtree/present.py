@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -11,14 +12,16 @@ from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.paths import child_path, is_within, parent_path
-from znoded.cli.subtree.plan import Refusal, without_subtrees
+from znoded.cli.subtree.paths import parent_path
+from znoded.cli.subtree.plan import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, missing_levels
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.ops import Perm
 
 #: The number of paths at which reading the history in pages becomes faster than one request per znode.
 PAGED_PATHS = 100
+#: Listing so many names from the history takes as long as asking for one znode.
+NAMES_PER_REQUEST = 40
 
 
 def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[str, Znode]:
@@ -34,15 +37,19 @@ def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[
 
 def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Znode]:
     """Read the znodes at `paths`, skipping missing ones. `paths` is in tree order, and includes all ancestors."""
-    found, wanted = dict[str, Znode](), dict.fromkeys(paths)
-    if isinstance(tree, PastTree) and len(paths) >= PAGED_PATHS:
-        walk = Walk(tree, root, full=True)
-        for znode, names in walk if list(tree.read([root])) else ():
-            found[znode.path] = znode
-            names[:] = [name for name in names if child_path(znode.path, name) in wanted]
-        visible = without_subtrees(wanted, set(walk.denied))
-        paths = [path for path in paths if not (path in visible and is_within(path, root))]
-    return found | {znode.path: znode for znode in tree.read(paths, full=True)}
+    if not isinstance(tree, PastTree) or len(paths) < PAGED_PATHS:
+        return {znode.path: znode for znode in tree.read(paths, full=True)}
+    if any(each.stat for each in tree.read([root])):
+        tree.read_ahead(root)
+    found, counts, children = dict[str, Znode](), Counter(map(parent_path, paths)), dict[str, set[str]]()
+    for path in paths:  # a missing znode would cost a request, so a listing tells of many at once
+        parent, name = parent_path(path), path.rpartition("/")[2]
+        is_missing = parent and (parent not in found or name not in children.get(parent, [name]))
+        for znode in () if is_missing else tree.read([path]):
+            found[path] = znode
+            if counts[path] and znode.stat and znode.stat.num_children <= counts[path] * NAMES_PER_REQUEST:
+                children[path] = set(tree.children(path))
+    return found
 
 
 class Present:

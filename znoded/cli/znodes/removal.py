@@ -9,6 +9,7 @@ from contextlib import nullcontext, suppress
 import click
 from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
 
+from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import Connection, failure
@@ -102,19 +103,19 @@ def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: boo
     for znode in znodes:
         if not (tops and is_within(znode.path, tops[-1].path)):
             tops.append(znode)
-    found: list[Znode] = []
+    found, connection = list[Znode](), tree.connection
+    admin = connection.admin_if_found() if connection.is_znoded and not reads_all else None
     for znode, names in Walk(tree, "/", system=False).starting_at(tops):
         found.append(znode)
-        if len(names) >= MANY_CHILDREN and not reads_all and (stat := _average_leaf(tree, znode.path, len(names))):
+        if admin and len(names) >= MANY_CHILDREN and (stat := _average_leaf(connection, admin, znode.path, len(names))):
             found += (Znode(child_path(znode.path, name), stat) for name in names)
             names.clear()
     return [znode for znode in found if znode.path != "/"]
 
 
-def _average_leaf(tree: LiveTree, parent: str, count: int) -> Stat | None:
+def _average_leaf(connection: Connection, admin: AdminClient, parent: str, count: int) -> Stat | None:
     """If znoded reports that all `count` children are readable leaves, return a Stat with their average size."""
-    connection = tree.connection
-    if connection.is_znoded and connection.server_path(parent) != "/" and (admin := connection.admin_if_found()):
+    if connection.server_path(parent) != "/":
         with suppress(click.ClickException):
             report = fetch_sizes(connection, admin, Query(parent, 0, 1, ORDERS[0]))
             if report["znodes"] == count + 1 and not report["denied_count"]:
