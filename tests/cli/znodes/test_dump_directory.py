@@ -343,7 +343,8 @@ def test_a_protected_znode_is_private_from_its_first_byte(scene, dump, top):
 
 
 @pytest.mark.parametrize("at", [False, True])
-def test_all_of_a_tenant_with_roles_is_private(scene, top, at):
+@pytest.mark.parametrize("sees_policy", [False, True])
+def test_all_of_a_tenant_with_roles_is_private(scene, top, at, sees_policy):
     scene.put({"/p/a": "1"})
     for name, roles, expected in (
         ("open", {}, 0o644),
@@ -353,7 +354,9 @@ def test_all_of_a_tenant_with_roles_is_private(scene, top, at):
         Znoded(scene.server.address).ok(
             "tenant", "set", "chroot", "--file=-", *operator, stdin=json.dumps(roles).encode()
         )
-        scene.znoded.ok("dump", "/p", "--directory", top / name, *ANN, *["--at", scene.revision] * at)
+        scene.znoded.ok(
+            "dump", "/p", "--directory", top / name, *(operator if sees_policy else ANN), *["--at", scene.revision] * at
+        )
         assert mode(top / name / "a") == expected
 
 

@@ -55,6 +55,11 @@ def test_an_unlisted_parent_is_created_below_a_protected_znode(scene):
     assert scene.state() == {"/a": ("1", "bob"), "/a/b": "", "/a/b/c": "2"}
 
 
+def test_a_refusal_of_the_server_is_not_blamed_on_another_client(scene):
+    scene.client.create("/lock", ephemeral=True)
+    assert "ephemeral znode cannot have children" in scene.znoded.fails("load", "/lock/a", stdin=dump({"/": ""}))
+
+
 def test_an_open_child_of_a_protected_new_znode_is_named(scene):
     file = dump({"/": ("", "bob"), "/given": ("", "all"), "/open": "", "/open/too": ""})
     assert scene.run("load", "/a", stdin=file).err == ["/a/open /a"]

@@ -1,5 +1,7 @@
 """`znoded rm`: what it deletes and counts, and the undo that it prints."""
 
+import re
+
 import pytest
 from kazoo.exceptions import ConnectionDropped
 
@@ -138,6 +140,7 @@ def test_several_paths_are_checked_before_the_first_is_deleted(scene):
     scene.put({"/app/old": "", "/other": ""})
     for words in "-r /app /old", "/other /old", "/other app", "-r /other /", "/other /app/old --version 0":
         assert scene.refusal("rm", *words.split())
+    assert re.search("/old: .*nothing was changed.*--force", scene.znoded.fails("rm", "/app/old", "/old"))
     assert scene.run("rm", "-n", "/app", "/other") == (0, {"would_delete": ["/other"]}, ["/app"])
     status, report, warnings = scene.run("rm", "/app", "/other")
     assert (status, report, warnings[0], to_restore(scene)[-1]) == (1, {"deleted": 1}, "/app", ["/other"])
