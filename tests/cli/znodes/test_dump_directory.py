@@ -262,7 +262,8 @@ def test_a_file_becomes_a_directory_and_a_file_again(scene, dump, refusal, top):
     scene.put({"/p/a": "1"})
     dump()
     scene.put({"/p/a/b": "2"})
-    dump()
+    assert "--prune" in refusal()
+    dump("--prune")
     assert files(top) == {"a": None, "a/b": "2"}
     scene.delete("/p/a/b")
     assert "--prune" in refusal()
@@ -358,6 +359,40 @@ def test_all_of_a_tenant_with_roles_is_private(scene, top, at, sees_policy):
             "dump", "/p", "--directory", top / name, *(operator if sees_policy else ANN), *["--at", scene.revision] * at
         )
         assert mode(top / name / "a") == expected
+
+
+def test_another_tenant_makes_no_file_private(scene, dump, top):
+    scene.put({"/p/a": "1"})
+    Znoded(scene.server.address).ok("tenant", "set", "other", "--max-znodes=9", "--data-dir", scene.server.data_dir)
+    for options in [], ["--at", scene.revision]:
+        dump(*options)
+        assert mode(top / "a") == 0o644
+
+
+def test_a_file_that_was_edited_and_applied_is_pruned_with_its_znode(scene, dump, top):
+    scene.put({"/p/a": "1", "/p/b": "1"})
+    dump()
+    (top / "a").write_text("2")
+    scene.znoded.ok("apply", "/p", top)
+    assert not dump()["changed"]
+    scene.delete("/p/a")
+    assert dump("--prune")["delete"] == ["a"]
+
+
+def test_apply_does_not_prune_what_the_dump_could_not_read(scene, dump, top):
+    scene.put({"/p/open": "1", "/p/s": ("", "ann"), "/p/s/k": "2"})
+    dump("--skip-denied")
+    assert not scene.run("apply", "/p", top, "--prune", *ANN).out["changed"]
+    dump(*ANN)
+    shutil.rmtree(top / "s")
+    assert len(scene.run("apply", "/p", top, "--prune", *ANN).out["delete"]) == 2
+
+
+def test_an_excluded_subtree_is_not_read_and_a_mistyped_pattern_is_named(scene, top):
+    scene.put({"/p/a\u200db": "1", "/p/huge/x": ""})
+    done = scene.znoded("dump", "/p", "--directory", top.name, "--exclude", "huge", "--exclude", "tpyo", "-n")
+    assert (done.out, done.err.split()[-2:]) == ("write\ttop/a\u200db\n", ["znode:", "tpyo"])
+    assert not any(b"huge" in body for _, body in scene.server.requests)
 
 
 def test_a_replaced_file_keeps_its_posix_acl_unless_it_becomes_private(scene, dump, top):

@@ -81,6 +81,13 @@ def test_a_znode_that_another_client_deletes_first_is_not_listed(scene):
         assert (done.status, done.out, "kept" in done.err) == (0, "/q/000\n/q/002\n", False)
 
 
+def test_after_an_interrupt_it_lists_the_deletions_whose_answers_were_on_their_way(scene):
+    scene.fill("/q", 9)
+    scene.server.after(Op.MULTI, KeyboardInterrupt)
+    done = scene.znoded("find", "/q", "--empty", "--delete")
+    assert (done.status, done.out.split(), len(scene.state())) == (130, ["/q/000", "/q/001", "/q/002"], 7)
+
+
 def test_a_search_keeps_within_a_low_frame_limit(memory_network):
     znoded = Znoded(memory_network.start(**{"limits.frame_bytes": 1024}).address)
     znoded.ok("load", "/", stdin=dump({f"/q/{number:0400}": "" for number in range(30)}))

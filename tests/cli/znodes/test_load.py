@@ -119,7 +119,15 @@ def test_open_znodes_need_no_second_write_and_a_denied_one_is_named(scene):
 
 def test_an_old_value_that_cannot_be_replaced_gets_no_new_readers(scene):
     scene.put({"/a": ("secret", "ann")})
+    scene.server.before(WRITES, QuotaExceededError, containing="public", times=ALWAYS)
     for new in "all", "all:r", "bob":
-        scene.server.before(Op.SET_DATA, QuotaExceededError)
         file = dump({"/a": ("public", new), "/a/child": ("", "all")})
-        assert scene.refusal("load", "/", "--overwrite", *ANN, stdin=file) == ["1 /a", "/a"]
+        assert scene.run("load", "/", "--overwrite", *ANN, stdin=file) == (1, None, ["1 /a", "/a"])
+        assert scene.state() == {"/a": ("secret", "ann"), "/a/child": ""}
+
+
+def test_the_znodes_after_a_denied_one_are_still_loaded(scene):
+    scene.put({"/1": "old", "/2": ("old", "all:r"), "/3": "old", "/4": "old"})
+    file = dump(dict.fromkeys(("/1", "/2", "/2/child", "/3", "/4", "/5"), "new"))
+    assert scene.run("load", "/", "--overwrite", stdin=file) == (1, None, ["/2"])
+    assert scene.state() == dict.fromkeys(("/1", "/3", "/4", "/5"), "new") | {"/2": ("old", "all:r")}

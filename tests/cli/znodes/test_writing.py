@@ -61,6 +61,14 @@ def test_set_create_stores_the_value_and_protects_new_znodes_as_the_one_above(sc
         assert scene.state() == {"/p": ("", "ann bob:r"), "/p/q": ("", "ann bob:r"), "/p/q/new": (value, "ann bob:r")}
 
 
+def test_set_create_does_not_guess_an_acl_that_it_cannot_read(scene):
+    for text in "all:c ann", "all:cr ann":
+        scene.put({"/p": ("", text)})
+        assert scene.refusal("set", "--create", "/p/new", "secret") == ["/chroot/p/new"]
+    scene.znoded.ok("create", "/p/new", "secret", "--acl", *entries("ann"))
+    assert scene.run("set", "--create", "/p/new", "2", *ANN).status == 0
+
+
 def test_set_create_wins_a_race_with_a_creator_and_ends_if_the_znode_keeps_vanishing(scene):
     scene.server.before(Op.CREATE2, lambda: scene.put({"/a": "theirs"}))
     assert (scene.run("set", "--create", "/a", "mine").status, scene.state()) == (0, {"/a": "mine"})

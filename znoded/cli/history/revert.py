@@ -7,7 +7,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -30,15 +30,8 @@ from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, 
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
 from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, compare, with_counters
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
-from znoded.cli.subtree.present import Present, read_paths, read_subtree
-from znoded.cli.subtree.tree_reader import (
-    LiveTree,
-    PastTree,
-    TreeReader,
-    missing_levels,
-    path_hint,
-    require_outside_system,
-)
+from znoded.cli.subtree.present import Present, read_paths, read_subtree, require_outside_system
+from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, missing_levels, path_hint
 from znoded.cli.subtree.undo import Undo, command_line, print_command
 from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
@@ -162,7 +155,9 @@ class _Revert:
         options, old, present = self._options, self._source.tree, self._past(self._present.revision)
         path, only, skip_denied, rights = options.path, options.only, options.skip_denied, self._present.rights
         if only and not options.deleted_only:
-            then, now = _undo_states(only, old, present, path)
+            then: State = read_paths(old, path, with_ancestors([path, *only.paths.difference(only.created)]))
+            then = {**then, **read_subtree(old, path)} if only.deletes_all else then
+            now: State = read_paths(present, path, with_ancestors([path, *then, *only.paths_to_read]))
             return then, now, undo_difference(only, path, then, now, rights, skip_denied=skip_denied)
         deletions = None
         if options.deleted_only and options.backup is None:
@@ -183,7 +178,7 @@ class _Revert:
         path, history = options.path, connection.admin
         parents = live.read([parent_path(min([path, *self._then], key=len)) or "/"], full=True)
         above = next((each for each in parents if each.stat), None)
-        change = Change(self._present, difference, path, above, may_be_atomic=difference.is_move, restores=True)
+        change = Change(self._present, replace(difference, restores=True), path, above, in_steps=not difference.is_move)
         if not options.as_json:
             print_difference(difference)
             print_line(_headline(difference, bool(change.plan), self._source, options))
@@ -306,13 +301,6 @@ def _states(
     return then, now
 
 
-def _undo_states(only: Footprint, target: TreeReader, present: PastTree, root: str) -> tuple[State, State]:
-    """Return the old state (from `target`) and current state (from `present`) of the `--only` znodes and ancestors."""
-    old = read_paths(target, root, with_ancestors([root, *only.paths.difference(only.created)]))
-    old |= read_subtree(target, root) if only.deletes_all else {}
-    return old, read_paths(present, root, with_ancestors([root, *old, *only.paths_to_read]))
-
-
 def _with_counters(connection: Connection, difference: Difference, revision: int, options: _Options) -> Difference:
     """Add how far to advance each sequence counter, so that sequential znodes reuse no number.
 
@@ -398,16 +386,9 @@ def _ask(connection: Connection) -> None:
 
 def _require_unchanged(shown: State, now: State) -> None:
     """Raise Refusal if a persistent znode differs between the state that the user confirmed (`shown`) and `now`."""
-    first, second = (
-        {
-            (path, stat.czxid, stat.mzxid, stat.aversion)
-            for path, znode in state.items()
-            if (stat := znode.stat) and not stat.ephemeral_owner
-        }
-        for state in (shown, now)
-    )
-    if first != second:
-        path = min(first ^ second)[0]
+    stats = [(path, znode.stat) for state in (shown, now) for path, znode in state.items() if znode.stat]
+    seen = Counter((path, stat.czxid, stat.mzxid, stat.aversion) for path, stat in stats if not stat.ephemeral_owner)
+    for path, *_ in sorted(version for version, count in seen.items() if count == 1):
         raise Refusal(f"{path} was changed by another client meanwhile", "repeat the command to see the new difference")
 
 

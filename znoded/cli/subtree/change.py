@@ -41,24 +41,16 @@ class Change:
     """Plans the writes for a `Difference` to suit the server's limit. Raises Refusal if one is denied or too large."""
 
     def __init__(
-        self,
-        present: Present,
-        difference: Difference,
-        root: str,
-        above: Znode | None,
-        *,
-        may_be_atomic: bool = True,
-        restores: bool = False,
+        self, present: Present, difference: Difference, root: str, above: Znode | None, *, in_steps: bool = False
     ) -> None:
-        """With `restores`, a znode whose value and ACL do not fit into one request is created in two."""
         live, rights = present.live, present.rights
         plan = partial(plan_writes, difference, rights, root, above)
         writer = Writer(live, plan())
         if writer.plan.temporary and not rights.own_entries():  # ZooKeeper before 3.7 has no whoAmI
             raise Refusal(f"{writer.plan.temporary[0]} needs a temporary ACL", "give --auth with any digest login")
-        self.fits = may_be_atomic and writer.fits_one_multi()
+        self.fits = not in_steps and writer.fits_one_multi()
         too_large = [] if self.fits else writer.too_large()
-        split = {each.znode.path for each, _ in too_large if restores and each.action is Action.CREATE}
+        split = {each.znode.path for each, _ in too_large if difference.restores and each.action is Action.CREATE}
         if split or (difference.is_move and not self.fits):
             writer = Writer(live, plan(deletes_last=difference.is_move, created_empty=split))
             too_large = writer.too_large()

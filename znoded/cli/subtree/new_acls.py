@@ -13,7 +13,7 @@ from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import Rights, grants_more, is_open
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.paths import parent_path, with_ancestors
-from znoded.cli.subtree.plan import EMPTY_STAT, Refusal, State
+from znoded.cli.subtree.plan import EMPTY_STAT, Refusal, State, hides_hashes
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
@@ -33,6 +33,13 @@ def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
         advice = "create it first, or give --auth with any digest login, or give cp or mv --open-parents"
         raise Refusal(f"the ACL above {path} cannot be read", advice)
     return Znode(path, EMPTY_STAT, b"", acl)
+
+
+def inherited_acl(path: str, above: Znode | None, advice: str) -> list[Any]:
+    """Return the ACL of `above` for the new znode `path`. Raises Refusal if this identity cannot read all of it."""
+    if above is None or hides_hashes(above):
+        raise Refusal(f"{path} would get its parent's ACL, which this identity may not read whole", advice)
+    return list(above.acl)
 
 
 def warn_of_wider_acls(old: State, new: Mapping[str, Sequence[Any]]) -> None:

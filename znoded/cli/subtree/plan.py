@@ -63,6 +63,8 @@ class Difference:
     counters: Mapping[str, range] = field(default_factory=dict)
     #: Whether this is a move: the znodes to delete hold the only copies of the znodes to create.
     is_move: bool = False
+    #: Whether it brings back old znodes. One whose value and ACL do not fit into one request is then created in two.
+    restores: bool = False
 
     def kind(self, path: str) -> int | None:
         """Return the `Znode.kind` (container or TTL) that a path has or will have. An existing znode keeps its kind."""

@@ -37,12 +37,7 @@ def print_difference(difference: Difference) -> None:
         ("delete", "red", difference.deleted, lambda path: preview(now[path].value)),
         ("create", "green", difference.created, lambda path: preview(then[path].value)),
         ("value", "yellow", difference.values, lambda path: _values_text(now[path].value, then[path].value)),
-        (
-            "acl",
-            "yellow",
-            difference.acls,
-            lambda path: " -> ".join(",".join(_acl(each[path])) for each in (now, then)),
-        ),
+        ("acl", "yellow", difference.acls, lambda path: f"{','.join(_acl(now[path]))} -> {','.join(_acl(then[path]))}"),
         ("counter", "blue", list(counters), lambda path: f"the next sequence number becomes {counters[path].stop}"),
         ("leave", "", list(difference.left), difference.left.__getitem__),
     ]

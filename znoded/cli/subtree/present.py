@@ -6,13 +6,15 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
+import click
+
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.paths import parent_path
+from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path
 from znoded.cli.subtree.plan import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, missing_levels
 from znoded.common.kazoo_types import KazooLike
@@ -91,6 +93,12 @@ def missing_parents(live: LiveTree, path: str) -> tuple[list[str], Znode | None]
     if above and above.stat and above.stat.ephemeral_owner:
         raise Refusal(f"{above.path} is ephemeral, and cannot have children")
     return missing, above if above and above.stat else None
+
+
+def require_outside_system(connection: Connection, path: str, verb: str) -> None:
+    """Raise ClickException if `path` is within /zookeeper."""
+    if is_within(connection.server_path(path), SYSTEM):
+        raise click.ClickException(f"refusing to {verb} {SYSTEM}: it belongs to the server")
 
 
 def warn_if_forbidden(rights: Rights, parent: Znode | None, needed: Perm) -> None:

@@ -193,12 +193,6 @@ class PastTree:
             raise
 
 
-def require_outside_system(connection: Connection, path: str, verb: str) -> None:
-    """Raise ClickException if `path` is within /zookeeper."""
-    if is_within(connection.server_path(path), SYSTEM):
-        raise click.ClickException(f"refusing to {verb} {SYSTEM}: it belongs to the server")
-
-
 def znode_of(path: str, fields: Any) -> Znode:
     """Build a Znode from the admin listener's JSON, with its ACL and its container or TTL kind if those are given."""
     stat = Stat(**{**fields["stat"], "ephemeral_owner": int(fields["stat"]["ephemeral_owner"] or "0", 16)})

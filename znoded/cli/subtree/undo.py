@@ -249,9 +249,6 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
     """Print a heading and a command line to standard error, with a reminder if the command needs a password."""
     flags = given_flags()
     has_password = "add_auth" in flags or flags.get("auth") not in (None, "kerberos", os.environ.get("ZNODED_AUTH"))
-    warn(
-        f"{heading}, with your login in {'--auth' if connection.profile else 'ZNODED_AUTH'}:"
-        if has_password
-        else f"{heading}:"
-    )
+    place = "--auth" if connection.profile else "ZNODED_AUTH"
+    warn(f"{heading}, with your login in {place}:" if has_password else f"{heading}:")
     warn(f"  {command}")

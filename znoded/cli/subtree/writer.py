@@ -21,7 +21,7 @@ from kazoo import exceptions
 from kazoo.exceptions import EXCEPTIONS, BadVersionError, NoNodeError, NotEmptyError
 
 from znoded.cli.connection.repeats import BatchSize, wait_for_reconnect
-from znoded.cli.connection.zk_client import CONNECTION_LOST, errors_for, failure
+from znoded.cli.connection.zk_client import CONNECTION_LOST, ERRORS, errors_for, failure
 from znoded.cli.output import printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
@@ -227,6 +227,11 @@ class Writer:
                 if not retrier.pause():
                     raise
                 wait_for_reconnect(connection, client)
+            except KeyboardInterrupt:
+                if client.connected and not self.plan.is_guarded:
+                    with suppress(click.ClickException, *ERRORS):
+                        self._in_flight = self._not_applied()  # to report the writes whose answers are on their way
+                raise
 
     def _checked(self, batch: list[Write]) -> list[Write]:
         """Compare Stats with the expected ones, and return the writes that are not skipped. Raises ConcurrentChange."""
@@ -263,7 +268,6 @@ class Writer:
                 raise
             except exceptions.ZookeeperError as error:
                 results = [error]
-            del self._in_flight[: len(group)]
             by_operation = [write for write in group for _ in range(2 if write.action is Action.STEP else 1)]
             last, outcome = by_operation[len(results) - 1], results[-1]
             if not isinstance(outcome, Exception):
@@ -277,6 +281,7 @@ class Writer:
             else:
                 how = _CONFLICTS.get(type(outcome)) if self.plan.is_guarded else None
                 refusals.append(ConcurrentChange(last.znode.path, how) if how else failure(last.znode.path, outcome))
+            del self._in_flight[: len(group)]
         if refusals:
             raise refusals[0]
         return again

@@ -19,11 +19,12 @@ from znoded.cli.subtree.change import Change, sequence_steps_option, with_near_c
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
+from znoded.cli.subtree.new_acls import inherited_acl
 from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
-from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, compare, hides_hashes, stat_of
+from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, compare, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
-from znoded.cli.subtree.present import Present, missing_parents, read_paths
-from znoded.cli.subtree.tree_reader import Znode, report_denied, require_outside_system
+from znoded.cli.subtree.present import Present, missing_parents, read_paths, require_outside_system
+from znoded.cli.subtree.tree_reader import Znode, report_denied
 from znoded.cli.subtree.undo import change_undo
 from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions
@@ -117,7 +118,7 @@ def apply(
             _warn_of_exposure(content, before, wanted, extra)
         if difference.is_move or any(entry and entry.next_sequence for entry in listed.values()):
             difference = with_near_counters(difference, max_sequence_steps)
-        change = Change(present, difference, path, above, restores=bool(only))
+        change = Change(present, difference, path, above)
         if not as_json:
             _print_plan(difference, change, f"dry run: {path}" if dry_run else path, extra)
         if not dry_run:
@@ -206,7 +207,7 @@ def _undo_difference(present: Present, only: Footprint, root: str, saved: Entrie
     only.require_same_tree(present.live.connection)
     old = {path: Znode(path, _stat(EMPTY_STAT, each), each.value, each.acl) for path, each in saved.items() if each}
     now = read_paths(present.live, root, with_ancestors(only.paths_to_read))
-    return undo_difference(only, root, old, now, present.rights, skip_denied=skip_denied)
+    return replace(undo_difference(only, root, old, now, present.rights, skip_denied=skip_denied), restores=True)
 
 
 def _is_empty(entries: Entries, root: str) -> bool:
@@ -227,11 +228,7 @@ def _wanted_state(entries: Entries, now: State, above: Znode | None, new_acl: Se
             continue
         znode = now.get(path) or Znode(path, EMPTY_STAT, b"", new_acl)
         acl = rights.resolved(entry.acl if entry and entry.acl else znode.acl)
-        if not acl:
-            if (parent := wanted.get(parent_path(path), above)) is None or hides_hashes(parent):
-                reason = f"{path} would get its parent's ACL, which this identity may not read whole"
-                raise Refusal(reason, "give --acl")
-            acl = list(parent.acl)
+        acl = acl or inherited_acl(path, wanted.get(parent_path(path), above), "give --acl")
         for _, (scheme, name) in acl:
             if (is_valid := scheme_of(scheme.encode()).is_valid) and not is_valid((name or "").encode()):
                 raise Refusal(f"{path}: '{name}' is no valid id of the ACL scheme {scheme}")

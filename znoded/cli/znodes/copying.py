@@ -16,8 +16,8 @@ from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
 from znoded.cli.subtree.paths import is_within
 from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import print_difference
-from znoded.cli.subtree.present import Present, missing_parents, warn_if_forbidden
-from znoded.cli.subtree.tree_reader import Znode, report_denied, require_outside_system, typo_hints
+from znoded.cli.subtree.present import Present, missing_parents, require_outside_system, warn_if_forbidden
+from znoded.cli.subtree.tree_reader import Znode, report_denied, typo_hints
 from znoded.cli.subtree.undo import Undo, change_undo
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.units import counted

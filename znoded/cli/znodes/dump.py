@@ -6,19 +6,20 @@ import io
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from hashlib import sha256
 from typing import Any, TextIO
 
 import click
-from kazoo.exceptions import NoAuthError
+from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.options import path_argument
 from znoded.cli.connection.zk_client import RequestFailed
-from znoded.cli.output import json_option, print_json, print_table, printable, warn
+from znoded.cli.output import Name, json_option, print_json, print_table, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.dump_format import write_dump
+from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.plan import State
 from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, read_one, reader_options
 from znoded.cli.znodes.dump_directory import Directory, FilePlan, lock, plan_files, scan_directory, write_files
@@ -56,17 +57,19 @@ def _dump_files(
     tree: TreeReader, root: str, directory: str, globs: Sequence[str], prune: bool, dry_run: bool, **flags: bool
 ) -> None:
     connection, top, prefix = tree.connection, os.path.realpath(directory), root.rstrip("/")
-    excludes = Exclusions(root, globs, directory).covers
+    exclusions = Exclusions(root, globs, directory)
 
     def make_plan() -> tuple[Directory, FilePlan]:
-        walk = Walk(tree, root, full=True, system=False)
-        znodes = {znode.path.removeprefix(prefix) or "/": znode for znode, _ in walk if not excludes(znode.path)}
+        walk, znodes = Walk(tree, root, full=True, system=False), dict[str, Znode]()
+        for znode, names in walk:
+            znodes[znode.path.removeprefix(prefix) or "/"] = znode
+            names[:] = [name for name in names if not exclusions.covers(child_path(znode.path, name))]
         read_one(tree, root, full=True)  # a root that is unreadable, or was deleted meanwhile, is not an empty one
-        if not flags["skip_denied"] and (denied := [path for path in walk.denied if not excludes(path)]):
-            raise RequestFailed(denied[0], NoAuthError(), "permission denied; give --auth, or --skip-denied")
+        if not flags["skip_denied"] and walk.denied:
+            raise RequestFailed(walk.denied[0], NoAuthError(), "permission denied; give --auth, or --skip-denied")
         source = connection.cluster.cluster_id or sorted(map(str, connection.addresses)), connection.chroot + prefix
         origin, state = sha256(repr(source).encode()).hexdigest()[:16], scan_directory(top, znodes)
-        prunable = {name for name in state.found if prune and not excludes(prefix + name)}
+        prunable = {name for name in state.found if prune and not exclusions.covers(prefix + name)}
         return state, plan_files(znodes, state, prunable, _protected_by_roles(tree, znodes), origin)
 
     try:
@@ -84,21 +87,25 @@ def _dump_files(
     ]
     for each in leave:
         warn(f"{each['path']}: skipped: {each['reason']}")
+    if exclusions.unmatched:
+        warn(f"warning: these patterns of --exclude match no znode: {', '.join(exclusions.unmatched)}")
     steps = {"delete": [name[1:] for name in plan.delete], "write": [name[1:] for name in plan.write]}
     if flags["as_json"]:
         print_json({"path": root, "dry_run": dry_run, "changed": any(steps.values()), **steps, "leave": leave})
     else:
-        print_table((), ((verb, os.path.join(directory, name)) for verb in steps for name in steps[verb]))
+        print_table((), ((verb, Name(os.path.join(directory, name))) for verb in steps for name in steps[verb]))
 
 
 def _protected_by_roles(tree: TreeReader, znodes: State) -> set[str]:
     """Return the keys of the znodes that belong to a tenant with roles. Such a tenant's policy is hidden from most."""
     tenants = {name: tree.connection.server_path(znode.path).split("/")[1] for name, znode in znodes.items()}
     past = PastTree(tree.connection.without_chroot(), tree.connection.admin, None)
-    with tree.without_chroot() if isinstance(tree, LiveTree) else nullcontext(past) as whole:
-        policies = whole.read((f"{POLICIES.decode()}/{name}" for name in set(tenants.values()) if name), full=True)
+    with tree.without_chroot() if isinstance(tree, LiveTree) else nullcontext(past) as whole, suppress(NoNodeError):
+        names = set(whole.children(root := POLICIES.decode())).intersection(tenants.values())
+        policies = whole.read((f"{root}/{name}" for name in names), full=True)
         with_roles = {each.name for each in policies if not each.stat or b'"roles"' in (each.value or b"")}
-    return {name for name, tenant in tenants.items() if tenant in with_roles}
+        return {name for name, tenant in tenants.items() if tenant in with_roles}
+    return set()
 
 
 def _znodes_to_dump(

@@ -20,13 +20,14 @@ from znoded.cli.retries import Retrier
 from znoded.cli.subtree.access_rights import has_no_other_readers
 from znoded.cli.subtree.paths import child_path, parent_path, with_ancestors
 from znoded.cli.subtree.plan import Refusal, State, stat_of, without_subtrees
-from znoded.cli.znodes.source_directory import NULL, PARTIAL, RECORD, SPECIAL_NAMES, Record, read_record, record_bytes
+from znoded.cli.znodes.source_directory import DENIED, NULL, PARTIAL, RECORD, Record, read_record, record_bytes
 from znoded.common.atomic_file import atomic_file
 from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, lock_file
 
 #: These stand in place of a checksum. OTHER is a link, a special file, or a file that does not concern the dump.
 DIRECTORY, OTHER = "directory", "other"
 MAX_NAME_BYTES, MAX_PATH_BYTES = 255, 4000 if sys.platform == "linux" else 1000
+_SPECIAL_NAMES = ".git", "..data", RECORD, PARTIAL
 _NOT_ON_WINDOWS = re.compile(r'(?i)[\\:*?"<>|]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)')
 
 
@@ -68,7 +69,7 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
     # Only what this origin wrote, and nobody has edited, may go. A directory stays if anything in it does.
     stale = {name for name in without_subtrees(found, leave) if name in prunable and name not in wanted}
     of_other_kind = {name for name in wanted.keys() & found if (found[name] == DIRECTORY) == (name in values)}
-    unwanted = {name for name in stale | of_other_kind if (origin, found[name], name) in old}
+    unwanted = {name for name in stale | (of_other_kind & prunable) if (origin, found[name], name) in old}
     unwanted |= {name for name in found if name.endswith(f"/{PARTIAL}")}
     staying = {name: found[name] for name in with_ancestors(found.keys() - unwanted)}
     for name in wanted:
@@ -81,7 +82,9 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
 
     still_true = {*(staying | wanted).items(), *((name, NULL) for name in staying if name not in wanted)}
     record = {(by, mark, name) for by, mark, name in old if (name, mark) in still_true}
-    record |= {(origin, wanted[name], name) for name in write}
+    written_before = {name for by, _, name in old if by == origin and name in values}
+    record |= {(origin, wanted[name], name) for name in written_before.union(write)}
+    record |= {(origin, DENIED, name) for name in znodes if not znodes[name].stat}
     record |= {(origin, NULL, name) for name, value in values.items() if value is None}
     return FilePlan(sorted(found.keys() - staying, reverse=True), write, values, private, leave, record)
 
@@ -113,7 +116,7 @@ def _require_file_names(top: str, znodes: State, found: Collection[str]) -> None
             continue
         last = name.rpartition("/")[2]
         is_long = len(os.fsencode(last)) > MAX_NAME_BYTES or len(os.fsencode(top + name)) > MAX_PATH_BYTES
-        if is_long or last.casefold() in SPECIAL_NAMES or (not IS_POSIX and _NOT_ON_WINDOWS.search(last)):
+        if is_long or last.casefold() in _SPECIAL_NAMES or (not IS_POSIX and _NOT_ON_WINDOWS.search(last)):
             raise Refusal(f"{znode.path}: that name is {'too long' if is_long else 'reserved'} for a file", advice)
         if name not in found and (twin := spellings.setdefault(normalize("NFD", name).casefold(), last)) != last:
             with NamedTemporaryFile(dir=next(filter(Path.exists, Path(top + name).parents)), suffix=last) as probe:

@@ -16,7 +16,8 @@ from znoded.cli.output import json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.paths import SYSTEM, tree_order
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, report_denied, require_outside_system, typo_hints
+from znoded.cli.subtree.present import require_outside_system
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, report_denied, typo_hints
 from znoded.cli.subtree.undo import deletion_undo
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write

@@ -10,11 +10,11 @@ from functools import partial
 from typing import BinaryIO
 
 import click
-from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError
+from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError, QuotaExceededError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, errors_for
+from znoded.cli.connection.zk_client import Connection, errors_for, failure
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
 from znoded.cli.subtree.change import sequence_steps_option
@@ -35,6 +35,8 @@ from znoded.tree.znode import created_count
 USER = "znoded-load"
 #: A setACL with this version fails, but only after the server has validated the ACL.
 IMPOSSIBLE_VERSION = -2
+#: After these errors the other znodes are still loaded. A later write to a refused znode is left out.
+_SKIPPED = (*REFUSALS, QuotaExceededError)
 
 
 @click.command()
@@ -143,6 +145,9 @@ class _Loader:
             if split := {each.znode.path for each, _ in writer.too_large()} & self._extended.keys():
                 writer = Writer(self._tree, writer.plan.creating_empty(split))
             writer.run("loading")
+            for path, error in writer.skipped.items():
+                if not isinstance(error, NodeExistsError):
+                    raise failure(path, error)
         finally:
             failed = self._remove_own_entries()
         if failed:
@@ -180,7 +185,8 @@ class _Loader:
             elif count > 0:
                 steps.append(Write(Action.STEP, znode, numbers=range(counter, entry.next_sequence)))
         creations.sort(key=lambda write: tree_order(write.znode.path))
-        return Plan((*closing, *values, *acls, *creations, *steps))
+        writes = *closing, *values, *acls, *creations, *steps
+        return Plan(tuple(write._replace(skips=write.skips + _SKIPPED) for write in writes))
 
     def _remove_own_entries(self) -> int:
         """Give each znode with the temporary entry its final ACL, or its old one if it still has its old value.

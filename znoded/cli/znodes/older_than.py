@@ -19,7 +19,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import ERRORS, NOTICES_ROOT, Connection
 from znoded.cli.subtree.age import Age, Bounds, Witnesses
-from znoded.cli.subtree.paths import child_path, parent_path
+from znoded.cli.subtree.paths import child_path, with_ancestors
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.jute.stat import Stat
 
@@ -94,9 +94,7 @@ def _read_moves(tree: LiveTree) -> Callable[[str], float]:
 
 def _znodes_outside(tree: LiveTree, root: str) -> Iterator[Znode]:
     """Yield the ancestors of `root`, and then their other descendants breadth first. Long child lists are sampled."""
-    ancestors, path = [], root
-    while path := parent_path(path):
-        ancestors.append(path)
+    ancestors = with_ancestors([root])[-2::-1]
     known, waiting = {root, *ancestors}, deque([tree.read(ancestors)])
 
     def children(parent: str) -> Iterator[Znode]:

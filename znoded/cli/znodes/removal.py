@@ -115,11 +115,10 @@ def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: boo
 
 def _average_leaf(connection: Connection, admin: AdminClient, parent: str, count: int) -> Stat | None:
     """If znoded reports that all `count` children are readable leaves, return a Stat with their average size."""
-    if connection.server_path(parent) != "/":
-        with suppress(click.ClickException):
-            report = fetch_sizes(connection, admin, Query(parent, 0, 1, ORDERS[0]))
-            if report["znodes"] == count + 1 and not report["denied_count"]:
-                return EMPTY_STAT._replace(data_length=report["bytes"] // count)
+    with suppress(click.ClickException):
+        report = fetch_sizes(connection, admin, Query(parent, 0, 1, ORDERS[0]))
+        if report["znodes"] == count + 1 and not report["denied_count"]:
+            return EMPTY_STAT._replace(data_length=report["bytes"] // count)
     return None
 
 

@@ -140,7 +140,7 @@ class _Git:
         index = Path(file).read_bytes() if os.path.isfile(file) and os.access(file, os.R_OK) else b""
         self.lacks_index = not index and os.path.isdir(common) and any(Path(common).glob("objects/*/*"))
         # `git rm` keeps the index's cache tree. It has none before the first whole checkout, commit or reset.
-        self.is_partial = not index or not (_CACHE_TREE.search(index) or os.path.exists(f"{own}/ORIG_HEAD"))
+        self.is_partial = not index or not (_CACHE_TREE.search(index) or "\treset: " in _text(own, "logs/HEAD"))
         self.is_locked = os.path.exists(f"{file}.lock") and "GIT_INDEX_FILE" not in os.environ  # set in a commit's hook
 
     def files(self, *arguments: str) -> dict[str, tuple[str, ...]]:

@@ -28,10 +28,9 @@ MAX_READS = 10
 MOUNT_LINK = "..data"
 _MOUNT_VERSION = re.compile(r"\.\.\d{4,}_\d[\d_.]*")
 #: `dump --directory` lists what it wrote in RECORD. A file has the name PARTIAL until it is complete.
-RECORD, PARTIAL, NULL = ".znoded-dump", ".znoded-dump.partial", "null"
+RECORD, PARTIAL, NULL, DENIED = ".znoded-dump", ".znoded-dump.partial", "null", "denied"
 _RECORD_HEADER = "znoded-dump-record 1"
-SPECIAL_NAMES = GIT, MOUNT_LINK, RECORD, PARTIAL
-#: Lines of (hash of the cluster and path, checksum, name). NULL in place of a checksum marks an empty file as null.
+#: Lines of (hash of the cluster and path, checksum, name). In place of a checksum, NULL or DENIED marks a znode.
 Record = set[tuple[str, str, str]]
 
 
@@ -93,7 +92,8 @@ class _Reader:
         #: Symlink -> target when read, for the links that a volume update replaces.
         self._versions = {directory: self._top}
         self._links: set[str] = set()
-        self._nulls: set[str] = set()
+        #: Real path -> what a dump's record marks it as.
+        self._marks: dict[str, str] = {}
         self._resolved: dict[str, tuple[str, os.stat_result]] = {}
         self._listings: dict[str, dict[str, str]] = {}
         self._values: dict[str, bytes] = {}
@@ -117,6 +117,8 @@ class _Reader:
             if len(self._entries) > MAX_ZNODES or self._total_bytes > MAX_BYTES:
                 limits = f"{MAX_ZNODES} files or {MAX_BYTES} bytes"
                 raise Refusal(f"{self._directory} has more than {limits}", "apply its parts")
+        for file in (file for file, mark in self._marks.items() if mark == DENIED):
+            self._gaps[self._path_of(file)] = "left out by dump --skip-denied"
         entries = {path: self._entries[path] for path in sorted(self._entries, key=tree_order)}
         aliases = list(self._names_by_inode.values())
         return Source(entries, dict(sorted(self._gaps.items())), self._ignored, aliases, self._checkout.warnings)
@@ -165,10 +167,12 @@ class _Reader:
         if not self._assume_complete and (reason := self._checkout.placeholder(real, value)):
             self._gaps[path] = reason
             return
-        self._entries[path] = Entry(visit.path, None if real in self._nulls and not value else value)
-        original = self._prefix + real.removeprefix(self._top).replace(os.sep, "/")
-        if original != path or status.st_nlink > 1:
+        self._entries[path] = Entry(visit.path, None if self._marks.get(real) == NULL and not value else value)
+        if (original := self._path_of(real)) != path or status.st_nlink > 1:
             self._names_by_inode[status.st_dev, status.st_ino] |= {path, original}
+
+    def _path_of(self, real: str) -> str:
+        return self._prefix + real.removeprefix(self._top).replace(os.sep, "/")
 
     def _add_directory(self, visit: _Visit, path: str, real: str) -> None:
         self._entries[path] = None
@@ -197,7 +201,9 @@ class _Reader:
         self._links.update(filter(os.path.islink, files.values()))
         files = self._volume_files(directory, files) if MOUNT_LINK in files else files
         record = read_record(directory)
-        self._nulls.update(os.path.normpath(directory + name) for _, mark, name in record or () if mark == NULL)
+        self._marks |= {
+            os.path.normpath(directory + at): mark for _, mark, at in record or () if mark in (NULL, DENIED)
+        }
         return {name: file for name, file in files.items() if name != RECORD or record is None}
 
     def _volume_files(self, directory: str, files: dict[str, str]) -> dict[str, str]:

@@ -19,10 +19,9 @@ from znoded.cli.connection.zk_client import Connection, RequestFailed, checked_p
 from znoded.cli.output import json_option, print_json, print_line, printable, stacked, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S
-from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import new_parent, open_acl_warning
+from znoded.cli.subtree.new_acls import inherited_acl, open_acl_warning
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.present import missing_parents
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_levels, path_hint, stat_fields, typo_hints
@@ -119,8 +118,7 @@ def create_path(tree: LiveTree, full_path: str, value: bytes | None = b"", *, in
         whole.sync()
         missing, acl = list(missing_levels(whole, full_path)), OPEN_ACL_UNSAFE
         if inherits and missing:
-            above = missing_parents(whole, missing[0])[1]
-            acl = new_parent(missing[0], above, Rights.of(tree.connection, tree.client)).acl
+            acl = inherited_acl(missing[0], missing_parents(whole, missing[0])[1], "use `znoded create --acl`")
         znodes = (Znode(path, None, value if path == full_path else b"", acl) for path in missing)
         writer = Writer(whole, Plan(tuple(Write(Action.CREATE, znode, (NodeExistsError,)) for znode in znodes)))
         writer.run("creating")
