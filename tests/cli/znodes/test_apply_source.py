@@ -126,7 +126,7 @@ def test_committed_files_that_the_index_lacks_are_named(repository):
 @pytest.mark.parametrize("start", ["clone --no-checkout . ../part", "worktree add --no-checkout ../part"])
 def test_a_checkout_of_some_paths_lacks_the_others(repository, tmp_path, start, tracked):
     git(repository, *start.split())
-    for step in "checkout HEAD -- conf/eu", "status", "add conf/eu", "gc":
+    for step in "checkout HEAD -- conf/eu", "status", "add conf/eu", "gc", "merge HEAD":
         git(part := tmp_path / "part", *step.split())
         assert list(read(part, tracked).gaps) == ["/conf/us", "/top"]
     assert (list(read(part / "conf", tracked).gaps), read(part / "conf/eu", tracked).gaps) == (["/us"], {})
