@@ -142,6 +142,14 @@ def test_a_refused_acl_does_not_hide_those_that_were_set(scene, start):
     assert (failed.value.path, type(failed.value.error), writer.written) == ("/b", NoAuthError, {"/a", "/d"})
 
 
+def test_a_refusal_is_not_forgotten_when_the_connection_is_lost_after_it(scene, start):
+    writer = start("/a", "/b")
+    scene.server.before(Op.SET_ACL, NoAuthError)
+    scene.server.before(Op.SET_ACL, ConnectionDropped, skip=1)
+    with pytest.raises(RequestFailed, match=r"^/a: permission denied"):
+        writer.run([set_acl("/a", "ann"), set_acl("/b", "ann")])
+
+
 def test_a_container_that_the_server_has_removed_counts_as_done(scene, start, others):
     for op in Op.SYNC, WRITES:
         for own in [delete("/a", kind=0)], [*steps("/a", 0, 2, kind=5000), set_acl("/a", "ann", kind=5000)]:

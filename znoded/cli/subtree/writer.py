@@ -265,6 +265,8 @@ class Writer:
             try:
                 results = self._tree.connection.result(request)
             except CONNECTION_LOST:
+                if refusals:  # a repeat would forget them
+                    break
                 raise
             except exceptions.ZookeeperError as error:
                 results = [error]
