@@ -12,8 +12,6 @@ from tests.upgrade.conftest import COMMITS
 FOLDER = Path(__file__).parent / "programs"
 #: What a header may ask for. README.md says what the program then gets.
 NEEDS = {"server", "ports", "postgresql", "mariadb", "curl", "linux", "network"}
-#: The programs that use another program's path. Neither may be edited, so these do not share their server.
-UNSHARED = {"watch_runs_a_command"}
 
 
 class Program(NamedTuple):

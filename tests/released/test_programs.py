@@ -16,7 +16,7 @@ import pytest
 
 from tests.fencing import databases
 from tests.interop.conftest import Parts
-from tests.released.catalog import PROGRAMS, UNSHARED, Program, is_the_checkout, series
+from tests.released.catalog import PROGRAMS, Program, is_the_checkout, series
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade.conftest import python_of
@@ -76,7 +76,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
     parts = Parts()
 
     @cache
-    def installed(release: str | None, _only_for: str | None) -> Installation:
+    def installed(release: str | None) -> Installation:
         return Installation(release, tmp_path_factory.mktemp("installation"), servers)
 
     @cache
@@ -89,7 +89,9 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
             pytest.skip("znoded lock needs Linux")
         if "curl" in program.needs:
             parts.program("curl", "curl")
-        installation = installed(release, program.path.stem if program.path.stem in UNSHARED else None)
+        installation = installed(release)
+        if program.path.stem == "watch_runs_a_command":  # it uses another program's path, so it gets its own server
+            installation = installed.__wrapped__(release)
         interpreter = [parts.program("bash", "bash"), "-x"] if program.path.suffix == ".sh" else [installation.python]
         if "network" in program.needs:
             interpreter = [*own_network(parts), *interpreter]

@@ -99,7 +99,7 @@ def test_a_change_needs_room_beside_one_segment_and_one_block(capsys):
     assert ([" 3.0 MiB" in each for each in warnings], len(set(warnings))) == ([True, True, False, False], 4)
     for listener in None, Mock(json=Mock(side_effect=AdminError("down"))):
         limit = HistoryLimit(listener, 78, Server(history_limit_bytes=77, is_proxy=True))
-        assert (limit.is_exceeded, limit.is_of_proxy, limit.keeps(5)) == (True, True, None)
+        assert (limit.is_exceeded, limit.is_of_proxy, limit.keeps(5, 1)) == (True, True, None)
 
 
 def test_an_undo_is_promised_only_while_the_history_has_its_revision(with_flags, capsys):

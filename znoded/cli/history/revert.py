@@ -214,7 +214,7 @@ class _Revert:
         except (click.ClickException, KeyboardInterrupt):
             if change.writer.done and not saved and options.backup in (None, "-"):
                 _save(self._difference, options.path)
-            if is_history and limit.keeps(self._source.point.revision) is False:
+            if is_history and limit.keeps(self._source.point.revision, self._connection.timeout_s) is False:
                 warn("the history no longer has the old state, so this command cannot be repeated")
                 raise
             words = ["revert", options.path, *self._source.arguments]

@@ -43,6 +43,7 @@ class Change:
     def __init__(
         self, present: Present, difference: Difference, root: str, above: Znode | None, *, in_steps: bool = False
     ) -> None:
+        """`in_steps` is for `revert`: it is not atomic, so it writes what comes before a znode that is too large."""
         live, rights = present.live, present.rights
         plan = partial(plan_writes, difference, rights, root, above)
         writer = Writer(live, plan())
@@ -51,12 +52,17 @@ class Change:
         self.fits = not in_steps and writer.fits_one_multi()
         too_large = [] if self.fits else writer.too_large()
         split = {each.znode.path for each, _ in too_large if difference.restores and each.action is Action.CREATE}
+        if split:  # but leave no znode empty because its value alone is too large
+            split -= {each.znode.path for each, _ in Writer(live, plan(created_empty=split)).too_large()}
         if split or (difference.is_move and not self.fits):
             writer = Writer(live, plan(deletes_last=difference.is_move, created_empty=split))
             too_large = writer.too_large()
-        for write, size in too_large:
+        for write, size in too_large[:1]:
             limit = "the server's limits.frame_bytes or jute.maxbuffer"
-            raise Refusal(f"{write.znode.path}: its request of {size} bytes is larger than {limit}")
+            reason = f"{write.znode.path}: its request of {size} bytes is larger than {limit}"
+            if not in_steps:
+                raise Refusal(reason)
+            warn(f"warning: {reason}, so the writes will stop there")
         self.writer, self.plan = writer, writer.plan
         self.is_atomic = self.fits and all(each.action is not Action.SET_ACL for each in self.plan.writes)
 

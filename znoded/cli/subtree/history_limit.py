@@ -10,7 +10,6 @@ from typing import Any
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.repeats import repeated
 from znoded.cli.connection.servers import Server
@@ -59,12 +58,12 @@ class HistoryLimit:
         else:
             warn(f"{doubt}: it is about as large as {limit}")
 
-    def keeps(self, revision: int) -> bool | None:
+    def keeps(self, revision: int, timeout_s: float) -> bool | None:
         """Ask the server whether its history still contains `revision`. Return None if it does not say."""
-        oldest = self._fetch_status().get("oldest_revision")
+        oldest = self._fetch_status(timeout_s).get("oldest_revision")
         return None if oldest is None else oldest <= revision
 
-    def _fetch_status(self, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
+    def _fetch_status(self, timeout_s: float) -> dict[str, Any]:
         if self._listener is not None:
             with suppress(AdminError):
                 return dict(self._listener.json("GET", "/znode/revision", timeout_s=timeout_s))

@@ -44,9 +44,7 @@ def inherited_acl(path: str, above: Znode | None, advice: str) -> list[Any]:
 
 def warn_of_wider_acls(old: State, new: Mapping[str, Sequence[Any]]) -> None:
     """Warn if overwriting gives an existing znode an ACL that allows more than its present one."""
-    if wider := [
-        path for path, acl in new.items() if path in old and old[path].acl and grants_more(acl, old[path].acl)
-    ]:
+    if wider := [path for path in new if (was := old.get(path)) and was.acl and grants_more(new[path], was.acl)]:
         warn(f"warning: --overwrite makes the ACL of {counted(len(wider), 'znode')} more open, such as {wider[0]}")
 
 

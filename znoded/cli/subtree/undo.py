@@ -73,11 +73,8 @@ class Undo:
             if self.limit and not is_lost:
                 self._check(self.limit, is_held_back=not fits)
 
-    def _correct(
-        self,
-        writer: Writer,
-    ) -> bool:
-        """Limit the undo to the paths that were written, so that it spares other clients. Return if it changed."""
+    def _correct(self, writer: Writer) -> bool:
+        """If a planned write was not made, limit the undo to the paths that were written, and return True."""
         written, footprint = writer.written, self.footprint
         planned = {znode.path for _, znode, *_ in writer.plan.writes if not (znode.stat and znode.stat.ephemeral_owner)}
         if not written:
@@ -89,7 +86,7 @@ class Undo:
 
     def _check(self, limit: HistoryLimit, is_held_back: bool) -> None:
         revision = self.footprint.revision
-        is_kept = limit.keeps(revision)
+        is_kept = limit.keeps(revision, self.connection.timeout_s)
         if is_kept is False and limit.is_of_proxy:
             warn(f"this proxy's history no longer has revision {revision}, but a member may keep more")
             self._use_member()

@@ -82,9 +82,7 @@ def _dump_files(
                 write_files(top, state, plan)
     except (OSError, UnicodeError) as error:
         raise click.ClickException(printable(f"cannot dump to {directory}: {error}")) from error
-    leave = [
-        {"path": root if name == "/" else prefix + name, "reason": plan.leave[name]} for name in sorted(plan.leave)
-    ]
+    leave = [{"path": root if name == "/" else prefix + name, "reason": why} for name, why in plan.leave]
     for each in leave:
         warn(f"{each['path']}: skipped: {each['reason']}")
     if exclusions.unmatched:
@@ -97,7 +95,7 @@ def _dump_files(
 
 
 def _protected_by_roles(tree: TreeReader, znodes: State) -> set[str]:
-    """Return the keys of the znodes that belong to a tenant with roles. Such a tenant's policy is hidden from most."""
+    """Return the names in `znodes` that belong to a tenant with roles. A policy that cannot be read has roles."""
     tenants = {name: tree.connection.server_path(znode.path).split("/")[1] for name, znode in znodes.items()}
     past = PastTree(tree.connection.without_chroot(), tree.connection.admin, None)
     with tree.without_chroot() if isinstance(tree, LiveTree) else nullcontext(past) as whole, suppress(NoNodeError):

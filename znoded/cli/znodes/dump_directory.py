@@ -48,13 +48,13 @@ class FilePlan(NamedTuple):
     write: list[str]
     values: dict[str, bytes | None]
     private: set[str]
-    #: Name -> why it is left out or left alone.
-    leave: dict[str, str]
+    #: The names that are left out or left alone, each with the reason.
+    leave: list[tuple[str, str]]
     record: Record
 
 
 def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: set[str], origin: str) -> FilePlan:
-    """Plan the steps. `origin` is the cluster and path, and roles protect `secret`. No I/O. Raises Refusal."""
+    """Plan the file changes of a dump from `origin`, a cluster and path. Names in `secret` get private files."""
     found, shared, old = directory
     stored = {name: znode for name, znode in znodes.items() if znode.stat and not znode.stat.ephemeral_owner}
     leave = {name: "ephemeral" if znodes[name].stat else "unreadable" for name in znodes if name not in stored}
@@ -77,7 +77,11 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
             advice = "move it away or --exclude the znode; --prune deletes the files of earlier dumps"
             raise Refusal(f"{stored[name].path}: a link or another kind of file is in its place", advice)
     write = sorted({name for name in wanted if wanted[name] != staying.get(name)} | (private & shared & values.keys()))
-    leave |= {name: "not this dump's to prune" for _, _, name in old if name in stale and name in staying}
+    leave |= {
+        name: "edited since, or dumped from another path or cluster"
+        for _, _, name in old
+        if name in stale and name in staying
+    }
     leave |= {name: "the value of a directory" for name in wanted if name not in values and stored[name].value}
 
     still_true = {*(staying | wanted).items(), *((name, NULL) for name in staying if name not in wanted)}
@@ -86,7 +90,8 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
     record |= {(origin, wanted[name], name) for name in written_before.union(write)}
     record |= {(origin, DENIED, name) for name in znodes if not znodes[name].stat}
     record |= {(origin, NULL, name) for name, value in values.items() if value is None}
-    return FilePlan(sorted(found.keys() - staying, reverse=True), write, values, private, leave, record)
+    delete = sorted(found.keys() - staying, reverse=True)
+    return FilePlan(delete, write, values, private, sorted(leave.items()), record)
 
 
 def scan_directory(top: str, znodes: State) -> Directory:
