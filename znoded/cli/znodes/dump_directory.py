@@ -90,8 +90,7 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
     record |= {(origin, wanted[name], name) for name in written_before.union(write)}
     record |= {(origin, DENIED, name) for name in znodes if not znodes[name].stat}
     record |= {(origin, NULL, name) for name, value in values.items() if value is None}
-    delete = sorted(found.keys() - staying, reverse=True)
-    return FilePlan(delete, write, values, private, sorted(leave.items()), record)
+    return FilePlan(sorted(found.keys() - staying)[::-1], write, values, private, sorted(leave.items()), record)
 
 
 def scan_directory(top: str, znodes: State) -> Directory:

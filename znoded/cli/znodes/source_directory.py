@@ -201,9 +201,8 @@ class _Reader:
         self._links.update(filter(os.path.islink, files.values()))
         files = self._volume_files(directory, files) if MOUNT_LINK in files else files
         record = read_record(directory)
-        self._marks |= {
-            os.path.normpath(directory + at): mark for _, mark, at in record or () if mark in (NULL, DENIED)
-        }
+        marked = [(name, mark) for _, mark, name in record or () if mark in (NULL, DENIED)]
+        self._marks |= {os.path.normpath(directory + name): mark for name, mark in marked}
         return {name: file for name, file in files.items() if name != RECORD or record is None}
 
     def _volume_files(self, directory: str, files: dict[str, str]) -> dict[str, str]:
