@@ -1,1 +1,1 @@
-"""Tests of the pure Raft core: units, scenarios, properties and the simulator."""
+"""Tests of the pure Raft core: unit tests, scripted scenarios, property tests and a randomized simulator."""

@@ -1,7 +1,7 @@
-"""What the simulator remembers, and the invariants that hold over it.
+"""Checks Raft's safety invariants during a run of the core simulator (`simulation.py`).
 
-The members know nothing of this. It is looked at after every event, so that a violation is met at the event that made
-it. A violation begins with the name of its invariant.
+The checker sees all members and their disks; the members do not see it. It runs after every event, so a violation is
+raised at the event that caused it. The message of a violation begins with the name of the invariant.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class Violation(AssertionError):
-    """An invariant does not hold."""
+    """Raised when an invariant does not hold."""
 
 
 def require(condition: bool, invariant: str, detail: object = "") -> None:
@@ -38,7 +38,10 @@ def require(condition: bool, invariant: str, detail: object = "") -> None:
 
 
 class Seen:
-    """What was last seen of one member's present process."""
+    """One member's state at the previous check, which the next check compares against. A restart resets it.
+
+    `log` maps the indexes of the newest entries to their terms. `match` holds a leader's match index for each peer.
+    """
 
     def __init__(self, term: int, commit: int, applied: int) -> None:
         self.term = term
@@ -51,20 +54,20 @@ class Seen:
 
 
 class History:
-    """Everything that ever happened in one run."""
+    """Records the leaders, votes, entries and commits of one run, and checks every new event against them."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self.leaders: dict[int, tuple[int, int]] = {}
         self.entries: dict[tuple[int, int], tuple[Entry, int | None]] = {}
         self.committed: dict[int, tuple[int, int]] = {}
-        """Index -> the term of the entry there, and the term of the first member that knew it committed."""
+        """Index -> the term of the committed entry, and the current term of the first member that saw it commit."""
         self.applied: dict[int, Entry] = {}
         self.digests: dict[int, bytes] = {0: b""}
         self.votes: dict[tuple[int, int], int] = {}
         self.configurations: dict[int, Configuration] = {}
         self.visible = 0
-        """The greatest index that a client has seen the effect of."""
+        """The highest log index whose effect a client has seen, through an acknowledged write or a read."""
         self.seen: dict[int, Seen] = {}
 
     # Events
@@ -76,7 +79,7 @@ class History:
         self.seen[member.id].last_index = node.last_index
 
     def leaves(self, member: Member, message: Message) -> None:
-        """A message goes out: what it promises is durable."""
+        """Check a message as it is sent: the vote or the entries that it vouches for must be durable already."""
         disk = member.disk
         stored = disk.hard_state
         if type(message) is VoteRequest and not message.pre_vote:
@@ -107,7 +110,7 @@ class History:
             )
 
     def stored(self, member: Member) -> None:
-        """A write became durable."""
+        """Check the member's disk after a write became durable."""
         disk = member.disk
         require(
             disk.hard_state.commit <= disk.last_index,
@@ -124,7 +127,7 @@ class History:
         require(len(open_changes) <= 1, "one change at a time", open_changes)
 
     def apply(self, member: Member, entry: Entry, digest: bytes) -> bytes:
-        """The member's machine takes an entry; its new digest."""
+        """Check an entry that the member applies to its state machine, and return the new digest of the state."""
         require(self.applied.setdefault(entry.index, entry) == entry, "state machine safety", entry)
         require(self.committed[entry.index][0] == entry.term, "applied entries are committed", entry)
         if entry.kind is EntryKind.CONFIGURATION:
@@ -269,7 +272,7 @@ class History:
             self._check_quorum(member, node.committed_index)
 
     def _check_quorum(self, member: Member, index: int) -> None:
-        """What was just committed is durable at a quorum of each half."""
+        """Check that a newly committed entry is durable on a quorum, in both halves of a joint configuration."""
         term = member.alive.raft.log.term(index)
         has = {
             peer.id: peer.disk.snapshot.index >= index or peer.disk.term(index) == term

@@ -1,4 +1,4 @@
-"""One simulated member and its disk, and how much trouble a run makes for them."""
+"""A member of the core simulator, its disk, and the fault rates of a run."""
 
 from __future__ import annotations
 
@@ -13,12 +13,17 @@ from znoded.zab_raft.core.messages import Entry, HardState, Snapshot
 from znoded.zab_raft.core.node import Node, Ready
 
 TICK = 100
-"""How many units of simulated time a tick takes at a member whose clock is right."""
+"""The length of a tick in units of simulated time, on a member without clock skew."""
 
 
 @dataclass
 class Trouble:
-    """How much goes wrong in one run. Probabilities are for one message, weights for one event among others."""
+    """The cluster size, length and fault rates of one run, drawn from its seed.
+
+    `drop`, `repeat` and `late` are probabilities per message. `skew` is the most by which a member's clock runs fast,
+    as a factor. The delays are upper bounds in units of simulated time. `crash`, `pause`, `cut` (a network partition),
+    `change` (of membership) and `elect` are relative weights for choosing the next action.
+    """
 
     members: int
     events: int
@@ -58,7 +63,10 @@ class Trouble:
 
 @dataclass
 class Disk:
-    """What is durable at one member."""
+    """A member's durable state, which survives a crash: a snapshot, the entries after it, and the hard state.
+
+    `digest` stands for the content of the state machine at the snapshot.
+    """
 
     snapshot: Snapshot
     digest: bytes = b""
@@ -90,7 +98,11 @@ class Disk:
 
 
 class Member:
-    """One member: its disk, and its process as long as that runs."""
+    """A simulated member: its disk, and the volatile state of its process, such as unsynced writes and pending reads.
+
+    `node` is None while the member is down. `process` counts the starts, so that the events of a crashed process can be
+    ignored.
+    """
 
     def __init__(self, member: int, configuration: Configuration) -> None:
         self.id = member

@@ -1,9 +1,12 @@
-"""A cell of simulated members under simulated trouble, from one seed.
+"""Runs a cluster of Raft cores under random faults, deterministically from one seed.
 
-Network: messages are dropped, repeated, delayed and so reordered; links are cut one way or both; members are parted.
-Storage: writes complete late and in order; a crash loses those that are not durable, each whole or not at all. Time:
-ticks of members differ, members are paused. Membership: voters and learners come and go. In the end all trouble stops,
-and the cell has to come back.
+- Network: messages are dropped, duplicated, delayed and reordered. One-way link failures and partitions occur.
+- Storage: writes complete late but in order. A crash may lose unsynced writes, but never a part of one.
+- Time: the members' clocks run at different rates, and members are paused.
+- Membership: voters and learners are added and removed.
+
+`history.py` checks the safety invariants after every event. At the end all faults stop, and the cluster must elect a
+leader, commit a new entry and converge.
 
 To see one run:  python -m tests.zab_raft.core.simulation SEED
 To try many:     python -m tests.zab_raft.core.simulation --seeds FIRST COUNT [--stop]
@@ -34,7 +37,10 @@ TRACE_LINES_SHOWN = 60
 
 
 class Simulation:
-    """One run. Equal seeds give equal runs, event by event."""
+    """One run of the simulator. It plays the network, the disks, the clients and the driver of each member's `Node`.
+
+    The same seed gives the same run, event by event.
+    """
 
     def __init__(self, seed: int, show: bool = False) -> None:
         self.seed = seed
@@ -59,7 +65,7 @@ class Simulation:
             reads=20,
         )
         self.reached: Counter[str] = Counter()
-        """How often the run came to what it is meant to try."""
+        """Counts the situations that the run has covered, such as crashes, snapshots and log truncations."""
         self._show = show
         self._events: list[tuple[int, int, str, Callable[[], None]]] = []
         self._scheduled = 0
@@ -74,7 +80,7 @@ class Simulation:
     # The run
 
     def run(self) -> None:
-        """Until the end, or raise what was violated, with the seed and the last events."""
+        """Run to the end. On any failure, raise Violation with the seed and the last events."""
         try:
             self._run()
         except Exception as error:
@@ -138,7 +144,7 @@ class Simulation:
         self._pump(member)
 
     def _crash(self, member: Member) -> None:
-        """The process ends; of the writes under way, the first ones may have become durable."""
+        """Kill the member's process. A random prefix of its pending writes becomes durable, and the rest is lost."""
         for _ in range(self.chance.randint(0, len(member.writes))):
             self._write(member, member.writes.popleft())
         self.reached["crash"] += 1
@@ -155,7 +161,7 @@ class Simulation:
         member.reads.clear()
 
     def _on(self, member: Member, delay: int, label: str, action: Callable[[], None]) -> None:
-        """Something happens at a member later, if it is the same process still; when it is paused, as it resumes."""
+        """Schedule an action on a member. A crash cancels it, and a pause holds it until the member resumes."""
         process = member.process
 
         def event() -> None:
@@ -209,7 +215,10 @@ class Simulation:
                     self._on(member, self.chance.randint(1, self.trouble.disk_delay), "read log", read)
 
     def _read_log(self, member: Member, follower: int, first_index: int) -> None:
-        """Entries that were evicted are applied, so all members have the same. Now and then the disk is damaged."""
+        """Give a leader the entries that it has evicted from memory and a follower needs, or report a read error.
+
+        Evicted entries are applied, and thus equal on all members, so they can come from the history.
+        """
         leadership, log = member.alive.raft.leadership, member.alive.raft.log
         if leadership is None or first_index >= log.first_index:
             return
@@ -221,7 +230,7 @@ class Simulation:
             leadership.entries_read(follower, [self.history.applied[index] for index in range(first_index, end_index)])
 
     def _begin_sync(self, member: Member) -> None:
-        """All that wait are made durable together, but for a part of them now and then."""
+        """Start an fsync of all pending writes or, sometimes, of only the first few."""
         count = len(member.writes) if self.chance.random() < 0.7 else self.chance.randint(1, len(member.writes))
         member.syncing = count
         delay = self.chance.randint(1, self.trouble.disk_delay)
@@ -342,7 +351,7 @@ class Simulation:
         return [member for member in self.members.values() if member.node is not None and not member.paused]
 
     def _leader(self) -> Member | None:
-        """One that believes to lead, most often the latest."""
+        """Pick a running member that believes it is the leader, usually the one with the highest term."""
         leaders = [member for member in self._running() if member.alive.role is Role.LEADER]
         if not leaders:
             return None
@@ -534,7 +543,7 @@ class Simulation:
 
     @property
     def _settled_from(self) -> int:
-        """An index that is seen only if something was proposed and committed after the trouble."""
+        """The index that clients must see to prove that an entry was proposed and committed after the faults."""
         if not hasattr(self, "_goal"):
             self._goal = max(member.disk.last_index for member in self.members.values()) + 1
         return self._goal

@@ -1,4 +1,4 @@
-"""Changes of the configuration as pure functions."""
+"""Tests the pure functions that validate, apply and encode membership changes, both simple and joint."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def refuses(before: Configuration, change: ConfChange) -> bool:
 
 @st.composite
 def configurations(draw: st.DrawFn) -> Configuration:
-    """Any that can be reached in a few changes."""
+    """Generate any configuration that a few valid changes can reach."""
     configuration = Configuration.of(draw(st.frozensets(st.integers(1, 4), min_size=1)))
     for steps in draw(st.lists(st.lists(STEPS, min_size=1, max_size=3), max_size=4)):
         for change in (ConfChange.of(*steps), LEAVE_JOINT):
@@ -83,7 +83,7 @@ def test_a_joint_change_ends_where_its_steps_lead_one_by_one(before: Configurati
 
 @given(configurations(), st.lists(STEPS, min_size=1, max_size=3))
 def test_majorities_before_and_after_a_change_overlap(before: Configuration, steps: list[Step]) -> None:
-    """Two sets of members, one deciding under each, are never apart."""
+    """Every quorum of the old configuration shares a member with every quorum of the new one."""
     change = ConfChange.of(*steps)
     if refuses(before, change):
         return
@@ -93,7 +93,7 @@ def test_majorities_before_and_after_a_change_overlap(before: Configuration, ste
 
 
 def majorities(configuration: Configuration) -> list[frozenset[int]]:
-    """The sets of voters that decide."""
+    """Return every set of voters that is a quorum of the configuration."""
     members = sorted(configuration.all_voters)
     sets = [frozenset(m for place, m in enumerate(members) if bits >> place & 1) for bits in range(1 << len(members))]
     halves = [half for half in (configuration.voters, configuration.outgoing) if half]

@@ -1,4 +1,4 @@
-"""Terms, votes, pre-votes, leases, and a leader that lost its quorum."""
+"""Tests leader election: terms, votes, pre-votes, leader leases, and the step-down of a leader without a quorum."""
 
 from __future__ import annotations
 
@@ -406,7 +406,7 @@ def test_a_leader_with_a_quorum_goes_on() -> None:
 
 @pytest.mark.parametrize("message", [Heartbeat(1, 3, 1, 0, 0), AppendRequest(1, 3, 1, 0, 0, (), 0)])
 def test_a_member_stuck_in_a_higher_term_is_freed(message: Message) -> None:
-    """Its requests are refused as the leader is heard; so it tells the leader of its term."""
+    """The others ignore its vote requests while they hear the leader, so it answers the leader with its higher term."""
     cell = Cell()
     cell.elect(1)
     from_term(cell, 3, 7)
@@ -422,7 +422,7 @@ def test_a_member_stuck_in_a_higher_term_is_freed(message: Message) -> None:
 
 
 def test_a_stale_pre_vote_gets_a_rejection() -> None:
-    """Or its asker, which the quorum may need, would never hear of the newer term."""
+    """Otherwise the sender, which the quorum may need, would never learn of the newer term."""
     cell = Cell()
     from_term(cell, 1, 7)
     cell.step(vote_request(2, 1, 3, pre_vote=True))

@@ -1,4 +1,4 @@
-"""The log: the unstable end over the durable part, matching, truncation, and what is handed out."""
+"""Tests the Raft log: appends, truncation, unsynced entries, compaction, eviction, and which entries may be applied."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def terms_of(log: RaftLog) -> list[int | None]:
 
 
 def write(log: RaftLog) -> list[Entry]:
-    """Make durable what is not; what was written."""
+    """Make the unstable entries durable, and return them."""
     entries = log.unstable.take_entries()
     if entries:
         log.stored.append(entries)
@@ -244,7 +244,7 @@ def test_gaps_are_noticed() -> None:
     )
 )
 def test_the_log_is_what_was_appended_last_however_writes_complete(calls: list[tuple[str, int, int]]) -> None:
-    """Against a plain list, with the guard of the term as the machine has it: a new leader's term for each append."""
+    """Compare the log with a plain list. Each append has a new term, and only a write of that term marks it stable."""
     log = log_of([])
     model: list[int] = []
     writes: list[tuple[int, list[Entry], int, int]] = []

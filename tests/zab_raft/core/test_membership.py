@@ -1,4 +1,4 @@
-"""Changing the members while the cell works."""
+"""Tests membership changes in a running cluster: voters, learners, joint consensus and removal of the leader."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def refusal(cell: Cell, what: ConfChange) -> Reason:
 
 
 def catch_up(cell: Cell, leader: int) -> None:
-    """Whoever needs a snapshot gets one."""
+    """Deliver messages and heartbeats, and let the leader take a checkpoint if a member needs a snapshot."""
     for _ in range(3):
         cell.settle()
         if cell[leader].checkpoint_wanted:

@@ -1,4 +1,8 @@
-"""The contract of the Ready: what is handed out when, and what the driver's reports mean."""
+"""Tests the contract between `Node` and its driver.
+
+It covers what each `Ready` batch asks the driver to store, send and apply, and how the node reacts when the driver
+reports a write as durable.
+"""
 
 from __future__ import annotations
 
@@ -94,7 +98,7 @@ def test_an_answer_waits_for_the_writes_under_way() -> None:
 
 
 def test_a_candidate_that_has_found_a_leader_requests_no_votes() -> None:
-    """The write that takes the entries which its request promises can be durable when the request may leave."""
+    """By the time the vote request may be sent, a later write may have replaced the entries that it advertises."""
     node = new_node((command(1, 2), command(2, 2)), HardState(2, NOBODY, 1))
     node.campaign()
     node.step(VoteResponse(1, 2, 3, True, True, 1, 2))
@@ -128,7 +132,7 @@ def test_a_late_report_does_not_count_for_what_looks_the_same() -> None:
 
 
 def test_a_tail_is_known_to_be_stable_after_the_term_changed() -> None:
-    """With no entries to write any more: the write of the new term says how the log ends."""
+    """The write of the new term has no entries, but it records the end of the log, which then counts as stable."""
     node = new_node((command(1, 1),), HardState(1, NOBODY, 1))
     node.step(append(1, 1, (1, 1), command(2, 1)))
     first = take(node)

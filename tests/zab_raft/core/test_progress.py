@@ -1,4 +1,4 @@
-"""What a leader knows of a member, and the window of what is on its way there."""
+"""Tests how a leader tracks one follower: match and next index, replication mode, and in-flight appends."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The core is a pure machine: it imports nothing that touches the world, and it does what its calls say."""
+"""Checks the source of the Raft core: it imports no I/O, threads, clock or randomness, and it uses no `assert`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Majorities: against a naive count, and in both halves."""
+"""Tests the quorum arithmetic for commits and votes, in simple and joint configurations, against a naive count."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read index: what confirms a read, and what does not."""
+"""Tests linearizable reads (Raft's read index) on leaders, followers and learners: when they are served or fail."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A member whose log was discarded votes as if it still had it, and acknowledges only what is durable."""
+"""Tests a member whose log was discarded for repair.
+
+The member remembers where its log ended, its "floor". It votes as if it still had that log, does not campaign until it
+has caught up to the floor, and acknowledges only durable entries.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ def discard_log(cell: Cell, number: int) -> None:
 
 
 def repaired(floor: LogEnd) -> Node:
-    """It has a snapshot already, which ends below the floor."""
+    """Return a node under repair that already has a snapshot, up to index 3 of term 1."""
     return Node(2, StoredLog(Snapshot(3, 1, THREE)), HardState(2), random_below=lambda _: 0, floor=floor)
 
 

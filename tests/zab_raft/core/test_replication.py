@@ -1,4 +1,4 @@
-"""Appending, acknowledging, committing, windows and limits."""
+"""Tests log replication: appends, acknowledgements, the commit rules, flow control and size limits."""
 
 from __future__ import annotations
 
@@ -222,7 +222,7 @@ def test_entries_of_several_older_terms_are_committed_along() -> None:
 
 
 def test_an_acknowledgement_of_an_older_term_does_not_count() -> None:
-    """The one that made another implementation lose what it had acknowledged."""
+    """Counting such a response made another Raft implementation lose acknowledged writes."""
     cell = Cell()
     with_log(cell, 1, [1, 1, 1], term=4)
     with_log(cell, 2, [1], term=4)

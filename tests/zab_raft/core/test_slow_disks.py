@@ -1,4 +1,4 @@
-"""Elections on disks that take longer than an election timeout for a write."""
+"""Tests elections and leadership transfers when a disk write takes longer than the election timeout."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def sync(cell, member):
 
 
 def stand(cell, *members):
-    """The first becomes a candidate with the pre-votes of the others, whose disks then take nothing."""
+    """Make the first member a candidate with the pre-votes of the others, whose disks then stall."""
     cell.do(members[0], lambda node: node.campaign())
     cell.deliver(among(*members))
     for member in members[1:]:
@@ -92,7 +92,7 @@ def test_pre_votes_do_not_wait_for_slow_writes_and_split_the_vote():
 
 
 def ticks_until_the_next_try(cell, write_ticks):
-    """Member 1 stands, takes so long to store its vote, and hears nothing."""
+    """Let member 1 campaign, take `write_ticks` to store its vote, and get no reply. Count the ticks to its retry."""
     cell.take()
     cell.members[1].syncs = False
     cell.do(1, lambda node: node.campaign())

@@ -1,4 +1,7 @@
-"""Members that need what the leader has no longer."""
+"""Tests how a follower catches up when the leader has compacted or evicted the entries that it needs.
+
+The leader sends a snapshot in the first case, and reads the entries back from its disk in the second.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ THREE = Configuration.of([1, 2, 3])
 
 
 def lagging(options: Options | None = None) -> Cell:
-    """Member 3 needs a snapshot, which is under way to it: of the entries up to 4."""
+    """Return a cluster in which a snapshot up to index 4 is in flight to member 3, which needs it."""
     cell = Cell(options=options)
     cell.elect(1)
     cell.propose(1, b"a", b"b", b"c")

@@ -1,4 +1,4 @@
-"""Members whose time stands still, or runs at another rate."""
+"""Tests that a paused leader serves no stale read or write, and that clock skew deposes no leader."""
 
 from __future__ import annotations
 

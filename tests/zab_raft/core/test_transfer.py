@@ -1,4 +1,4 @@
-"""Handing the leadership over."""
+"""Tests leadership transfer: catching the target up, refusing proposals meanwhile, the timeout and invalid targets."""
 
 from __future__ import annotations
 
