@@ -10,17 +10,16 @@ import sys
 import tempfile
 import time
 from array import array
-from collections import defaultdict
 from contextlib import closing, suppress
 from importlib import import_module
 from multiprocessing.connection import Connection
-from types import CodeType, FunctionType
 
 import psutil
 import pytest
 
 from tests.mutants.generated.bytecode import PROBES_PATH, PROBES_PER_FILE, as_file, compiled_path, with_mutation
 from tests.mutants.generated.reach import SOURCES, Reach
+from tests.mutants.planting import functions_by_file, named_code, replace_code
 from tests.mutants.targets import ROOT
 
 PYTEST = ["--tier=test", "--assert=plain", "--tb=short", "--quiet", "-p", "no:cacheprovider"]
@@ -112,7 +111,7 @@ class Worker:
 
     def _run_in_fork(self, tests, code, report, pipe):
         if code:
-            _replace_code(self._functions.get(code.co_filename, ()), code)
+            replace_code(self._functions[code.co_filename], ((each, each) for each in named_code(code)))
         items, known = [self._items[test] for test in tests], len(sys.modules)
         for item, following in zip(items, [*items[1:], None], strict=False):
             item.ihook.pytest_runtest_protocol(item=item, nextitem=following)
@@ -127,11 +126,7 @@ class Worker:
             self._index_functions()
 
     def _index_functions(self):
-        gc.unfreeze()
-        self._functions = defaultdict(list)
-        for each in gc.get_objects():
-            if type(each) is FunctionType:
-                self._functions[each.__code__.co_filename].append(each)
+        self._functions = functions_by_file()
         gc.freeze()
 
     def _reach(self):
@@ -156,20 +151,6 @@ def _warm_up_hypothesis():
     from hypothesis import find, strategies
 
     find(strategies.text(), lambda text: len(text) > 3)
-
-
-def _replace_code(functions, code):
-    """Give the functions of an imported module their counterparts from the compiled module `code`."""
-    for nested in (each for each in code.co_consts if isinstance(each, CodeType)):
-        _replace_code(functions, nested)
-        for function in functions:
-            if _identity(function.__code__) == _identity(nested):
-                function.__code__ = nested
-
-
-def _identity(code):
-    """What a function's code has in common with its mutant. Lambdas have none: a line may have several."""
-    return id(code) if code.co_name == "<lambda>" else (code.co_qualname, code.co_firstlineno, code.co_freevars)
 
 
 def _receive(pipe, fork, timeouts_s):
