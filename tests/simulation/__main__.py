@@ -1,4 +1,8 @@
-"""Run simulated cells with their clients: `python -m tests.simulation --seeds FIRST COUNT`, or SEED to see one run."""
+"""The simulation's command line: runs many seeds and reports those that fail, or prints every event of one.
+
+To see one run:   python -m tests.simulation SEED
+To try many:      python -m tests.simulation --seeds FIRST COUNT
+"""
 
 from __future__ import annotations
 

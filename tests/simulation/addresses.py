@@ -1,4 +1,4 @@
-"""One member or all of them move to new peer addresses, with their data directories, as the manual describes it."""
+"""Moves one member, or all members, to new peer addresses as the manual describes. They keep their data directories."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ def has_new_addresses(seed: int) -> bool:
 
 
 class Addresses:
-    """Moves members, by a chance of its own. No address is used twice."""
+    """Tracks each member's peer address and, in some runs, moves members at random times. No address is used twice.
+
+    A member's `site` is the last part of its IP address.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -53,7 +56,7 @@ class Addresses:
             operator.follow(lambda: self.move(self._chance.choice((members, [self._chance.choice(members)]))))
 
     def move(self, numbers: list[int]) -> Procedure:
-        """Switch these members off, edit all files, start them elsewhere, and restart the others one at a time."""
+        """Stop these members, edit all configuration files, start them at new addresses, and restart the others."""
         simulation, chance, site = self._simulation, self._chance, next(self._free_sites)
         members = simulation.operator.members()
         others = sorted(members.keys() - numbers)
@@ -74,13 +77,13 @@ class Addresses:
             yield from simulation.machine(number).restart()
 
     def relocate(self, number: int) -> None:
-        """Give a machine that is off a new address. The other files have it from their members' next start."""
+        """Give a stopped machine a new address. Each other member's file lists it from that member's next start."""
         self._simulation.operator.expect_change_by_files()
         self.sites[number] = next(self._free_sites)
         self._simulation.network.assign(self.of(number), number)
 
     def are_recorded(self) -> bool:
-        """Whether the leader's membership has every member where it is."""
+        """Return whether the leader's membership has every member's current address."""
         leader = self._simulation.leader()
         members = leader.replica.membership.by_number if leader else {}
         return bool(members) and all(each.peer == self.of(number) for number, each in members.items())

@@ -1,12 +1,12 @@
-"""Clients of the native API that take one lock in turn. Each request goes to any member or proxy.
+"""Clients of the native API that compete for one lock. Each request goes to a random member or proxy.
 
-The sessions, keep-alives and locks are the product's own; only HTTP is left out. What has to hold:
+The server code for sessions, keep-alives and locks is real; only HTTP is left out. The checks:
 
-- tokens grow: a writer's token is above all earlier ones, and a reader's above those of earlier writers
-- one lock holder: nobody gets the lock while the lease of another holder lasts, unless both are readers
+- tokens grow: a writer's fencing token is above all earlier ones, and a reader's is above those of earlier writers
+- one lock holder: no client gets the lock while another holder's lease lasts, unless both are readers
 - withdrawn: after a confirmed release or withdrawal, a keep-alive reports the holder's key as missing
-- bound put: the key of an ephemeral put that succeeds belongs to its session
-- full session timeout: a session whose keep-alive was answered has its whole timeout from when that was sent
+- bound put: after a successful ephemeral put, the key belongs to the session that sent the put
+- full session timeout: after an answered keep-alive, the session lasts a full timeout from when that was sent
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ Then = Callable[[Fields | str], None]
 
 
 class Routes:
-    """The operations of one process."""
+    """The native API's request handlers in one server process. The clients call them directly, without HTTP."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
@@ -61,7 +61,7 @@ class Routes:
 
 
 class ApiHolders:
-    """The holders of a run, if it has any, and the native API of each process."""
+    """Owns a run's lock clients, if it has any, the highest tokens granted so far, and each process's `Routes`."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -74,12 +74,12 @@ class ApiHolders:
         self.holders = [Holder(self._simulation, self, number) for number in range(HOLDERS * self.are_wanted)]
 
     def restart(self) -> None:
-        """As the manual asks after a restore: a holder's lease may be one of the lost writes. Tokens still grow."""
+        """Drop all sessions, as the manual asks after a restore, which may have lost a lease. Tokens still grow."""
         for holder in self.holders:
             holder.forget_session()
 
     def routes_of(self, server: Server) -> Routes:
-        """Called by its process. The API starts with its first use, so that other runs do not pay for it."""
+        """Return the server's handlers; call this in its process. The API starts lazily, to keep other runs fast."""
         if server.process not in self._routes:
             backend = api_backend(server.parts)
             backend.start()
@@ -88,7 +88,11 @@ class ApiHolders:
 
 
 class Holder:
-    """When it does not know what became of a request for the lock, it withdraws it, or lets its session expire."""
+    """A client that repeatedly acquires the lock, shared or exclusive, puts an ephemeral key, and releases the lock.
+
+    Sometimes it stops without a release. If the outcome of a lock request is unknown, it withdraws the request or lets
+    its session expire.
+    """
 
     def __init__(self, simulation: Simulation, api: ApiHolders, number: int) -> None:
         self._simulation = simulation

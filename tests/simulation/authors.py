@@ -1,4 +1,7 @@
-"""The history names the true author of each change, through restarts, snapshots and failovers."""
+"""Checks that the tree's history records the true author of each change, across restarts, snapshots and failovers.
+
+An author is the cause of a change, such as a client's request or a session's expiry, and the session behind it.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from znoded.tree.txn_records import TxnRequest
 
 
 def check_authors(tree: Tree, reference: Reference) -> int:
-    """How many changes were checked. One that a restore made offline has no command. Authors need level 5."""
+    """Compare the authors in the tree's history with the applied commands, and return how many were checked.
+
+    Skips changes below feature level 5, which have no author, and those that a restore made offline without a command.
+    """
     count = 0
     last_below = max((zxid for zxid, step in reference.steps.items() if step.state.level < Level.HEALING), default=0)
     for block in tree.history.log.blocks_after(tree.history.oldest):

@@ -1,7 +1,9 @@
-"""Runs with a small limit on the log after the checkpoint. They end with a flood of writes while checkpoints fail.
+"""Tests backpressure: writes must be held back when a member's backlog, the log after its checkpoint, is too large.
 
-- backlog is counted: the backlog that a member counts is that of its disk
-- backlog is bounded: under the flood, no member's backlog grows by more than the limit and what was under way
+Some runs have a small backlog limit, and end with a flood of writes while checkpoints fail. The checks:
+
+- backlog is counted: the backlog size that a member reports equals that of the entries on its disk
+- backlog is bounded: during the flood, no backlog grows by more than the limit plus the writes in flight
 """
 
 from __future__ import annotations
@@ -39,6 +41,8 @@ def has_backpressure(seed: int) -> bool:
 
 
 class Backpressure:
+    """In some runs, scales the backlog limit down, sends large writes, and checks the members' backlogs."""
+
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._chance = random.Random(f"{simulation.seed} flood")
@@ -56,7 +60,7 @@ class Backpressure:
         )
 
     def start(self) -> None:
-        """Amid the other trouble: larger writes, and checkpoints that fail from the beginning."""
+        """During the random faults, send large writes. The checkpoints of some members fail from the start."""
         simulation = self._simulation
         if not self.is_on:
             return
@@ -78,12 +82,12 @@ class Backpressure:
         return next((each for each in self._simulation.clients if each._is_open), None)
 
     def _held_bytes(self) -> int:
-        """What waits behind a request that a tenant's rate holds back. It will be under way all at once."""
+        """Return the bytes queued behind a request that a tenant's rate limit delays. They will be proposed at once."""
         client = self._writer()
         return len(client.line.connection.buffered or b"") if client and has_rates(self._simulation.seed) else 0
 
     def look(self, machine: Machine) -> None:
-        """Something has changed at this member."""
+        """Count whether this member applies backpressure during the faults. Called when its Raft state changes."""
         if self.is_on and not self._simulation.is_calm:
             self._count(machine, " amid other trouble")
 
@@ -95,7 +99,7 @@ class Backpressure:
             reached["entries refused" + when] += 1
 
     def finish(self) -> None:
-        """In a calm cluster."""
+        """After the random faults, flood the cluster while some checkpoints fail, then wait for it to recover."""
         simulation, catch_up = self._simulation, self._simulation.features.catch_up
         leader = simulation.leader()
         if not self.is_on or leader is None:
@@ -111,7 +115,7 @@ class Backpressure:
         simulation._await("equal members after the flood", simulation._settles)
 
     def flood(self, lasts_s: float, check: Callable[[], object] = lambda: None) -> None:
-        """One client writes, at a pace of its own."""
+        """Have one client write at a fixed rate. After each write, check every member's backlog and call `check`."""
         simulation = self._simulation
         simulation.is_quiet = False
         bounds = {

@@ -1,7 +1,7 @@
-"""Network faults that nobody is told of, and that hit one direction or one connection only.
+"""Silent network faults that affect only one direction or one connection. Neither end gets an error at the time.
 
-Between members: a one-way link, a path that loses large frames (as with a wrong MTU), or connections that stall.
-Between a client and its server: one direction stalls. `proxies` has the same for proxies.
+Between members: a one-way link, a path that loses large frames (as with a wrong MTU), or a stalled connection. Between
+a client and its server: one direction stalls. `proxies.py` injects the same faults for proxies.
 """
 
 from __future__ import annotations
@@ -29,13 +29,17 @@ EXPIRY_S = 1.0
 
 
 def last_obstacle(seed: int) -> str:
-    """What keeps a holder from being heard at the end of this run; empty for nothing."""
+    """Return the fault that silences a lock holder at the end of this seed's run, or "" if there is none."""
     chance = random.Random(f"{seed} last obstacle")
     return chance.choice((OBSTACLES[0], *OBSTACLES)) if chance.random() < UNHEARD_ODDS else ""
 
 
 class BlockedStreams:
-    """Each fault ends after its own time, or with the trouble. A stalled connection between members never does."""
+    """Injects the silent network faults at random times. Some runs end by cutting a lock holder off from the leader.
+
+    A fault ends after a random time, or when all faults end. The exception is a stalled connection between members: it
+    never recovers, so the members must replace it.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -76,7 +80,7 @@ class BlockedStreams:
         simulation.world.at(lasts_s, "unblocks", partial(self._unblock, ways, simulation.is_calm))
 
     def _unblock(self, ways: list[tuple[int, int]], was_calm: bool) -> None:
-        """A block of the trouble has ended with it. Its timer must not lift a later one."""
+        """Lift a block, unless the end of the random faults already has: its timer must not lift a later block."""
         if was_calm == self._simulation.is_calm:
             self._simulation.network.unblock(ways)
 

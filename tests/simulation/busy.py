@@ -1,4 +1,4 @@
-"""Servers that never have time left in a reactor turn: every request waits in the scheduler's queue."""
+"""Simulates overloaded servers: with no time budget in a reactor turn, every request waits in the scheduler's queue."""
 
 from __future__ import annotations
 

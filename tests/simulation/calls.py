@@ -1,4 +1,4 @@
-"""What clients ask for, and what the answers have to be, as the state says that the answer was made from."""
+"""Builds the ZooKeeper requests of the simulated clients, and checks the reply to a read against the expected state."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ UNDONE = (int(ErrorCode.SYSTEM_ERROR), int(ErrorCode.NOT_READ_ONLY))
 
 
 class WatchKind(Enum):
-    """As a client sets them, and sets them again."""
+    """The kinds of watch that a client sets, in the order in which SetWatches2 lists them after a reconnect."""
 
     DATA = "data"
     EXIST = "exist"
@@ -34,7 +34,11 @@ class WatchKind(Enum):
 
 
 class Call:
-    """One request, and what became of it. `began` and `ended` are places in the order of all that clients saw."""
+    """One client request and, once it is answered, its reply.
+
+    `began` and `ended` are logical times: positions in one order of all clients' requests and replies. `floor` is the
+    highest zxid that a write or linearizable read had returned to any client when the request was sent.
+    """
 
     __slots__ = (
         "began", "began_alone", "began_s", "body", "client", "data", "ended", "error", "flags", "floor", "is_forbidden",
@@ -73,7 +77,7 @@ class Call:
 
     @property
     def is_done(self) -> bool:
-        """It was answered, by a member that did not refuse to try."""
+        """Whether it was answered, other than by an error which says that the server did not attempt the write."""
         return self.ended is not None and not (self.is_write and self.error in UNDONE)
 
     def __str__(self) -> str:
@@ -149,7 +153,7 @@ def reconfig(joining: bytes | None, leaving: bytes | None) -> Call:
 
 
 def check_read(call: Call, state: State) -> None:
-    """The answer to a read is what the state has."""
+    """Check that the reply to a read matches `state`, the replicated state at the reply's zxid."""
     require((call.error == ErrorCode.NO_AUTH) == call.is_forbidden, "tenant roles", f"{call}, against the roles")
     if call.is_forbidden:
         return

@@ -22,6 +22,11 @@ PLACES: dict[str, Callable[[Simulation, int], bool]] = {
 
 
 class Calm(Simulation):
+    """Three voters, two clients and proxies, with no random faults. Call `begin` to start them.
+
+    There are proxies only if the seed has them, as `SEED` does.
+    """
+
     may_have_operations = may_have_tenant = settings_may_differ = False
 
     def _drawn_trouble(self) -> Trouble:
@@ -60,11 +65,15 @@ class Calm(Simulation):
 
 
 class Alone(Calm):
+    """A `Calm` cluster with a single voter."""
+
     def _drawn_trouble(self) -> Trouble:
         return replace(super()._drawn_trouble(), members=1)
 
 
 class Standalone(Alone):
+    """A `Calm` run with a standalone server: its configuration lists no members."""
+
     def config_of(self, number: int):
         self.operator.files[number] = {}
         return super().config_of(number)

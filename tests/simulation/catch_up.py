@@ -1,6 +1,8 @@
-"""Checkpoints that fail, and the check that a follower catches up while they do, under writes and at the run's pace.
+"""Makes checkpoints fail, and checks that a restarted follower catches up under writes even then.
 
-- catch-up: a member that was away comes to apply what the leader had applied when it came back
+Snapshot transfers run at the speed drawn for the run, which may be slow. The check:
+
+- catch-up: a member that was down eventually applies all that the leader had applied when the member restarted
 """
 
 from __future__ import annotations
@@ -23,7 +25,10 @@ CHANGE_EVERY_S = 1.0
 
 
 class CatchUp:
-    """A checkpoint fails until it is mended."""
+    """Makes members' checkpoints fail as on a full disk. The fault survives restarts, and lasts until `mend`.
+
+    Some runs end by stopping a follower, writing without it, and waiting for it to catch up.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self.pace = Pace(simulation.seed)
@@ -47,7 +52,7 @@ class CatchUp:
         simulation.world.at(self._chance.expovariate(1 / CHANGE_EVERY_S), "checkpoints", self._change)
 
     def fail(self, machine: Machine, after_transactions: int = 0) -> None:
-        """From so many transactions on, which may be in the middle of a checkpoint."""
+        """Make this member's checkpoints fail after `after_transactions` more LMDB commits, possibly mid-checkpoint."""
         store, left = machine.replica._startup.store, [None] * after_transactions
 
         def commit(*arguments: object) -> None:
@@ -95,7 +100,7 @@ class CatchUp:
                 machine.run(machine.replica._running.checkpointer.begin)
 
     def bring_back(self, follower: Machine) -> None:
-        """A snapshot alone does not do: the member has to go on from it with the log."""
+        """Start the follower and wait until it has caught up. Writes go on, so it needs the log after any snapshot."""
         simulation = self._simulation
         follower.start()
 

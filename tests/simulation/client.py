@@ -1,7 +1,7 @@
-"""One simulated client: it speaks the wire protocol, keeps its session over connections, and checks what it is told.
+"""A simulated ZooKeeper client: it speaks the wire protocol, keeps its session across connections, and checks replies.
 
-It sends requests one behind the other, several at once now and then, and pings when it has nothing to send. When its
-connection is lost it goes to another member, sets its watches again, and does not know what became of what it asked.
+It sends random requests, sometimes several at once, and pings when it is idle. After a lost connection it connects to a
+random server and restores its watches. The outcome of its unanswered requests stays unknown to it.
 """
 
 from __future__ import annotations
@@ -39,7 +39,12 @@ SUPER = b"super:test"
 
 
 class Client:
-    """`goal` is how many requests it wants answered; None: it goes on for ever."""
+    """One client, with one session and one connection (`line`) at a time. It opens a new session when one ends.
+
+    It checks the order of replies, their zxids and its watch events, and passes reads and writes to the simulation for
+    further checks. `is_serializable`: it asks for serializable reads, which may be stale. `is_admin`: it logs in as the
+    superuser.
+    """
 
     def __init__(self, simulation: Simulation, number: int, is_serializable: bool, is_admin: bool) -> None:
         self.simulation = simulation
@@ -124,7 +129,7 @@ class Client:
             self._lost()
 
     def die(self) -> None:
-        """It never comes back."""
+        """Disconnect for good without closing the session, as a crashed client does."""
         self.backs_off_until_s = inf
         self.leave()
 
@@ -147,7 +152,7 @@ class Client:
         self.world.at(timeout_s / 8, "keep alive", self._keep_alive)
 
     def _respond(self, payload: bytes) -> None:
-        """The server's first frame."""
+        """Handle the connect response: take the session, authenticate and restore the watches."""
         timeout_ms, session_id, password = connect_response_of(payload)
         line = self.line
         assert line is not None
@@ -204,7 +209,7 @@ class Client:
         return self._is_open
 
     def ask_burst(self) -> None:
-        """More at once than a log segment holds. The znode does not exist, so the tree stays small."""
+        """Send more writes at once than a log segment holds. Their znode does not exist, so the tree stays small."""
         for _ in range(BURST_WRITES * self._is_open):
             self._ask(calls.set_data(b"/burst", self._value().ljust(BURST_VALUE_BYTES)))
 
@@ -344,7 +349,7 @@ class Client:
             self._end_session()
 
     def _remember(self, call: Call) -> None:
-        """Set the watch, and know the version."""
+        """Record the znode version that a read returned, and the watch that it set."""
         if not call.error and call.op in (Op.GET_DATA, Op.EXISTS):
             self._versions[call.path] = int.from_bytes(call.body[-36:-32], signed=True)
         if call.watch is None:

@@ -1,4 +1,8 @@
-"""Skewed wall clocks: a follower's decides nothing, and no TTL node expires early, whoever leads."""
+"""Skews the machines' wall clocks, and checks that the skew does no harm.
+
+- time is the leader's: a command's timestamp comes from the leader's wall clock, never from a follower's
+- no early TTL expiry: a TTL node lives for its whole TTL, whichever member leads
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ ROUNDING_S = 0.002
 
 
 class Clocks:
-    """Sets the clocks, with chance of its own, and checks each command when it is first applied."""
+    """Draws each machine's initial wall clock offset, and checks each command when it is first applied."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -44,11 +48,11 @@ class Clocks:
         return self._chance.choice(OFFSETS_S) if self._is_skewed else 0.0
 
     def history_lost(self) -> None:
-        """A path may name an earlier TTL node again."""
+        """Forget the TTL nodes' creation times: after a restore or recovery, a path may name an earlier node again."""
         self._created_s.clear()
 
     def look(self, machine: Machine) -> None:
-        """Something happened in the machine's process."""
+        """Record the machine's clock offset and whether it leads. Called after each event in its process."""
         self._offsets_s[machine.number].add(machine.wall_offset_s)
         if machine.leads:
             self._leaders[machine.replica.term] = machine.number

@@ -1,10 +1,12 @@
-"""The clusters of one run. Each growth, restore and recovery gives one up and bootstraps the next.
+"""Tracks the successive clusters of one run, and checks each bootstrap.
 
-- one writable cluster: one cluster is writable: none begins unless the operator asks for it, and none that was given up
-  has a leader
-- bootstrap keeps the data: a new cluster has the data that the operator chose: all of a standalone server, a backup or
-  a survivor
-- zxids grow across clusters: its zxids, and so its fencing tokens, are above all that were given out before
+Three procedures abandon ("give up") the current cluster and bootstrap a new one: growing a standalone server, restoring
+a backup, and recovering from quorum loss with one surviving member. The checks:
+
+- one writable cluster: no cluster is bootstrapped unless the operator asks for it, and no abandoned one has a leader
+- bootstrap keeps the data: a new cluster has all data of the standalone server, backup or survivor that the operator
+  chose
+- zxids grow across clusters: a new cluster's zxids, and so its fencing tokens, are above all earlier ones
 """
 
 from __future__ import annotations
@@ -33,7 +35,10 @@ def end_of(disk: Durable) -> tuple[int, int]:
 
 
 class Voter:
-    """One raft id: what is durable of it, and the core that runs with it; what `History` takes for a member."""
+    """One raft id, voter or learner, as the Raft invariant checker `History` sees it.
+
+    `disk` models what the member has stored durably. `node` is its Raft core, or None while it is down.
+    """
 
     def __init__(self, raft_id: int) -> None:
         self.id = raft_id
@@ -50,7 +55,7 @@ class Voter:
 
     @property
     def promised(self) -> Durable:
-        """What the others may count on: its disk, or that from before a rollback until it has caught up."""
+        """The durable state that others may rely on: after a rollback, the earlier disk until it has caught up."""
         before, disk = self._before_rollback, self.disk
         is_behind = end_of(disk) < end_of(before) or disk.hard_state.term < before.hard_state.term
         return before if self.was_rolled_back and is_behind else disk
@@ -62,7 +67,7 @@ class Voter:
 
 
 class Voters(dict[int, Voter]):
-    """All raft ids there ever were."""
+    """Every raft id that a cluster ever had. Looking up a new id creates its `Voter`."""
 
     def __missing__(self, raft_id: int) -> Voter:
         self[raft_id] = voter = Voter(raft_id)
@@ -70,7 +75,10 @@ class Voters(dict[int, Voter]):
 
 
 class Promises:
-    """The voters as `History` holds a leader to them: a rollback does not make an earlier acknowledgement wrong."""
+    """A view of `Voters` for `History`, in which a rolled-back member keeps its earlier disk until it has caught up.
+
+    A leader was right to count an acknowledgement, even if a rollback has since erased the entry.
+    """
 
     def __init__(self, voters: Voters) -> None:
         self._voters = voters
@@ -84,7 +92,7 @@ class Promises:
 
 
 class Cluster:
-    """One cluster id, with the history of its Raft group."""
+    """One cluster id, with its raft ids and the `History` that checks Raft's invariants for them."""
 
     def __init__(self, id: str) -> None:
         self.id = id
@@ -95,13 +103,16 @@ class Cluster:
         self.has_lost_disk = False
 
     def configurations_since(self, index: int) -> list[Configuration]:
-        """Those that were in force at this log index or later, in order."""
+        """Return the Raft configurations that were in force at this log index or later, oldest first."""
         known = sorted(self.history.configurations.items())
         return [each for _, each in known[max(0, sum(at <= index for at, _ in known) - 1) :]]
 
 
 class Source(NamedTuple):
-    """What the operator wants the next cluster to begin from: the backup with `zxid`, or all that `machine` has."""
+    """The data that the operator chose for the next cluster: all that `machine` has, or else the backup at `zxid`.
+
+    `kind` is "growth", "restore" or "recovery".
+    """
 
     kind: str
     machine: Machine | None = None
@@ -111,7 +122,7 @@ class Source(NamedTuple):
 
 
 class ObservedOfflineTree(OfflineTree):
-    """Tells what it applies, and when a cluster begins from it."""
+    """An `OfflineTree` that reports the commands it applies, and any bootstrap from it, to `Clusters` for checking."""
 
     def __init__(self, clusters: Clusters, machine: Machine) -> None:
         super().__init__()
@@ -127,7 +138,7 @@ class ObservedOfflineTree(OfflineTree):
 
 
 class Clusters:
-    """Checks the three invariants above."""
+    """Knows the current cluster and the `Source` of the next one, and makes the checks that this module lists."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -153,7 +164,10 @@ class Clusters:
         return self._by_id[id]
 
     def observer_for(self, machine: Machine) -> Callable[[Tree, int, bytes, Applied], None]:
-        """For the log of a stopped member. A standalone server's is committed; a survivor's may end otherwise."""
+        """Return the callback that checks each command replayed from a stopped member's log.
+
+        A standalone server's whole log is committed. A survivor's log may end with entries that never were.
+        """
         reference = self._simulation.reference
         if self.wanted == Source("growth", machine):
             return reference.applied
@@ -170,7 +184,7 @@ class Clusters:
         return compare
 
     def check_source(self, machine: Machine, tree: Tree) -> Source:
-        """A cluster is about to begin from this tree."""
+        """Check that the tree from which a cluster is about to be bootstrapped has the data that the operator chose."""
         source, reference = self.wanted, self._simulation.reference
         text = f"member {machine.number} bootstraps a cluster from zxid {tree.zxid}"
         require(source is not None, "one writable cluster", f"{text}, unasked")

@@ -1,4 +1,4 @@
-"""How the members of a simulated cell are configured."""
+"""Builds the configurations and addresses of simulated members and proxies, with timeouts and sizes scaled down."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 def member_config(
     number: int, roles: Mapping[int, str], directory: Path, trouble: Trouble, backlog_bytes: int, reconfig: bool
 ) -> Config:
-    """The configuration of one member; `roles` has all that it names, by their numbers; none if standalone."""
+    """Return one member's configuration. `roles` maps all member numbers to roles; it is empty if standalone."""
     members = {
         str(each): {"peer": peer_address(each), "client": f"127.0.0.1:{3000 + each}", "role": role}
         for each, role in sorted(roles.items())

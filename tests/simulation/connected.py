@@ -1,8 +1,8 @@
-"""A connected client has a live session, so two holders of a lock are never both connected.
+"""Checks that a connected client has a live session, so that two holders of a lock are never both connected.
 
-Another client can get the lock as soon as the expiry of the holder's session is applied anywhere. By then every server
-that runs has closed the holder's connection, or the holder has given it up. A server that was paused sends it nothing
-more. For keep-alives of the native API, the check of the full session timeout says the same.
+Another client can get the lock as soon as any server applies the expiry of the holder's session. By then, every running
+server must have closed the holder's connection, unless the holder has abandoned it. A server that was paused must send
+the holder nothing more. For the native API's keep-alives, the check "full session timeout" covers this.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ MIN_CLOCK_RATE = 0.95
 
 
 class IdleHolder(Client):
-    """Has an ephemeral, and only pings: no unanswered request warns it. Some get watch events meanwhile."""
+    """A client that acts like an idle lock holder: it creates an ephemeral znode and then only pings.
+
+    That is the hard case, as no unanswered read or write warns it of a fault. Some holders also receive watch events.
+    """
 
     def __init__(self, simulation: Simulation, number: int) -> None:
         chance = random.Random(f"{simulation.seed} idle holder {number}")
@@ -36,7 +39,7 @@ class IdleHolder(Client):
         self._holding_session = 0
 
     def _act_later(self) -> None:
-        """It acts when it has a new session."""
+        """Schedule no random requests. `_respond` sends the few that a new session needs."""
 
     def _respond(self, payload: bytes) -> None:
         super()._respond(payload)
@@ -66,7 +69,7 @@ def ping_late(simulation: Simulation, holder: IdleHolder, silent_share: float) -
 
 
 class ConnectedWitness:
-    """Knows each client's session, and when it expired."""
+    """Records when each client's session expires, and fails if a server still serves that client then or later."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -74,7 +77,7 @@ class ConnectedWitness:
         self._expired_s: dict[int, float] = {}
 
     def forget(self) -> None:
-        """Sessions that had expired may be back."""
+        """Forget the expiries: a restore or recovery may bring expired sessions back."""
         self._expired_s.clear()
 
     def applied(self, tree: Tree, step: Step) -> None:

@@ -1,8 +1,8 @@
-"""Processes on copies of the members' data directories: a second process of one member, or a whole copied cluster.
+"""Starts servers on copies of data directories, as after cloning VMs: a duplicate of one member, or of the cluster.
 
-They run the product on hosts of their own, and have no clients. All other checks go on for the original cluster.
+A copy runs the real server on its own host, and has no clients. All other checks continue for the original cluster.
 
-- copies stay apart: no link opens between a copy and a member of the original cluster
+- copies stay apart: no peer link opens between a copy and a member of the original cluster
 - a copy stops: a copy that has had no leader exits with `IsCopy` once it reaches its original
 """
 
@@ -47,7 +47,11 @@ def has_copies(seed: int) -> bool:
 
 
 class Copy(Machine):
-    """A machine made from a snapshot of another one's disk. Its file lists the members at `sites`."""
+    """A machine that runs on a copy of `original`'s data directory, without the checks of a `Machine`.
+
+    Its configuration file lists the members at `sites`, which maps each member number to the last part of an IP
+    address.
+    """
 
     def __init__(self, original: Machine, host: int, sites: Mapping[int, int]) -> None:
         simulation = original.simulation
@@ -73,7 +77,7 @@ class Copy(Machine):
 
     @property
     def must_stop(self) -> bool:
-        """Whether it still looks for its original, and that runs where the copied membership has it."""
+        """Whether this copy should exit: it has had no leader, and its original runs at the recorded address."""
         original = self.original
         if not self.has_joined or self.has_had_leader or not original.has_joined:
             return False
@@ -111,7 +115,7 @@ class Copy(Machine):
 
 
 class Copies:
-    """Makes, kills and restarts copies, by a chance of its own."""
+    """In some runs, creates, kills and restarts copies at random times. At the end it checks that they have stopped."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation

@@ -1,7 +1,8 @@
-"""Backups, lost disks, and the procedures that bootstrap a new cluster: growth, restore and recovery.
+"""The simulated operator's backups, lost disks, and procedures that bootstrap a new cluster.
 
-They run the product's own commands, and keep to the manual but for what it promises to survive: a backup or a rehearsal
-that was left on a machine, and members that were given up and come back.
+The procedures grow a standalone server, restore a backup, or recover from quorum loss. They run the real commands and
+follow the manual, except for mistakes that it promises to survive: a backup or a rehearsal (a trial restore that was
+started) is left on a machine, or members of an abandoned cluster come back.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
 
 
 class Backup(NamedTuple):
+    """A backup archive that was taken during the run, and the last zxid in it."""
+
     path: Path
     zxid: int
     #: The cluster and its secret, which it lacks before its first term.
@@ -37,7 +40,10 @@ class Backup(NamedTuple):
 
 
 class Disasters:
-    """Nothing is destroyed before there is a backup, so there always is a way out."""
+    """Takes backups, wipes disks, and runs the growth, restore and recovery procedures for the `Operator`.
+
+    No disk is lost before there is a backup, so the cluster can always be restored.
+    """
 
     def __init__(self, simulation: Simulation, operator: Operator) -> None:
         self._simulation = simulation
@@ -52,7 +58,10 @@ class Disasters:
         self.least_offset_s = -float("inf")
 
     def lets_start(self, machine: Machine) -> bool:
-        """Of the members that were given up and have not been told so, fewer than a quorum come back at a time."""
+        """Return whether the machine may start. None may while a procedure keeps all machines off.
+
+        Members of an abandoned cluster that have not learned of that come back one at a time, and never as a quorum.
+        """
         cluster = machine.cluster
         if self._are_held or cluster is None or not cluster.is_given_up or machine.knows_it_is_given_up:
             return not self._are_held
@@ -200,7 +209,10 @@ class Disasters:
         yield from self._start(list(roles) or [1])
 
     def _correct_clocks(self, zxid: int) -> None:
-        """A backup from before the last restore knows nothing of it: only a clock that is not behind it does."""
+        """Advance the clocks that are behind the last restore or recovery, if the backup predates that.
+
+        Such a backup does not know the later zxids, so only the wall clock keeps the new ones above them.
+        """
         losses = self._simulation.reference.losses
         self.least_offset_s = -float("inf")
         if losses and zxid < losses[-1]:
@@ -259,7 +271,10 @@ class Disasters:
     # ---- when the trouble has ended
 
     def get_over_lost_quorum(self) -> Procedure:
-        """There has been no leader for long. Unless disks are lost or a rehearsal is in the way, nothing is done."""
+        """After a long time without a leader, wipe a rehearsal that blocks the bootstrap, or recover a lost quorum.
+
+        If the recovery is refused, restore a backup. In all other cases, do nothing.
+        """
         simulation, cluster = self._simulation, self._simulation.clusters.current
         if cluster is None:
             for machine in simulation.machines.values():

@@ -1,7 +1,7 @@
-"""The disk of a simulated member: real files in memory, a log thread and a checkpoint thread that the world drives.
+"""A simulated member's disk: real files on an in-memory file system, with simulated log and checkpoint threads.
 
-What was given to the log and is not written yet is lost in a crash, but for a part of the record that was being
-written, now and then. A sync note that was being written is lost or torn likewise.
+A crash loses the records that are queued for the log and not yet written. It may leave a torn write: a part of the
+oldest of those records. A pending sync note, the file that says how far the log is durable, is lost or torn likewise.
 """
 
 from __future__ import annotations
@@ -28,16 +28,20 @@ SECTOR_BYTES = 64
 
 
 class TornRecord(Exception):
-    """The machine stopped within a write. `is_whole`: what was missing is what was there before, as zeros may be."""
+    """Raised by a write that a simulated crash interrupts.
+
+    `is_whole`: the record is complete anyway, because the file already had the missing bytes (zeros, for example).
+    """
 
     def __init__(self, is_whole: bool) -> None:
         self.is_whole = is_whole
 
 
 class QuickFiles(Files):
-    """Files on a file system in memory: nothing there has to be synced. `torn_bytes` is what the next write leaves.
+    """The storage layer's file operations, with torn writes and without fsync, which files in memory do not need.
 
-    With a `scatter`, it leaves any of its sectors instead.
+    While `torn_bytes` is set, a synced write stores only that many bytes and raises `TornRecord`. If `scatter` is set
+    too, the write stores a random subset of its sectors instead.
     """
 
     def __init__(self) -> None:
@@ -62,7 +66,7 @@ class QuickFiles(Files):
 
 
 class Disk:
-    """How one member's disk behaves just now."""
+    """The current condition of one machine's disk: its write latency, and whether it is full, failing or hung."""
 
     def __init__(self) -> None:
         self.files = QuickFiles()
@@ -73,7 +77,10 @@ class Disk:
 
 
 class WorldLogThread:
-    """The log thread of one process. `on_durable(batch)` is called as soon as a record is on the disk."""
+    """Replaces a process's log thread: writes each batch to the real log after the disk's simulated latency.
+
+    `on_durable(batch)` is called as soon as a record is on the disk, before the member learns of it.
+    """
 
     def __init__(
         self,
@@ -135,7 +142,7 @@ class WorldLogThread:
         return self._stopped
 
     def crash(self, torn_share: float | None) -> None:
-        """The process ends. The oldest record that waits may be on the disk by a part of it."""
+        """Drop the queued writes, as the process ends. With a `torn_share`, that share of the oldest is stored."""
         if self._is_over:
             return
         if self._waiting and torn_share is not None:
@@ -154,7 +161,7 @@ class WorldLogThread:
         self._close()
 
     def go_on(self) -> None:
-        """Write what waits, unless that is being done or there is no room."""
+        """Schedule the next queued write, unless one is in progress or the disk is full or hung."""
         if self._waiting and not self._is_writing and not self._disk.is_full and not self._disk.hangs:
             self._is_writing = True
             delay_s = self._disk.write_s * self._process.world.chance.uniform(0.2, 2.0)
@@ -197,7 +204,7 @@ class WorldLogThread:
 
 
 class WorldPool:
-    """The thread of one process that stores checkpoints: what it is to do is done a little later, in order."""
+    """Replaces a process's checkpoint thread: runs tasks in order after a random delay, unless the disk hangs."""
 
     def __init__(self, process: Process, disk: Disk) -> None:
         self._process = process

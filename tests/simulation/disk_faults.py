@@ -1,4 +1,4 @@
-"""What goes wrong with the disks of a simulated cell: they are slow, full, fail, hang, flip bits, and lose power."""
+"""Injects disk faults: slow, full, failing and hung disks, corrupt logs and checkpoints, and power cuts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,11 @@ BLACKOUT_ODDS = 0.25
 
 
 class DiskFaults:
-    """Bits flip at one machine of a run, the `victim`, where a majority can repair it or there is a backup."""
+    """Injects the disk faults of one run, and checks that the cluster bypasses a member whose disk hangs for long.
+
+    Only one machine at a time, the `victim`, gets corrupt data, and only if a majority can repair it or a backup
+    exists.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -43,7 +47,7 @@ class DiskFaults:
         self._simulation.world.at(self._own_chance.uniform(0.5, 5.0), "blackout", self._black_out)
 
     def _black_out(self) -> None:
-        """It waits for a write to tear."""
+        """Cut the power of all machines, as soon as one of them has a log write in progress that can be torn."""
         simulation = self._simulation
         if simulation.is_calm:
             return
@@ -152,7 +156,7 @@ class DiskFaults:
         machine.start()
 
     def _must_know_its_end(self, machine: Machine) -> bool:
-        """It has noted its last record, or has had the time to."""
+        """Return whether the member's sync note covers its last log record, or the member has had time to write it."""
         thread = machine.log_thread
         if thread is None or not machine.serves:
             return False
@@ -178,7 +182,10 @@ class DiskFaults:
             flip_byte(path, chance.randrange(records[-1].offset, records[-1].end))
 
     def hang_for_long(self, machine: Machine) -> None:
-        """With busy clients: once it is behind, it must lose its clients, the lead and the leader's trust."""
+        """Hang this member's disk under load, and check what follows once the member has fallen behind.
+
+        It must lose its clients and any leadership, and the leader must no longer count it as in sync.
+        """
         simulation = self._simulation
         voters = machine.replica.configuration.voters
         if len(voters) < 3:

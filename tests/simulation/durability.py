@@ -1,6 +1,8 @@
-"""Scripts in which the power fails right after something was acknowledged. No operator helps, and all checks apply.
+"""Scripted scenarios that cut the power right after a write or a membership change is acknowledged.
 
-python -m tests.simulation.durability NAME [SEED]
+The cluster must recover without an operator, and all checks of the simulation apply. `SCRIPTS` has the names.
+
+To see one run:   python -m tests.simulation.durability NAME [SEED]
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""What a run uses beside plain reads and writes, and the checks of it. Each part draws from a chance of its own."""
+"""Collects a run's workloads, faults and checks beyond plain reads and writes, such as tenants, copies and rollbacks.
+
+Each of these parts draws its faults from its own random generator, derived from the seed, so that it does not use up
+the random numbers of the others.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,10 @@ IDLE_HOLDERS = (7, 8)
 
 
 class Features:
-    """The simulation calls this at each stage of a run."""
+    """Creates a run's further workloads, faults and checks, and tells them of each stage of the run.
+
+    The stages are `start`, `end_trouble` when the random faults end, and `finish` once the cluster has a leader again.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -62,7 +69,7 @@ class Features:
         return self.settings.of(number, at_sites(config, self.addresses.sites))
 
     def start(self) -> None:
-        """The clients have started."""
+        """Start the parts' workloads and faults. Called once the ordinary clients have started."""
         self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
         faults = self.blocked_streams, self.catch_up, self.lost_data, self.backpressure
         faults += self.addresses, self.copies, self.rollbacks, self.handshakes
@@ -83,7 +90,7 @@ class Features:
         self.sick.mend()
 
     def finish(self) -> None:
-        """In a calm cluster, end what is under way."""
+        """After the random faults, let the parts complete their work and run their final tests."""
         self.lost_data.check()
         self.copies.finish()
         self.rollbacks.finish()

@@ -1,4 +1,4 @@
-"""TLS handshakes that take time. They wait in the product's own queue, and a server does one at a time."""
+"""Simulates the time that TLS handshakes take. They wait in the real `HandshakeQueue`; a server does one at a time."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ COST_S = 0.01
 
 
 class Port:
-    """The handshakes of one process. It is the queue's scheduler too, with no time left while a handshake runs."""
+    """One server process's `HandshakeQueue`. It is also the queue's scheduler, which waits while a handshake runs."""
 
     def __init__(self, handshakes: Handshakes, process: Process, reactor: object) -> None:
         self._handshakes = handshakes
@@ -46,7 +46,10 @@ class Port:
 
 
 class Handshakes:
-    """While `cost_s` is not 0, a server reads nothing of a new connection until its handshake is done."""
+    """Makes each new client connection wait for a handshake of `cost_s` seconds, unless that is 0.
+
+    The server reads nothing from the connection until its handshake is done.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -72,7 +75,7 @@ class Handshakes:
         line.end_handshake()
 
     def stranger(self, server: Server, patience_s: float) -> None:
-        """Somebody without a session asks for a handshake, and gives up after that long."""
+        """Queue a handshake for a client without a session, which gives up after `patience_s`."""
         if server.runs:
             port, client = self._port(server), object()
             server.process.run(partial(port.add, client, lambda: None))

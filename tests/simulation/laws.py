@@ -1,6 +1,7 @@
-"""The laws of nature while a simulation runs: clocks, chance and sleep are the world's, as is the end of a process.
+"""Patches the process for a simulated run: time, sleep, randomness, logging and process exit go to the simulation.
 
-The product takes these from Python's modules, not as arguments, as nothing else needs them otherwise.
+The server takes these from Python's modules, not as arguments, because only the simulation needs to replace them. A
+"law" is one such patch: (owner, attribute name, replacement). Some laws scale the server's size limits down.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The connection between a client and a member: what the server takes for its transport, and the client's end of it."""
+"""A simulated TCP connection between a client and a member or proxy."""
 
 from __future__ import annotations
 
@@ -14,17 +14,19 @@ FRAME_BYTES_LIMIT = 1 << 30
 
 
 class Peer:
-    """The address of a client."""
+    """The remote address that a simulated transport's `getPeer` returns. It is the same for all connections."""
 
     host = "127.0.0.1"
     port = 50_000
 
 
 class Line:
-    """Bytes in order both ways. `frame(payload)` and `closed()` are called at the client's end.
+    """One client connection: the server's Twisted transport and the client's end. Bytes arrive in order, after a delay.
 
-    `stalled_until_s`: so long nothing arrives at the server. What the client sent before it gave the connection up may
-    arrive even after that. `replies_stalled_until_s` is the same for the other direction.
+    It calls the client's `frame(payload)` for each frame from the server, and `closed()` when the connection ends.
+
+    What the client sends is delayed until `stalled_until_s`, and may arrive even if the client has closed its end
+    meanwhile. `replies_stalled_until_s` delays the other direction.
     """
 
     def __init__(

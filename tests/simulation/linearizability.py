@@ -1,7 +1,7 @@
-"""Whether a history of one znode is linearizable, from what the clients saw alone (Wing and Gong, with Lowe's memory).
+"""Checks whether the history of one znode is linearizable, with Wing and Gong's search and Lowe's memoization.
 
-It knows nothing of zxids, logs or members: only when each call began and ended, what was asked and what was answered.
-A call without an answer may have taken effect at any time after it began, or never.
+It uses only what the clients saw: when each call began and ended, its request and its reply. It knows nothing of zxids,
+logs or members. An unanswered call may have taken effect at any time after it began, or never.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ UNREAD = b"unread"
 
 
 class Register(NamedTuple):
-    """A znode: what was written last, and how often it was set. None stands for no znode."""
+    """The model of a znode: its data and its version. In place of a `Register`, None means that there is no znode."""
 
     data: bytes
     version: int
@@ -36,11 +36,14 @@ class Register(NamedTuple):
 
 
 class Undecided(Exception):
-    """It would take too long. That is no verdict, and so no pass."""
+    """The search reached `STEPS_LIMIT` without a verdict. That does not count as a pass."""
 
 
 class Operation(NamedTuple):
-    """A call on one znode. `error` None: nobody knows what became of it."""
+    """One call on the znode: its request, its logical start and end times, and the data and version in its reply.
+
+    `error` is None if the call was never answered, so that its outcome is unknown.
+    """
 
     op: int
     data: bytes
@@ -52,7 +55,7 @@ class Operation(NamedTuple):
     seen_version: int | None
 
     def after(self, state: Register | None) -> Iterator[Register | None]:
-        """The states that there can be if it takes effect in this one; none if its answer is not so."""
+        """Yield the state after this call takes effect in `state`. Yield nothing if its reply rules that out."""
         expected, after = self._effect(state)
         if self.error is None:
             if expected == ErrorCode.OK:
@@ -87,7 +90,7 @@ class Operation(NamedTuple):
 
 
 def operations(calls: Iterable[Call], path: bytes) -> list[Operation]:
-    """The calls on this znode, those within others too."""
+    """Return the operations on this znode, including those inside a multi."""
     found = []
     for call in calls:
         if call.ended is not None and not call.is_done:

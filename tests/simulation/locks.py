@@ -1,9 +1,11 @@
-"""Fenced locks in a simulated cell: workers that take one in turn, are paused and cut off, and write all the same.
+"""Simulates fenced locks: workers compete for a lock, are paused or cut off, and may write after they have lost it.
 
-Each reads a number from two resources and writes the next one back. One looks at tokens; the other does not, and the
-lock is all that protects it. The cell is three whole members in trouble; the names in the queue, the standing of a
-lease and the guard are the product's own. This tests the cluster, so its workers are clients whose every request the
-simulator checks. `tests/recipes/simulated` tests the library.
+The holder reads a number from each of two resources and writes the next number back. One resource checks fencing tokens
+and must lose no update. The other has only the lock to protect it, and its lost updates are counted.
+
+Three real members run under the usual faults. The names in the lock's queue, the lease state (`Tenure`) and the token
+check are the real code. This module tests the cluster, so its workers are simulated clients whose every request is
+checked. `tests/recipes/simulated` tests the lock library.
 
 To see one run:   python -m tests.simulation.locks SEED
 To try many:      python -m tests.simulation.locks SEED COUNT
@@ -53,7 +55,7 @@ LOCK_DELAY = b"/zookeeper/lock_delay"
 
 
 class Phase(Enum):
-    """How far a worker is with the lock."""
+    """A worker's step in the lock cycle: not queued, waiting in the queue, holding the lock, or releasing it."""
 
     OUTSIDE = auto()
     WAITING = auto()
@@ -62,7 +64,10 @@ class Phase(Enum):
 
 
 class Worker(Client):
-    """A client that takes the lock again and again. Its whole process can be paused."""
+    """A client that repeatedly takes the lock, increments both resources, and releases the lock.
+
+    Its whole process can be paused: its timers and incoming frames then wait until it resumes.
+    """
 
     def __init__(self, simulation: LockSimulation, number: int) -> None:
         super().__init__(simulation, number, is_serializable=False, is_admin=False)
@@ -254,7 +259,10 @@ class Worker(Client):
 
 
 class LockSimulation(Simulation):
-    """The same with workers."""
+    """A `Simulation` with lock workers, which it pauses and disconnects at random.
+
+    It checks that fencing tokens grow, and that no two workers are certain of the lock at the same time.
+    """
 
     module = "tests.simulation.locks"
     may_have_operations = False
@@ -270,9 +278,9 @@ class LockSimulation(Simulation):
         self.world.at(1.0, "workers", self._start_workers)
 
     def got(self, token: int, tenure: Tenure) -> None:
-        """A worker is told that it has the lock: all that had it before know that they may not have it any more.
+        """Check a new grant: its token is the highest yet, and no earlier holder is still certain of the lock.
 
-        It may have been paused for so long before it read that, that it knows the same of itself.
+        The grant is ignored if the worker read it so late, as after a pause, that it is not certain of the lock either.
         """
         if not self._is_certain(tenure):
             self.reached["told too late"] += 1

@@ -1,7 +1,10 @@
-"""Members lose their data one at a time, as under a scheduler that waits until all have their role. No operator helps.
+"""Destroys the data of one member at a time, and expects each to rejoin without an operator.
 
-- excluded files are kept: an excluded member's files stay as they are until its cluster has taken it back, and are kept
-  afterwards
+As under an orchestrator, a member is hit only while all the others have their role. A member that has lost its log or
+its `meta` file is "excluded": it has to rejoin the cluster under a new raft id. The check:
+
+- excluded files are kept: an excluded member's files stay in place until it has rejoined, and are then moved to
+  `replaced/`, not deleted
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ PAUSE_S = 0.6
 
 
 class LostData:
-    """Draws from a chance of its own."""
+    """At random times, wipes or replaces a machine, unmounts its volume, deletes its log or corrupts `meta`."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -126,6 +129,9 @@ class LostData:
 
 
 def has_role(machine: Machine) -> bool:
-    """Below level 4 a wiped member is refused only by those that have met it."""
+    """Return whether the member runs in the current cluster with its data and its role, at feature level 4 or above.
+
+    Below level 4, a wiped member is refused only by the peers that have met it.
+    """
     is_in = machine.is_in_cluster and machine.has_its_data and machine.tree.level >= Level.SAFETY
     return is_in and not machine.replica.lacks_role

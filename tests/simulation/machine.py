@@ -1,4 +1,4 @@
-"""One simulated machine: its disk, its clocks, and the member that runs on it while it runs."""
+"""A simulated machine: its disk, its clocks, the real member that runs on it, and the hooks that check the member."""
 
 from __future__ import annotations
 
@@ -54,6 +54,8 @@ if TYPE_CHECKING:
 
 
 class ObservedLoop(ReadyLoop):
+    """A `ReadyLoop` that calls `looked_at` before it processes each Ready, to have Raft's invariants checked."""
+
     def __init__(self, looked_at: Callable[[], None], *arguments: Any, **parts: Any) -> None:
         super().__init__(*arguments, **parts)
         self._looked_at = looked_at
@@ -64,7 +66,11 @@ class ObservedLoop(ReadyLoop):
 
 
 class ObservedReplica(Replica):
-    """Tells with what it begins, and which sessions its member decides to end."""
+    """A `Replica` with hooks for its `Machine`, which sets them.
+
+    `starting` gets the application, and `began` the Raft node recovered from disk. `looked_at` is called before each
+    Ready. `decided` gets each command that is proposed ahead of reads, such as a session's expiry.
+    """
 
     decided: Callable[[bytes], None]
     starting: Callable[[Any], None]
@@ -87,7 +93,11 @@ class ObservedReplica(Replica):
 
 
 class Machine:
-    """`start` runs a member on it, `end` ends that."""
+    """One member's host, whose data directory outlives its processes. `start` runs the member; `end` kills it.
+
+    It can also stop the member cleanly, pause it, or wipe its directory. It checks Raft's invariants as the member
+    runs, and at each start that no durable term, vote or log entry was lost.
+    """
 
     def __init__(self, simulation: Simulation, number: int) -> None:
         self.simulation = simulation
@@ -210,7 +220,7 @@ class Machine:
     # ---- life
 
     def start(self) -> None:
-        """Unless it runs, or the operator keeps it off."""
+        """Start the member, unless it runs, is damaged beyond repair, or is kept off by a procedure or a rollback."""
         if self.runs or self.is_broken or not self.simulation.operator.disasters.lets_start(self):
             return
         if not self.simulation.features.rollbacks.lets_start(self):
@@ -235,7 +245,7 @@ class Machine:
         return self.simulation.config_of(self.number)
 
     def _run(self, process: Process) -> None:
-        """As `member_features` does."""
+        """Assemble and start the member in this process, as `member_features` does in the daemon."""
         config = self._config()
         reactor = ProcessReactor(process, partial(self._wants_to_end, process), WorldPool(process, self.disk))
         assembled = assemble_member(config, reactor, self.make_replica, self._rejoin)
@@ -341,7 +351,7 @@ class Machine:
         return any(each.all_voters <= {voter.id} for each in self.cluster.configurations_since(voter.applied_index))
 
     def _wants_to_end(self, process: Process) -> None:
-        """The member cannot go on, and says so itself."""
+        """Handle a member that exits by itself: only a disk fault or an abandoned cluster may cause that."""
         if self.process is not process:
             return
         error = self.replica._driver.error
@@ -360,7 +370,10 @@ class Machine:
             then()
 
     def end(self, is_heard: bool = True, torn_share: float | None = None) -> None:
-        """The process is killed, or, if nobody hears of it, the machine is off."""
+        """Kill the process. Without `is_heard` the machine loses power, so no peer or client sees a connection close.
+
+        `torn_share` is the share of a log write in progress that reaches the disk, or None for nothing.
+        """
         process = self.process
         if process is None:
             return
@@ -467,7 +480,7 @@ class Machine:
         self.simulation.reference.loaded(tree)
 
     def _look(self) -> None:
-        """Something happened in the process: nothing that must not be."""
+        """Check Raft's invariants and record the member's leader. Called after each event and before each Ready."""
         if not self.replica.has_joined:
             return
         node = self.replica._running.node
@@ -499,7 +512,7 @@ class Machine:
         self.history.check(cast(Any, voter))
 
     def _began(self, node: Node) -> None:
-        """The process read its disk: all that was durable is there."""
+        """Check that the starting member has recovered all that was durable, then rebuild the model of its disk."""
         self.cluster = cluster = self.simulation.clusters.of(self)
         self.history = cluster.history
         self.simulation.features.catch_up.restarted(self)
@@ -571,7 +584,10 @@ class Machine:
 
 
 class Rehearsal(Machine):
-    """A standalone server on another machine's directory. It has a world of its own, so nobody reaches or checks it."""
+    """A trial restore: a standalone server that runs briefly on a machine's directory, and leaves its files there.
+
+    It runs in a separate `World`, so nothing reaches it and no check applies to it.
+    """
 
     def _look(self, *_: object) -> None: ...
 

@@ -1,10 +1,13 @@
-"""Members with little memory for the tree, which changes while they run. `rules` checks each write against the limit.
+"""Gives members little memory for the tree, changes it while they run, and checks the sizes that the log records.
 
-- logged memory was reported: the log gives a voter only a figure that it has had, and keeps that while it is a voter,
-  whoever leads, unless the tree is too large for it
-- logged memory is current: in a calm cluster every member holds the present figures of the voters, and those of nobody
-  else. Only a minority that the tree nearly fills may be left out
-- more memory lifts the limit: when the voters get more memory, the tree grows again
+The voters' memory sizes are replicated through the log, and limit the size of the tree. `rules.py` checks each write
+against that limit. This module checks:
+
+- logged memory was reported: a voter's logged size is one that it has reported. The size stays logged while the member
+  is a voter, whichever member leads, unless the tree is too large for it
+- logged memory is current: after the faults, every member has the voters' current sizes and no others. Only a minority
+  of voters that the tree nearly fills may be left out
+- more memory lifts the limit: when the voters get more memory, the tree can grow again
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ def has_little_memory(seed: int) -> bool:
 
 
 class Memory:
-    """Each machine's room for the tree."""
+    """Draws and changes the memory size that each member reports for the tree, and checks the logged sizes."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -74,7 +77,7 @@ class Memory:
             self.start()
 
     def forget(self) -> None:
-        """The next command meets another state than the last one left."""
+        """Forget the logged sizes: a new cluster does not continue from the state after the last command."""
         self._logged, self._full_at = {}, None
 
     def applied(self, tree: Tree, step: Step) -> None:

@@ -1,10 +1,10 @@
-"""An operator moves the tenant to another cluster and back, crashes, resumes and aborts, amid all other trouble.
+"""Moves the tenant to another cluster and back during the random faults. The move may crash, resume or be aborted.
 
-The mover and the admin routes are the product's own. The other cluster is one member in memory, without faults.
+The mover and the admin routes are the real code. The other cluster is one member in memory, without faults. The checks:
 
-- one writable cluster: the tenant is never writable in both clusters, and leaves only when no ephemeral of it is left
-- move keeps the data: it arrives with all the values that it had
-- zxids grow across a move: its zxids grow from one cluster to the other, and back
+- one writable cluster: the tenant is never writable in both clusters, and leaves only when it has no ephemeral left
+- move keeps the data: the tenant arrives with all the values that it had
+- zxids grow across a move: the tenant's zxids keep growing from one cluster to the other, and back
 """
 
 from __future__ import annotations
@@ -60,11 +60,15 @@ def has_moves(seed: int) -> bool:
 
 
 class Unanswered(Exception):
-    """The command has come to a request that has no answer yet."""
+    """Interrupts the replay of a `Command` at its first request without an answer. Its `args` are that request."""
 
 
 class Command:
-    """One run of `znoded tenant move`. It blocks, so it is replayed with the answers so far to get its next request."""
+    """One run of `znoded tenant move`, or of its abort, advanced one request at a time.
+
+    The real command blocks on each request, which a simulated event cannot do. So `next_request` replays the command
+    from its start with the answers so far.
+    """
 
     def __init__(self, source: str, target: str, move_id: int, is_abort: bool) -> None:
         #: JSON text, or the refusal.
@@ -101,7 +105,10 @@ def values_of(nodes: Nodes) -> dict[bytes, bytes]:
 
 
 class Moves:
-    """The operator, and the checks."""
+    """Plays the operator who starts, resumes and aborts the tenant's moves, and checks each arrival of the tenant.
+
+    "Here" is the simulated cluster, and "there" is the other one.
+    """
 
     def __init__(self, simulation: Simulation, rules: Rules, is_possible: bool) -> None:
         self._simulation = simulation
@@ -127,11 +134,11 @@ class Moves:
             self._later(self._begin, self._chance.uniform(0.5, 2.0))
 
     def give_up(self) -> None:
-        """After a restore there may be two copies, as documented."""
+        """Stop moving and checking. After a restore or recovery, both clusters may have the tenant, as documented."""
         self._is_on, self._command = False, None
 
     def finish(self) -> None:
-        """Running the command again ends any move."""
+        """Wait until no move is unfinished. Running the command again must be enough to end any move."""
         self._simulation._await("end of the tenant's move", lambda: not self._is_on or self._is_over)
         self._is_on = False
 

@@ -1,6 +1,6 @@
-"""Progress while only one quorum is healthy: all other members stay broken, and no operator helps.
+"""Checks liveness while only one quorum is healthy: all other members stay broken, and no operator helps.
 
-- quorum makes progress: every member of that quorum is ready, and a client that knows only it writes and reads
+- quorum makes progress: each member of that quorum is ready, and a client that uses only that member can write and read
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ODDS = 0.6
 
 
 class OneQuorum:
-    """Draws from a chance of its own."""
+    """In some runs, picks a random quorum, gives every other member a lasting fault, and waits for progress."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -31,7 +31,7 @@ class OneQuorum:
         self._healthy: list[Machine] = []
 
     def check(self) -> bool:
-        """At the end of the trouble. True if it has left faults to be mended."""
+        """Run the check after the random faults. Return True if it ran: the caller must then end its faults."""
         simulation = self._simulation
         if self._chance.random() >= ODDS or simulation.operator.is_busy or not self._choose():
             return False
@@ -50,7 +50,7 @@ class OneQuorum:
         return True
 
     def _choose(self) -> bool:
-        """A bit that has flipped may be found only later, so its member is not counted on."""
+        """Add random members until they are a quorum; False if they never are. Skip one that may have corrupt data."""
         machines = self._simulation.machines.values()
         whole = [each for each in machines if each.has_its_data and each is not self._simulation.disk_faults.victim]
         for machine in self._chance.sample(whole, len(whole)):
@@ -60,7 +60,10 @@ class OneQuorum:
         return False
 
     def _is_quorum(self) -> bool:
-        """Of each configuration from the newest that one of them has applied. A change under way may end that."""
+        """Return whether the chosen members are a quorum of each configuration from the newest one they applied.
+
+        A membership change in progress may make this false later.
+        """
         cluster = self._simulation.clusters.current
         applied_index = max(each.last_voter.applied_index for each in self._healthy)
         if cluster is None or not applied_index:

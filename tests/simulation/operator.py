@@ -1,7 +1,7 @@
-"""The operator of a simulated cluster: resizes it, backs it up, loses disks, and follows the manual to get over that.
+"""The simulated operator: resizes the cluster, takes backups, loses disks, and repairs the damage as the manual says.
 
-All of it happens amid the other trouble. When that has ended, members have to heal themselves: `tidy` steps in only
-where the manual says that a person is needed.
+All of this happens during the random faults. After those, members must heal by themselves: `tidy` steps in only where
+the manual says that a person is needed.
 """
 
 from __future__ import annotations
@@ -56,7 +56,11 @@ def has_operations(seed: int) -> bool:
 
 
 class Operator:
-    """Draws from a chance of its own. One procedure runs at a time, and single commands beside it."""
+    """Keeps the members' configuration files, changes the membership, and starts the procedures of `Disasters`.
+
+    A procedure is a generator that yields the seconds to wait before its next step. One runs at a time, and single
+    commands may run beside it. Unless `is_wanted`, the operator starts no random operations of its own.
+    """
 
     def __init__(self, simulation: Simulation, is_wanted: bool) -> None:
         self._simulation = simulation
@@ -145,7 +149,7 @@ class Operator:
         return {each.number for each in voters if each.cluster is cluster and each.last_voter.applied_index}
 
     def edit(self, number: int, roles: Roles) -> None:
-        """It counts from the machine's next start."""
+        """List these members in the machine's configuration file. That takes effect at its next start."""
         self.files[number] = dict(roles)
 
     def empty(self, machine: Machine, roles: Roles) -> None:
@@ -164,9 +168,10 @@ class Operator:
         return machine
 
     def _free_numbers(self) -> list[int]:
-        """A member may know already of one that the leader does not: who wipes that, wipes a member.
+        """Return the numbers of the machines that are safe to wipe and add as new members.
 
-        The voters that a joint change removes are needed until it has ended.
+        That excludes a member that any member knows of, even if the leader does not yet, and the outgoing voters of a
+        joint configuration, which are needed until it has ended.
         """
         simulation = self._simulation
         entered = [each for each in simulation.machines.values() if each.is_in_cluster]
@@ -346,7 +351,10 @@ class Operator:
         return is_overdue
 
     def _cannot_know_better(self, machine: Machine) -> bool:
-        """The only members that need an operator; docs/internals/simulation-limits.md names each case."""
+        """Return whether this member cannot rejoin until the operator wipes it.
+
+        Only these members need an operator. docs/internals/simulation-limits.md names each case.
+        """
         cluster, current = machine.cluster, self._simulation.clusters.current
         assert current is not None
         if cluster is None:  # a backup at a member that missed the bootstrap may be newer than the cluster's data

@@ -1,7 +1,7 @@
-"""Storage outages that outlast session timeouts, in a cluster that is otherwise calm.
+"""Simulates storage outages (hung, full or slow disks) that outlast session timeouts, in an otherwise healthy cluster.
 
 - sessions survive outages: no running client loses its session to an outage
-- dead sessions expire: a dead client's session expires, also while the disks are slow or the outages repeat
+- dead sessions expire: a dead client's session expires, even while the disks are slow or the outages repeat
 """
 
 from __future__ import annotations
@@ -38,7 +38,11 @@ FIRST_HOLDER = 20
 
 
 class Outages:
-    """Each outage has holders of its own, which end with it."""
+    """Runs the session tests at the end of some runs: one long outage, repeated outages, or a dead or refused client.
+
+    A test of a ping that comes late in the session timeout may run first. Each test starts its own `IdleHolder`
+    clients, which end with it.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation

@@ -1,4 +1,4 @@
-"""One TCP connection of a link between members, as the product's `Lanes`, `Receipts` and `SilenceWatch` use it."""
+"""One simulated TCP connection of a `Link` between members, for the real `Lanes`, `Receipts` and `SilenceWatch`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ def _size_on_the_way(frame: bytes) -> int:
 
 
 class FarEnd:
-    """The acceptor's end of a connection, as its `Holders` see it. It is half open until a close arrives."""
+    """The accepting member's end of a connection, for its `Holders`, which track the process behind each raft id.
+
+    It records when data last arrived. It stays half open after the dialler has gone, until a close arrives.
+    """
 
     def __init__(self, seconds: Callable[[], float], on_close: Callable[[], None]) -> None:
         self.closing = False
@@ -47,7 +50,7 @@ class FarEnd:
 
 
 class _WayBack:
-    """The acceptor's end of a connection, as its `Receipts` see it."""
+    """The accepting member's end of a connection, on which its `Receipts` tell the dialler how many bytes arrived."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -59,7 +62,11 @@ class _WayBack:
 
 
 class Connection:
-    """Frames arrive in order. From the first one that cannot pass, all are `held`."""
+    """The dialling member's end of a connection. Frames arrive in order, after the network's delay.
+
+    Once a partition or a size limit stops a frame, that frame and all later ones wait in `held` until `release`. If a
+    frame that is too large stays held, the connection times out.
+    """
 
     transport = None
 

@@ -1,8 +1,8 @@
-"""TCP connections between proxies and their upstreams: byte streams that can be slow, cut, or broken.
+"""Simulated TCP connections between proxies and their upstreams: byte streams that can be slow, cut, stalled or broken.
 
-Each direction of a proxy's network has its own delay and bandwidth. During a cut nothing arrives and nobody is told.
-Afterwards the held bytes arrive, or the connection turns out to be broken. The same goes for a connection that
-meets a write too large for its path. One that stalls stays so for ever.
+Each direction of a proxy's network has its own delay and bandwidth. During a cut, nothing arrives and neither end gets
+an error. Afterwards the held bytes arrive, or the connection breaks. A write that is too large for the path is held in
+the same way. A stalled connection never recovers.
 """
 
 from __future__ import annotations
@@ -24,7 +24,11 @@ SPLIT_ODDS = 0.03
 
 @dataclass
 class Direction:
-    """From one proxy to its upstreams, or back. `cuts` has the numbers of the upstreams that are unreachable."""
+    """The faults in one direction of a proxy's network, to its upstreams or from them.
+
+    `cuts` has the numbers of the upstreams that are unreachable, and `stalled` the connections that are stalled for
+    good.
+    """
 
     delay_s: float = 0.0
     #: 0 for no limit.
@@ -47,7 +51,7 @@ class Direction:
 
 
 class PipeEnd:
-    """The transport of one side. What it writes travels in `direction`."""
+    """The Twisted transport at one end of a `Pipe`. What it writes is subject to the faults of `direction`."""
 
     other: PipeEnd
 
@@ -157,7 +161,7 @@ class PipeEnd:
 
 
 class Pipe:
-    """One connection of a proxy to the server with the number `upstream`. `near` is the proxy's end."""
+    """One connection from a proxy to the server numbered `upstream`. `near` is the proxy's end, `far` the server's."""
 
     near: PipeEnd
     far: PipeEnd

@@ -1,4 +1,4 @@
-"""The proxies of a simulated run, and what goes wrong with them. All of it is drawn from a chance of its own."""
+"""Creates the proxies of a run, injects faults into them, and checks that they end with the members' tree."""
 
 from __future__ import annotations
 
@@ -41,7 +41,11 @@ def has_proxies(seed: int) -> bool:
 
 
 class Proxies:
-    """One to three proxies, or none. Each follows the members, or other proxies, or any of both."""
+    """A run's proxies: none, or one to three. A proxy's upstreams are the members, other proxies, or both.
+
+    At random times a proxy is killed, drained, paused, slowed, cut off or given a wrong wall clock. The choices come
+    from a separate random generator, so they do not use up the random numbers of the rest of the run.
+    """
 
     def __init__(self, simulation: Simulation, is_wanted: bool) -> None:
         self.simulation = simulation
@@ -92,7 +96,10 @@ class Proxies:
                 pipe.process_ended(process, is_heard)
 
     def sound_since(self, host: ProxyHost, hops: int = 0) -> tuple[Machine, float] | None:
-        """The member that a proxy's reports reach, and since when nothing has been in their way."""
+        """Return the member at the top of a proxy's chain of upstreams, and since when the chain has had no fault.
+
+        Return None if it has one now.
+        """
         pipe = host.pipe
         if pipe is None or hops > len(self.hosts) or not host.serves or host.is_impaired(pipe.upstream):
             return None
@@ -120,7 +127,7 @@ class Proxies:
         self.simulation.world.at(self.chance.expovariate(1 / self._pause_s), "a proxy's trouble", self._make_trouble)
 
     def strike(self) -> None:
-        """One piece of trouble."""
+        """Inject one random fault into a random proxy, or repair that proxy."""
         (kind,) = self.chance.choices(list(self._weights), list(self._weights.values()))
         kind(self.chance.choice(list(self.hosts.values())))
 
@@ -231,7 +238,7 @@ class Proxies:
         )
 
     def check_end(self, machine: Machine) -> None:
-        """They have caught up with this member."""
+        """Check that every proxy has this member's tree and cluster id. Call this once they have caught up."""
         for host in self.hosts.values():
             oldest = max(host.tree.history.oldest, machine.tree.history.oldest)
             is_same = state(host.tree, oldest) == state(machine.tree, oldest)
@@ -248,7 +255,7 @@ class Proxies:
             self.simulation.reached["chain"] += host.pipe is not None and host.pipe.upstream in self.hosts
 
     def change_upstream(self) -> None:
-        """In a calm cell with busy clients, a proxy loses its upstream: no connection at any proxy closes."""
+        """In a healthy cluster under load, have a proxy lose its upstream, and check that no proxy drops a client."""
         simulation = self.simulation
         host = self.chance.choice(list(self.hosts.values()))
         simulation.is_quiet = False

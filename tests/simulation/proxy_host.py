@@ -1,4 +1,4 @@
-"""One simulated machine that runs a proxy: the real `FrontEnd`, `Upstream` and `Feed`, on the world's network."""
+"""A simulated machine that runs a proxy: the real `FrontEnd`, `Upstream` and `Feed` on the simulated network."""
 
 from __future__ import annotations
 
@@ -36,7 +36,11 @@ async def _open_no_port(*_arguments: object) -> None:
 
 
 class ProxyHost:
-    """To clients it is like a `Machine`, so its proxy is called `member`. `upstreams` are numbers of servers."""
+    """One proxy's host: starts, kills, drains and pauses the proxy, and connects it to its upstreams through `Pipe`s.
+
+    Clients use it as they use a `Machine`, so the proxy's front end is called `member`. `upstreams` has the numbers of
+    the servers that it may follow. `up` and `down` hold the network faults towards those servers and back.
+    """
 
     is_former_member = False
 

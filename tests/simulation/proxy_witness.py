@@ -1,12 +1,13 @@
-"""What has to hold for proxies, beside all that holds for members:
+"""Checks the rules that apply to proxies, in addition to those for members.
 
-- proxy copy is exact: a proxy never finds its copy wrong, and one that has caught up has the members' tree and cluster
-  id
-- proxy keeps its clients: it closes a client's connection only for a documented reason, and a change of its upstream is
-  none
-- no needless snapshot: it loads a snapshot only if its upstream's backlog does not reach back far enough
-- stale proxy disconnects: one that is cut off, or lags by more than `proxy.max_lag_ms`, sends each client away after
-  half of its timeout
+- proxy copy is exact: a proxy never finds that its tree has diverged. Once it has caught up, it has the members' tree
+  and cluster id
+- proxy keeps its clients: a proxy closes a client's connection only for a documented reason, and a change of upstream
+  is not one
+- no needless snapshot: a proxy loads a snapshot only if its upstream's backlog of commands does not reach back far
+  enough
+- stale proxy disconnects: a proxy that is cut off, or lags by more than `proxy.max_lag_ms`, disconnects each client
+  after half of its session timeout
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ LOOK_S = 1.5 * report_interval_ms(TICK_MS) / 1000
 
 
 class ProxyWitness:
-    """Checks when a proxy closes connections and loads snapshots."""
+    """Checks each client connection that a proxy closes and each snapshot that it loads. Polls for stale proxies."""
 
     def __init__(self, proxies: Proxies) -> None:
         self._proxies = proxies
@@ -77,7 +78,7 @@ class ProxyWitness:
         require(not (could_resume and is_same_process), "no needless snapshot", text)
 
     def look(self) -> None:
-        """From now on, regularly."""
+        """Check that no stale proxy keeps a client for too long, and repeat that every `LOOK_S`."""
         before, self._open = self._open, set()
         for line in self._simulation.lines:
             host = self._proxies.hosts.get(line.machine_number)
@@ -97,7 +98,7 @@ class ProxyWitness:
         self._world.at(LOOK_S, "looks at proxies", self.look)
 
     def _apart_s(self, host: ProxyHost) -> float:
-        """How long it has lagged by more than it may, or nothing of it has reached an upstream."""
+        """Return the longer of two times: how long the proxy has lagged beyond its limit, or gone unheard upstream."""
         applied = self._simulation.reference.applied_at
         place = bisect_right(applied, (host.tree.zxid, float("inf")))
         since_s = applied[place][1] if place < len(applied) else self._world.now_s

@@ -1,4 +1,4 @@
-"""Whether all members and proxies come to say that they are ready, once the trouble is over."""
+"""Readiness probes, for the check that all members and proxies report ready once the faults have ended."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ASKS_AGAIN_S = 0.1
 
 
 class Probes:
-    """Asks each member as a probe does, until it is ready."""
+    """Polls the readiness of members and proxies, as an orchestrator's probe does, until each reports ready."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -22,7 +22,7 @@ class Probes:
         self._responses: dict[int, str | None] = {}
 
     def all_ready(self, servers: Iterable[Server]) -> bool:
-        """Each of these that runs has said so."""
+        """Return whether each of these servers that runs has reported ready, and probe those that are due."""
         running = [machine for machine in servers if machine.runs]
         for machine in running:
             if machine.number not in self._responses:

@@ -1,7 +1,7 @@
-"""The one history that all members have to have: at each index a command, its result, its events, the state after it.
+"""The reference history that all servers must agree with: for each zxid, the command, its result, events and new state.
 
-The first member that applies an index sets it down, all others have to agree. The state is kept as of every index, so
-that any read can be compared with the state that it says it saw.
+The first server to apply a zxid records it, and every later one is compared with that record. The state after every
+zxid is kept, so any read can be checked against the state at the zxid in its reply.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ NOT_ADMITTED = (int(ErrorCode.SESSION_EXPIRED), int(ErrorCode.SESSION_MOVED))
 
 
 class SessionState(NamedTuple):
-    """A session as it is replicated."""
+    """The replicated fields of one session."""
 
     timeout_ms: int
     password: bytes
@@ -33,7 +33,7 @@ class SessionState(NamedTuple):
 
 
 class State(NamedTuple):
-    """What is replicated, after one command."""
+    """A copy of a tree's replicated state after one command, for comparing servers and checking reads."""
 
     nodes: dict[bytes, bytes]
     created: dict[bytes, int]
@@ -71,7 +71,7 @@ class State(NamedTuple):
 
 
 class Step(NamedTuple):
-    """One command that was applied."""
+    """One applied command, with its result, the watch events that it caused, and the state after it."""
 
     command: bytes
     result: Applied
@@ -90,7 +90,7 @@ class Step(NamedTuple):
 
 
 class ObservedTree(Tree):
-    """A tree that tells what becomes of it. `observe` and `loaded` are set by whoever makes the member."""
+    """A `Tree` that calls `observe` after each command and `loaded` after loading a stored state, if they are set."""
 
     observe: Callable[[ObservedTree, int, bytes, Applied], None] | None = None
     loaded: Callable[[Tree], None] | None = None
@@ -109,7 +109,7 @@ class ObservedTree(Tree):
 
 
 class NumberedConnection(ClientConnection):
-    """A connection whose place among others does not depend on where in memory it lies."""
+    """A `ClientConnection` that hashes by its number, not its memory address, so that set order is deterministic."""
 
     __slots__ = ("number",)
 
@@ -125,12 +125,12 @@ class NumberedConnection(ClientConnection):
 
 
 class Reference:
-    """What was applied anywhere."""
+    """Records each command when a server first applies it, and fails if another server's outcome differs."""
 
     def __init__(
         self, admitted: Callable[[int, Step], None], ended: Callable[[int, Step], None], now_s: Callable[[], float]
     ) -> None:
-        """`admitted` is told of each command of a client that was taken, `ended` of each session's end."""
+        """`admitted` is called for each client write that its session accepted, and `ended` when a session ends."""
         self.steps: dict[int, Step] = {}
         self.last = 0
         #: Path -> the zxid and event type of each event, in order.

@@ -1,7 +1,8 @@
-"""Data directories go back to older disk snapshots. No write may be lost, and no operator helps.
+"""Rolls data directories back to older disk snapshots, as a hypervisor can. No write may be lost; no operator helps.
 
-That is promised only if a rolled-back member, when it starts, reaches a witness: a running member that knows the lost
-entries to be committed. So it stays off while there is none, and is killed if all are gone before it has heard one.
+That is guaranteed only if a rolled-back member reaches a witness when it starts: a running member that knows the lost
+entries to be committed. So the simulation keeps the member off while it has no witness, and kills it if all witnesses
+are gone before it has heard from one.
 """
 
 from __future__ import annotations
@@ -35,6 +36,8 @@ def has_rollbacks(seed: int) -> bool:
 
 
 class DiskSnapshot(NamedTuple):
+    """A copy of a member's data directory at `path`, with its raft id, durable state and membership at that time."""
+
     path: Path
     voter: Voter
     durable: Durable
@@ -42,7 +45,10 @@ class DiskSnapshot(NamedTuple):
 
 
 class Rollbacks:
-    """Rolls back one member at a time during the trouble, and any but one after it. Draws from a chance of its own."""
+    """Takes disk snapshots of members, and rolls members back to them.
+
+    During the random faults it rolls back one member at a time. Afterwards, it may roll back all except one voter.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation

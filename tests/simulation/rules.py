@@ -1,10 +1,10 @@
-"""A second account of roles and limits, worked out from the znodes alone, and the check of each write against it.
+"""An independent model of tenant roles and size limits, computed from the znodes. Each write is checked against it.
 
-- tenant roles: a request gets NoAuth if and only if the roles forbid it, or the tenant is not here
-- frozen tenant: a tenant that is frozen for a move takes no write, except the delete of an ephemeral
+- tenant roles: a request gets NoAuth if and only if the roles forbid it, or the tenant is not in this cluster
+- frozen tenant: a tenant that is frozen for a move accepts no write, except the delete of an ephemeral
 - size limits: a write gets QuotaExceeded only if it would exceed a limit, and never succeeds if it would
-- usage is counted: the usage that the tree keeps is what its znodes add up to
-- no secrets: no secret is stored where the policy refuses secrets
+- usage is counted: the tree's usage counters equal the sums over its znodes
+- no secrets: no value with a secret is stored where the tenant's policy refuses secrets
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def _free_memory_bytes(tree: Tree) -> int:
 
 
 class Access(NamedTuple):
-    """The tenant's policy, empty if it has none, and the phase of its move."""
+    """Decides who may read and write the tenant's znodes, from its policy (empty if none) and the phase of its move."""
 
     policy: dict[str, Any]
     phase: str
@@ -87,7 +87,7 @@ class Access(NamedTuple):
 
 
 class Before(NamedTuple):
-    """What a command meets."""
+    """The state just before a command, from which the model predicts whether a write exceeds a limit."""
 
     nodes: Nodes
     access: Access
@@ -130,7 +130,7 @@ class Before(NamedTuple):
 
 
 class Rules:
-    """Follows the commands as they are first applied."""
+    """Checks each command against the model when it is first applied. Keeps each zxid's `Access` to check reads."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._reached = simulation.reached
@@ -141,7 +141,7 @@ class Rules:
         self.level = 0
 
     def forget(self) -> None:
-        """The next command meets another state than the last one left."""
+        """Skip the check of the next write: a new cluster does not continue from the state after the last command."""
         self._before = None
 
     def access_at(self, zxid: int) -> Access:
