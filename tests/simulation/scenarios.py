@@ -1,6 +1,8 @@
-"""Situations that few ordinary seeds come to, as scripts. A seed varies their timing; all checks apply.
+"""Scripted simulator runs for situations that random seeds rarely reach, such as lost disks, restores and resizing.
 
-python -m tests.simulation.scenarios NAME [SEED]
+The seed varies only the setup and timing, not the steps. All of the simulator's invariants are checked.
+
+To see one run:  python -m tests.simulation.scenarios NAME [SEED]
 """
 
 from __future__ import annotations
@@ -29,7 +31,11 @@ GIVES_WAY_S = 3.6
 
 
 class Script(NamedTuple):
-    """`voters` is 0 for a standalone server. `cuts` are there from the start. `is_unused`: nobody writes."""
+    """The steps of a scenario, and the cluster that it starts with.
+
+    `voters` is 0 for a standalone server. `cuts` are the (from, to) links that are down from the start. If `is_unused`,
+    the clients connect but write nothing.
+    """
 
     steps: Callable[[Scenario], None]
     voters: int = 3
@@ -38,7 +44,7 @@ class Script(NamedTuple):
 
 
 class Scenario(Simulation):
-    """Busy clients, and no trouble but that of the script."""
+    """A simulation with busy clients and no random faults. Its script injects faults through the methods here."""
 
     may_have_proxies = False
     may_have_operations = False
@@ -141,7 +147,7 @@ def _wiped_member_meets_a_stranger(run: Scenario) -> None:
 
 
 def _given_up_members_restart(run: Scenario) -> None:
-    """They have heard of the recovery, and start again while the survivor is down."""
+    """The members that a quorum-loss recovery dropped learn of it, and restart while the survivor is down."""
     *old, survivor = run.machines.values()
     run.carry_out(partial(run.disasters.recover, survivor))
     for machine in old:
@@ -154,7 +160,7 @@ def _given_up_members_restart(run: Scenario) -> None:
 
 
 def _all_logs_lose_their_end(run: Scenario) -> None:
-    """All members set their files aside, and wait until the operator accepts the loss."""
+    """Every member loses its last log record, sets its files aside, and waits for the operator to accept the loss."""
     machines, faults = list(run.machines.values()), run.disk_faults
     run.let_pass(WHILE_S)
     run.is_quiet = True
@@ -182,13 +188,13 @@ def _grow_by_command(run: Scenario) -> None:
 
 
 def _damage_after_growing(run: Scenario) -> None:
-    """The file of member 1 lists only itself."""
+    """Damage the log of member 1, whose configuration file still lists only itself."""
     _grow_by_command(run)
     run.damage(run.machines[1], "repair")
 
 
 def _damage_after_shrinking(run: Scenario) -> None:
-    """The file of member 1 lists two more, but it has the only copy."""
+    """Damage the log of the only voter left, whose configuration file still lists two more members."""
     run.remove(3)
     run.await_voters(1, 2)
     run.machines[3].end()
@@ -206,7 +212,7 @@ def _wiped_founder_lists_only_itself(run: Scenario) -> None:
 
 
 def _damage_at_one_of_two_voters(run: Scenario) -> None:
-    """It led, and has entries that the other lacks."""
+    """Damage the log of the leader while it has entries that the other voter lacks."""
     leader = run.elect(1)
     run.network.cut((1, 2), (2, 1))
     leader.run(partial(leader.replica.propose, [leader.application.leader.new_term()]))
@@ -238,7 +244,7 @@ def _unused_sole_member_grows(run: Scenario) -> None:
 
 
 def _newest_backup_at_a_late_observer(run: Scenario) -> None:
-    """The voter bootstraps from an older one."""
+    """The voter bootstraps from an older backup. The observer starts later with a newer one, and must not join."""
     run.back_up()
     older, newer = run.disasters.backups
     roles = {1: "voter", 2: "learner"}
@@ -256,7 +262,7 @@ def _newest_backup_at_a_late_observer(run: Scenario) -> None:
 
 
 def _installed_members_lose_all_data(run: Scenario) -> None:
-    """The lowest voter is a rebuilt machine, which has no objection of its own."""
+    """All disks are wiped, and no empty cluster may start, although the rebuilt member 1 alone would allow it."""
     for number, machine in run.machines.items():
         machine.is_installed = number != 1
         run.operator.empty(machine, dict.fromkeys(run.machines, "voter"))
@@ -279,7 +285,7 @@ def _rejoin(run: Scenario) -> None:
 
 
 def _rejoining_member_is_left_alone(run: Scenario) -> None:
-    """The others lose their disks just then: neither its old state nor an empty one must become the cluster's."""
+    """The others lose their disks while a member rejoins. Neither its old state nor an empty one may take over."""
     _rejoin(run)
     for number in (1, 2):
         run.operator.empty(run.machines[number], run.operator.files[3])
@@ -296,7 +302,7 @@ def _five_by_files_and_back(run: Scenario) -> None:
 
 
 def _older_backup_after_a_newer_one(run: Scenario) -> None:
-    """First as a standalone server, which then grows."""
+    """Restore the newer backup to a standalone server, grow that into a cluster, then restore the older backup."""
     run.back_up()
     older, newer = run.disasters.backups
     for procedure in (
@@ -315,7 +321,7 @@ def _majority_of_disks_is_lost(run: Scenario) -> None:
 
 
 def _second_processes(run: Scenario) -> None:
-    """One of the leader at an address of its own, then one of a follower with that member's file."""
+    """Start a duplicate of the leader at another address, then one of a follower with that follower's configuration."""
     leader, copies = run.elect(1), run.features.copies
     term = leader.replica.term
     for number, has_own_address in (1, True), (2, False):
@@ -337,7 +343,7 @@ def _copied_cluster_beside_a_member_that_is_down(run: Scenario) -> None:
 
 
 def _copied_cluster_is_reached_later(run: Scenario) -> None:
-    """It has a later term by then, and misses a member whose original is the only one that runs."""
+    """A partitioned copy of the cluster elects its own leader. It lacks member 3, the only original still running."""
     copies = run.features.copies
     copies.copy_cluster(is_cut_off=True)
     copies.machines[2].end()

@@ -1,6 +1,7 @@
-"""Searches seeds for situations or planted bugs. The seeds that succeeded last time are tried first.
+"""Searches for simulator seeds that reach given situations or expose a planted bug.
 
-A seed's run changes with the code, so `first_seeds.toml` only saves time. `make seeds` updates it.
+The seeds saved in `first_seeds.toml` are tried first. A seed's run changes with the code, so that file only saves time
+and never decides the result. `make seeds` updates it.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ def any_seed(name: str, succeeds: Callable[[int], object], seeds: Iterable[int])
 
 
 def _needed(reached: dict[int, set[str]]) -> list[int]:
-    """The seeds without those that add nothing to the others."""
+    """Return the seeds, leaving out those that reach nothing that the others do not."""
     kept = dict(reached)
     for seed, own in reached.items():
         del kept[seed]

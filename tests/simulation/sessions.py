@@ -1,4 +1,9 @@
-"""No session that is heard is ended: who was heard when, and which decisions to end a session were right."""
+"""Checks that the leader never expires a session too early.
+
+- session integrity: a session expires only after a full timeout without any activity that the leader could know of
+- full session timeout: after a linearizable read is answered, the session lives for a full timeout from the time the
+  read was sent
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,7 @@ CLOCK_S = 0.01
 
 
 class SessionWitness:
-    """What the members could know of each session."""
+    """Records when and where each session was active, and judges every expiry decision against that record."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -82,7 +87,7 @@ class SessionWitness:
         self._decisions[command] = self._fault(machine, session_id)
 
     def ended(self, zxid: int, step: Step) -> None:
-        """A session ended. If a member decided that, it was right."""
+        """Check a session's end: if it is an expiry, the decision must have been justified."""
         fault = self._decisions.get(step.command)
         require(not fault, "session integrity", f"session {step.result[0]:x} ended at zxid {zxid}: {fault}")
         if fault is not None:
@@ -116,9 +121,9 @@ class SessionWitness:
         return ""
 
     def _teller(self, session_id: int, number: int, touch_s: float) -> tuple[int, float]:
-        """The member by which the leader learns of a touch, and from when on it can; infinity for never.
+        """Return the member that reports a session's activity to the leader, and from when it can (infinity for never).
 
-        A proxy that still has the connection tells a new upstream what it had told the last one.
+        A proxy that still has the connection repeats to a new upstream what it had reported to the last one.
         """
         proxies = self._simulation.proxies
         host = proxies.hosts.get(number)

@@ -1,7 +1,6 @@
-"""Local settings that differ between members, and that an operator edits; an edit counts from the next start.
+"""Gives simulated members different local settings, and edits them at random. An edit applies from the next start.
 
-- settings are the leader's: the settings that decide what a command does are those of the term's leader, at every
-  member
+- settings are the leader's: every member applies commands with the settings of the term's leader, not with its own
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ def has_own_settings(seed: int) -> bool:
 
 
 class Settings:
-    """Each member's own values."""
+    """Draws each member's settings, zone and priority, and checks at each new term that the leader's settings apply."""
 
     def __init__(self, simulation: Simulation, may_differ: bool) -> None:
         self._simulation = simulation

@@ -1,9 +1,14 @@
-"""One member stays sick beside a healthy quorum, and no operator helps.
+"""Checks that a cluster routes around one sick member (a gray failure) without an operator.
 
-- clients do not notice a sick member: after a while, writes and reads that began at any server are as fast as a healthy
-  quorum allows, and no session is lost. Clients that are not moved on purpose may be slow
-- sick member is named: it does not lead, and the others name it and no other; until it is healthy again
-- preferred member leads: in a calm cluster a voter of the highest priority comes to lead
+A sick member runs, but has a slow or hung disk, too little CPU or memory, failing checkpoints, or a high network
+latency. The other members form a healthy quorum.
+
+- clients do not notice a sick member: after a settling time, writes and reads are as fast as the healthy quorum allows,
+  whichever server a client started at, and no session is lost. Clients that are deliberately left on the sick member
+  may be slow
+- sick member is named: it is not the leader, and the leader reports it, and no other member, as unfit until it
+  recovers. A member that is only distant is not reported, and may lead if a priority or the operator prefers it
+- preferred member leads: without faults, a voter of the highest priority becomes the leader
 """
 
 from __future__ import annotations
@@ -40,7 +45,10 @@ NOT_NOTICED, NAMED = "clients do not notice a sick member", "sick member is name
 
 
 class TimedClient(Client):
-    """Takes a lock, reads, and releases it, over and over. It begins at `server`, and if it `stays`, knows no other."""
+    """A client that measures its latencies while it creates an ephemeral znode, reads, and deletes the znode in a loop.
+
+    It connects to `server` first. If `stays` is true, it never tries another server.
+    """
 
     def __init__(self, simulation, server, stays=False, timeout_ms=8000):
         super().__init__(simulation, 100 + server.number, is_serializable=False, is_admin=True)
@@ -108,7 +116,10 @@ class TimedClient(Client):
 
 
 class SickMembers:
-    """Draws from a chance of its own."""
+    """Makes a member sick, and checks the clients' latencies and the leader's report.
+
+    It has its own random generator, so its choices do not shift the other random choices of a seed.
+    """
 
     def __init__(self, simulation):
         self._simulation = simulation
@@ -165,7 +176,7 @@ class SickMembers:
         return any(each.member.config.priority > leader.member.config.priority for each in voters)
 
     def finish(self):
-        """The last stage of some runs. A flipped bit that is found only now would be a second fault."""
+        """In some runs, end with a sick member. Not after a bit flip: found only now, that would be a second fault."""
         simulation, chance, leader = self._simulation, self._chance, self._simulation.leader()
         if chance.random() >= ODDS or leader is None or len(leader.replica.configuration.voters) < 3:
             return
@@ -205,7 +216,7 @@ class SickMembers:
         return clients
 
     def _is_preferred_from_afar(self, machine, sickness):
-        """By a priority or by the operator, which both go before the distance."""
+        """Whether a distant member leads by its priority or by the operator's choice. Both outrank latency."""
         others = [each.member.config.priority for each in self._simulation._running() if each is not machine]
         is_chosen = machine.replica._running.fitness.chosen == (machine.voter.id, machine.replica.term)
         return sickness == "far away" and machine.leads and (is_chosen or machine.member.config.priority > min(others))

@@ -1,4 +1,8 @@
-"""A cell of whole members and their clients under simulated trouble, from one seed.
+"""Runs a cluster of complete znoded members, with proxies and clients, under random faults.
+
+The servers run the product's code on a simulated clock, network and disk, so one seed determines the whole run. Faults
+include crashes, power cuts, pauses, partitions, disk errors and clock jumps. Invariants are checked throughout. After
+the faults stop, the cluster must elect a leader and converge, and the clients' history must be linearizable.
 
 To see one run:   python -m tests.simulation SEED
 To try many:      python -m tests.simulation --seeds FIRST COUNT [--stop]
@@ -62,7 +66,10 @@ HANG_ODDS = 0.15
 
 
 class Simulation:
-    """One run. Equal seeds give equal runs, byte for byte."""
+    """One simulator run: builds the cluster and its clients, injects the faults, and checks every response.
+
+    The same seed gives the same run, byte for byte. Subclasses script the faults or add other kinds of clients.
+    """
 
     #: What shows a run again.
     module = "tests.simulation"
@@ -121,7 +128,7 @@ class Simulation:
     # ---- the run
 
     def run(self) -> None:
-        """Until the end, or raise what was violated, with the seed and the last events."""
+        """Run to the end. On any failure, raise Violation with the seed and the last events."""
         try:
             with simulated(self):
                 try:
@@ -197,7 +204,7 @@ class Simulation:
             self.world.next()
 
     def next_place(self) -> int:
-        """The next place in the order of all that clients see."""
+        """Return the next tick of the logical clock that orders the clients' requests and responses."""
         self._place += 1
         return self._place
 
@@ -307,7 +314,7 @@ class Simulation:
             self.sessions.touched(line.connection.session_id, line.machine_number)
 
     def clients_of(self, number: int, process: Process, is_heard: bool) -> None:
-        """A process ended, and the connections to it with it."""
+        """Close the client connections of a process that has ended. Unless `is_heard`, the clients do not notice."""
         self.proxies.process_ended(process, is_heard)
         for line in list(self.lines):
             if line.process is process:
@@ -588,7 +595,7 @@ class Simulation:
         return True
 
     def _settles(self) -> bool:
-        """The clients had something done by everybody, then nothing is under way, and all members have the same."""
+        """Whether every client has completed some more requests and is now idle, and all servers have caught up."""
         self._tidy()
         if not self.is_quiet:
             self.is_quiet = all(client.answered >= goal for client, goal in self._goals.items())
@@ -638,7 +645,10 @@ class Simulation:
         self.reached["calls"] += sum(client.answered for client in self.clients)
 
     def _check_linearizable(self, path: bytes) -> None:
-        """From each loss to the next, beginning with what was kept. An unanswered call may take effect in any."""
+        """Check one znode's history for each period between data losses, starting from the state that was kept.
+
+        An unanswered call may take effect in any period.
+        """
         reference = self.reference
         for losses, zxid in enumerate((0, *reference.losses)):
             calls = [each for each in self.calls if each.ended is None or reference.losses_before(each.zxid) == losses]

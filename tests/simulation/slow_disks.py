@@ -1,7 +1,7 @@
-"""All disks are slow at once, several election timeouts for each write, and the leader dies.
+"""Checks failover when all disks are so slow that each write takes several election timeouts.
 
-- progress on slow disks: a leader is elected and stays, the clients' writes are committed, and a transfer of the
-  leadership succeeds
+- progress on slow disks: after the leader dies, a new one is elected and stays, the clients' writes are committed, and
+  a leadership transfer succeeds
 """
 
 from __future__ import annotations
@@ -37,6 +37,8 @@ def maybe_slow_down(simulation: Simulation) -> None:
 
 
 class SlowDisks:
+    """Slows disks down to `write_elections` election timeouts per write, and checks elections and transfers on them."""
+
     def __init__(self, simulation: Simulation, write_elections: float) -> None:
         self._simulation = simulation
         self._write_s = write_elections * ELECTION_MS / 1000
@@ -49,7 +51,7 @@ class SlowDisks:
             machine.disk.write_s = self._write_s
 
     def fail_over(self, restarts: bool) -> Machine:
-        """Kill the leader; the next one. One of two voters always `restarts`."""
+        """Kill the leader and return its successor. The old leader always restarts if there are only two voters."""
         old = self._simulation.leader()
         assert old is not None
         old.end()
@@ -73,7 +75,7 @@ class SlowDisks:
         return leader if leader and leader.replica.term == max(terms) else None
 
     def watch(self, leader: Machine) -> None:
-        """It stays, unless another has a higher priority, and commits what clients ask for."""
+        """Check that the leader commits client writes and stays, unless another voter has a higher priority."""
         simulation = self._simulation
         term, zxid = leader.replica.term, leader.tree.zxid
         simulation.let_pass(WATCHED_WRITES * self._write_s, until=lambda: not leader.leads)
@@ -88,7 +90,7 @@ class SlowDisks:
         require(leader.tree.zxid > zxid + 1, "progress on slow disks", "no write is committed on slow disks")
 
     def transfer(self, leader: Machine, target: Machine) -> None:
-        """One request is enough."""
+        """Check that a single request transfers the leadership to `target`."""
         leader.run(partial(leader.replica.transfer_leadership, target.number))
         self._simulation.let_pass(ELECTION_WRITES * self._write_s, until=lambda: target.leads)
         require(target.leads, "progress on slow disks", "a transfer of the leadership fails on slow disks")

@@ -1,7 +1,8 @@
-"""Snapshots between simulated members: the product's own stream, handshake and receiver, on a link that takes time.
+"""Transfers snapshots between simulated members over links with limited bandwidth.
 
-Bytes arrive in order, in small pieces, at the rate of the run. A cut or a block holds them up until TCP gives up. A
-member of an older release reports no progress within a chunk or a verification.
+The sender, the handshake and the receiver are the product's own. Bytes arrive in order and in small pieces, at a rate
+drawn for the run. A partition or a blocked link holds them back until TCP times out. A member of an older release
+reports no progress while it receives a chunk or verifies the snapshot.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ STREAM_LAWS: list[tuple[Any, str, Any]] = [
 
 
 class Pace:
-    """How long snapshots take in a run, also after its trouble has ended."""
+    """A run's snapshot bandwidth and verification times. They still apply after the faults have stopped."""
 
     def __init__(self, seed: int) -> None:
         chance = random.Random(f"{seed} snapshots")
@@ -57,7 +58,7 @@ class Pace:
 
 
 class VerifyingPool(WorldPool):
-    """A thread in which the verification of a snapshot takes its time, and advances meanwhile."""
+    """A simulated worker thread on which verifying a snapshot takes time, and reports progress meanwhile."""
 
     def __init__(self, process: Process, disk: Disk, pace: Pace) -> None:
         super().__init__(process, disk)
@@ -75,7 +76,7 @@ class VerifyingPool(WorldPool):
         super().callInThreadWithCallback(on_result, call, *rest)
 
     def _verify(self, lasts_s: float, step: Callable[[], None]) -> None:
-        """Steps go into the queue ahead of the call. The thread is at them, and at nothing else, for so long."""
+        """Queue progress steps ahead of the verification, so that the thread does nothing else for `lasts_s`."""
         ended: list[object] = []
 
         def take_step() -> None:
@@ -104,7 +105,7 @@ class VerifyingPool(WorldPool):
 
 
 class Way:
-    """One direction of a connection."""
+    """One direction of a snapshot connection: queues the bytes, and delivers them at the run's bandwidth."""
 
     def __init__(self, sender: WorldPeers, receiver: WorldPeers, pace: Pace) -> None:
         self.ends: tuple[StreamEnd, StreamEnd]
@@ -146,6 +147,8 @@ class Way:
 
 
 class StreamEnd(End):
+    """The Twisted transport at one end of a snapshot connection. It writes to a `Way`."""
+
     def __init__(self, process: Process, protocol: Any, way: Way) -> None:
         super().__init__(process, protocol, lambda owner, call: owner.at(0, call, "stream ends"))
         self.way = way
@@ -165,7 +168,7 @@ class StreamEnd(End):
 
 
 class SnapshotStreams:
-    """The streams from and to one process."""
+    """Opens and accepts the snapshot connections of one simulated process, in place of real sockets."""
 
     def __init__(self, peers: WorldPeers, disk: Disk, pace: Pace) -> None:
         self._peers = peers

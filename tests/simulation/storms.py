@@ -1,9 +1,13 @@
-"""Reconnect storms: the clients of a lost server all go to one other, whose handshakes outlast their session timeout.
+"""Simulates reconnect storms: all clients of a failed server reconnect to one server at the same time.
+
+That server's backlog of handshakes lasts longer than the session timeout, so the leader has to delay the expiry of
+those sessions. This delay is the "hold". In a "flood", other connections keep the backlog from ever ending.
 
 - sessions survive storms: no running client loses its session while it waits
-- no handshake is wasted: at most a fifth are done for clients that have given up
-- sessions end in time: the session of a dead client at a healthy server is not held back
-- a hold ends: that of a dead client of the lost server ends after the backlog, or at the bound if that never ends
+- no handshake is wasted: at most a fifth of the handshakes are done for clients that have given up
+- sessions end in time: the hold does not delay the expiry of a dead client that was connected to a healthy server
+- a hold ends: the session of a dead client of the failed server expires after the backlog, or at the hold's limit if
+  the backlog never ends
 """
 
 from __future__ import annotations
@@ -40,6 +44,8 @@ FIRST_HOLDER = 100
 
 
 class Storms:
+    """Causes a reconnect storm and checks which sessions survive it. Some random runs end with one."""
+
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._handshakes = simulation.features.handshakes

@@ -1,6 +1,7 @@
-"""Watch streams of the native API in a simulated cell: clients that follow all changes, whatever becomes of members.
+"""Simulates clients that follow all changes through the native API's watch streams while members fail.
 
-In a run with proxies they use those too, and other clients take a lock through the API.
+The watchers must get every event once and in order, except for those that history compaction has dropped. In a run with
+proxies they also connect to proxies, and other clients take a lock through the API.
 
 To see one run:   python -m tests.simulation.streams SEED
 To try many:      python -m tests.simulation.streams SEED COUNT
@@ -60,7 +61,7 @@ EventLine = tuple[int, tuple[tuple[str, str], ...]]
 
 
 class StreamMachine(Machine):
-    """A machine whose member has streams."""
+    """A simulated machine whose member also serves watch streams."""
 
     simulation: StreamSimulation
 
@@ -70,7 +71,7 @@ class StreamMachine(Machine):
 
 
 class Connection:
-    """One stream of a watcher, as the member sees it; what is under way is lost when it breaks."""
+    """The connection that a server writes one watch stream to. Data in flight is lost when it breaks."""
 
     def __init__(self, watcher: Watcher, process: Process) -> None:
         self.watcher = watcher
@@ -100,7 +101,11 @@ class Connection:
 
 
 class Watcher:
-    """Follows all changes from the first one on, and goes on after the last line that it got."""
+    """A client that watches the whole tree from the first revision, and resumes where it was after a disconnect.
+
+    It breaks or blocks its own connection at random. It also reads past revisions, and tries to watch from a future
+    one.
+    """
 
     def __init__(self, simulation: StreamSimulation, number: int) -> None:
         self.simulation = simulation
@@ -145,7 +150,7 @@ class Watcher:
             machine.process.run(lambda: Deferred.fromCoroutine(question(backend, feed)).addErrback(self._failed, None))
 
     async def _read_the_past(self, backend: Backend, feed: Feed) -> None:
-        """All that was there at a revision that it was told of; or a refusal, but not as one of the future."""
+        """Read the tree at a revision seen earlier. It must match, or be refused, but never as a future revision."""
         if not self.received:
             return
         revision, _ = self.chance.choice(self.received)
@@ -233,11 +238,11 @@ class Watcher:
             self.world.fault = self.world.fault or failure.getTraceback()
 
     def lacks(self, revision: int) -> bool:
-        """Whether nobody could tell it of this one."""
+        """Whether the revision had been compacted away before this watcher could receive it."""
         return any(after < revision <= oldest for after, oldest in self.gaps)
 
     def on_line(self, line: dict[str, Any]) -> None:
-        """A line came: it is newer than all before it."""
+        """Record a line of the stream, and check that revisions do not go back."""
         if line["type"] == "error":
             code, oldest = line["error"]["code"], line["error"].get("oldest", 0)
             is_gone = code == "compacted" and oldest > self.after
@@ -261,7 +266,7 @@ class Watcher:
 
 
 class StreamSimulation(Simulation):
-    """The same with watchers."""
+    """A simulation with watchers. At the end it compares the events that they received with the committed changes."""
 
     module = "tests.simulation.streams"
     may_have_operations = False

@@ -1,8 +1,9 @@
-"""One tenant, which the clients use beside all else. The superuser sets it up, and keeps changing its policy.
+"""Adds a tenant to some simulator runs, and sends a share of the clients' requests to it.
 
-- write rate: no server answers more of the tenant's writes than its rate allows
+The superuser creates the tenant and keeps changing its policy: roles, quotas and the handling of secrets. Some tenants
+also have rate limits. `rules.py` checks roles and sizes. This module checks:
 
-`rules` has the checks of roles and sizes.
+- write rate: no server answers more of the tenant's writes than its rate limit allows
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ def identity_of(number: int) -> Identity:
 
 
 class Tenant:
-    """Draws the requests to it."""
+    """Generates random requests to the tenant, and checks its write rate at each server."""
 
     def __init__(self, simulation: Simulation, rules: Rules, is_possible: bool) -> None:
         self._simulation = simulation

@@ -1,6 +1,9 @@
-"""Writes slow down when a checkpoint is behind, all else goes on, and it ends by itself. See `backpressure`.
+"""Tests backpressure in the simulator: writes slow down while checkpoints lag, and speed up again afterwards.
 
-- quorum is not slowed: a follower whose checkpoints fail does not slow down a quorum that does without it
+Sessions, reads, elections and membership changes must keep working meanwhile. In addition to the invariants in
+`backpressure.py`, this file checks:
+
+- quorum is not slowed: a follower whose checkpoints fail does not slow down a quorum that does not need it
 """
 
 from __future__ import annotations

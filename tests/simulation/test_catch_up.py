@@ -1,4 +1,8 @@
-"""A follower catches up while the fault that keeps it back stays. All checks of the simulator apply."""
+"""Tests that a lagging follower catches up despite failing checkpoints, a damaged log or slow snapshot transfers.
+
+Also tests that a leader that cannot checkpoint hands over. The tests are scripted simulator runs, so all of the
+simulator's invariants are checked too.
+"""
 
 from __future__ import annotations
 

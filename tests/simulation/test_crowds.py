@@ -1,4 +1,7 @@
-"""Simulated cells in which two are a crowd: their few clients hardly ever make a real one."""
+"""Runs the simulator with the batching delays for writes (group commit) and reads forced on.
+
+A simulated cluster has too few clients to trigger these delays, so the thresholds are lowered to two.
+"""
 
 from __future__ import annotations
 

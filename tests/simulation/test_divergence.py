@@ -1,4 +1,8 @@
-"""Whole members on the simulator's network, without random trouble: some of them apply a command differently."""
+"""Tests how a simulated cluster detects and repairs a member or proxy whose tree has diverged from the others.
+
+There are no random faults. Most tests corrupt a tree or a checkpoint on purpose, and then check the comparison of
+digests: which server stops or is repaired, which data clients can see, and which alarm is raised.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,11 @@ EXIT_S = 0.01
 
 
 class Calm(Simulation):
-    """Voters and a learner. Members may exit, and their states are not compared from outside."""
+    """A simulated cluster of voters and one learner, without random faults or clients.
+
+    Members are allowed to exit, and the simulator's own comparison of their states is off, so that only the product can
+    detect a divergence.
+    """
 
     may_have_proxies = settings_may_differ = False
 
@@ -117,7 +125,7 @@ class Calm(Simulation):
         self.until(lambda: are_repaired() and self.leader() is not None)
 
     def alarms(self) -> set[tuple[bytes, ...]]:
-        """The subjects, as each running process shows them."""
+        """Return the subjects of the raised alarms, as one tuple for each distinct view among the running servers."""
         running = [each for each in self.servers if each.runs]
         return {tuple(alarm.subject for alarm in each.member.alarms.raised) for each in running}
 
@@ -135,7 +143,7 @@ def corrupt(tree: Tree, path: bytes, data: bytes = b"dada") -> None:
 
 
 def diverge(cell: Calm, data_by_machine: dict[Machine, bytes]) -> None:
-    """Between two rounds, so that nobody has attested the index of the next one."""
+    """Corrupt /a on these machines between two digest rounds, before any member has a digest for the next round."""
     cell.create(b"/a")
     cell.await_round()
     cell.let_pass(0.05)

@@ -1,4 +1,4 @@
-"""What was acknowledged survives a power cut, be it a write or a change of the members."""
+"""Runs the scripts of `durability.py`: acknowledged writes and membership changes must survive a power cut."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Ordinary seeds come to each situation of tenants, limits and moves. They are searched, as changes shift them."""
+"""Checks that random simulator runs reach each listed situation of tenants, limits and tenant moves.
+
+The tests search for suitable seeds instead of fixing them, because any change to the code can alter a seed's run.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The checker of histories finds what must not be, and nothing else."""
+"""Tests the linearizability checker on known histories, and against a brute-force search on random ones."""
 
 from __future__ import annotations
 

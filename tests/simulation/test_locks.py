@@ -1,4 +1,8 @@
-"""Fenced locks in simulated cells: no token behind a greater one, and no holder while another may hold on."""
+"""Runs the lock simulation (`locks.py`), and checks that it finds planted bugs.
+
+A guarded resource must never accept a fencing token after a higher one, and no client may get the lock while another
+may still believe that it holds it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Each way to lose a member's data, at each member in turn, with busy clients and no operator."""
+"""Tests that a member that loses data rejoins without an operator while clients keep writing.
+
+The losses are a wiped disk, a lost log and a damaged meta file, each on every member in turn, and a volume that is
+unmounted and later returns.
+"""
 
 from unittest.mock import patch
 
@@ -20,7 +24,7 @@ def in_turn(fault):
 
 
 def volume_returns_among_strangers(run):
-    """All raft ids that it knows were replaced meanwhile."""
+    """A member's old volume returns after all the Raft ids that it knows have been replaced."""
     faults, (first, *others) = run.features.lost_data, run.machines.values()
     for fault, machine in ((faults.unmount, first), *((faults.wipe, each) for each in others), (faults.mount, first)):
         fault(machine)

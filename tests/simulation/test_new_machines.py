@@ -1,4 +1,8 @@
-"""An empty machine at a new address replaces a dead member, and nothing else does. No operator helps."""
+"""Tests that an empty machine at a new address replaces a dead member without an operator.
+
+It must wait until the member has been silent for long enough. A member that still answers keeps its place, and neither
+a damaged copy nor the wiped old machine may take over.
+"""
 
 import shutil
 from unittest.mock import patch

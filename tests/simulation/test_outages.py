@@ -1,4 +1,4 @@
-"""A storage outage costs no running client its session, and a dead client's session still expires."""
+"""Tests that a storage outage expires no running client's session, while a dead client's session still expires."""
 
 from __future__ import annotations
 

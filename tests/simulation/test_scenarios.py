@@ -1,4 +1,7 @@
-"""Each scripted situation is reached, keeps every invariant, and ends with a cluster that serves."""
+"""Runs each script of `scenarios.py`, and checks that it reaches the situations that it was written for.
+
+Each run must also keep every invariant and end with a working cluster.
+"""
 
 from __future__ import annotations
 

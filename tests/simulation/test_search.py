@@ -1,4 +1,4 @@
-"""Saved seeds change the order of a search, never its result."""
+"""Tests the seed search of `search.py`: saved seeds change the order of a search, but never its result."""
 
 import pytest
 

@@ -1,4 +1,8 @@
-"""Sick, distant and preferred members, as scripts. All checks of the simulator apply."""
+"""Tests how leadership, clients and proxies move away from sick or distant members and towards preferred ones.
+
+`sick_members.py` defines the sicknesses. The tests are scripted simulator runs, so all of the simulator's invariants
+are checked too.
+"""
 
 import tempfile
 from contextlib import contextmanager
@@ -45,7 +49,7 @@ def followers(run):
 
 
 def make_leader(run, machine):
-    """As an election would, so that it is not the operator's choice."""
+    """Move the leadership as an election would, so that it does not count as the operator's choice."""
     leader = run.leader()
     if leader is not machine:
         leader.run(lambda: leader.replica._running.handover._transfer(machine.voter.id))

@@ -1,4 +1,8 @@
-"""Simulated cells of whole members: no invariant breaks, the cell always comes back, and a seed says it all."""
+"""Runs the cluster simulator on a range of seeds, and on those that once failed. `ZNODED_SEEDS` sets how many.
+
+Every run must keep the invariants and recover after the faults. Together the runs must cover a list of situations, and
+a seed must reproduce its run exactly.
+"""
 
 from __future__ import annotations
 

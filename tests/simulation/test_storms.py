@@ -1,4 +1,7 @@
-"""A backlog of handshakes costs no running client its session, and keeps no dead client's for long."""
+"""Tests reconnect storms (`storms.py`) after each kind of fault, at leaders, followers, proxies and single servers.
+
+Running clients must keep their sessions during the backlog of handshakes, and dead clients' sessions must still expire.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Slow disks and connections that are silently dead, as scripts. All checks of the simulator apply."""
+"""Tests elections and failover on slow or full disks, and the replacement of peer connections that stall silently.
+
+The tests are scripted simulator runs, so all of the simulator's invariants are checked too.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,7 @@ def test_slow_disks_elect_a_leader_that_stays_and_nobody_stalls(voters, write_el
 
 
 def test_rival_candidates_on_slow_disks_seldom_depose_the_winner():
-    """They do if the deciding vote takes more than three times as long to store as theirs."""
+    """A rival deposes the winner if the deciding vote takes over three times as long to store as the rival's own."""
     terms = []
 
     def steps(run):

@@ -1,4 +1,4 @@
-"""The session of a dead or unserved client ends within its timeout plus one tick."""
+"""Tests that a session expires within its timeout plus one tick if its client is dead or its server refuses it."""
 
 from __future__ import annotations
 

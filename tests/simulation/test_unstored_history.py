@@ -1,4 +1,7 @@
-"""History that waits for a checkpoint slows writes down, and is not lost."""
+"""Tests backpressure from the tree's change history: writes slow down while too much of it awaits a checkpoint.
+
+None of that history may be lost. The tests produce it by deleting large znodes, which takes only small log entries.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""How much goes wrong in one run, and what can."""
+"""The random parameters of a simulator run (cluster size, duration, fault rates), and its shortened timeouts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,15 @@ MAX_HOLD_MS = 9_000
 
 @dataclass
 class Trouble:
-    """Times are in seconds, the rest are weights of one kind of trouble among the others, or probabilities."""
+    """The cluster size, timing and fault rates of one run, drawn from its seed.
+
+    - Faults are injected for `lasts_s`, on average every `pause_s`.
+    - `think_s` is a client's mean time between requests, and `write_s` the typical time of a disk write.
+    - `late`, `repeat` and `queue_full` are probabilities per message between members.
+    - `skew` is the largest ratio between the rates of two clocks.
+    - The fields that end in `_bytes` set the members' log and checkpoint limits.
+    - The other integers, from `kill` on, are relative weights for picking the next fault.
+    """
 
     members: int
     learners: int

@@ -1,6 +1,9 @@
-"""Clients that are dead, or that their only server does not serve, while the cluster commits.
+"""Checks that a session expires on time if its client is dead, or if the only server that it tries cannot serve it.
 
-- sessions end in time: within the timeout plus one tick of the last sign of life at a server that served the client
+The rest of the cluster stays healthy. A "holder" is an idle client that owns an ephemeral znode.
+
+- sessions end in time: a session expires within its timeout plus one tick of the client's last activity at a server
+  that served it
 """
 
 from __future__ import annotations

@@ -1,9 +1,13 @@
-"""Mixed versions: members are upgraded and rolled back one by one, and nothing new reaches an old one.
+"""Simulates rolling upgrades and rollbacks, and checks that no new format reaches a member of an old version.
 
-An old member runs today's code, limited to feature level 1. Like znoded 0.1 it recognises its own commands only if
-they come back unchanged, and it cannot open a directory of format 2.
+An old member runs the current code, limited to feature level 1. Like znoded 0.1, it recognises its own commands only if
+they come back unchanged, and it cannot open a data directory of format 2.
 
-- level hold: until the operator removes a hold, no tree and no data directory is above the held level
+- old members get old formats: a member gets no frame, and applies no command, above its feature level
+- old releases are locked out: a member gets the entry that raises the level only after its data directory has a format
+  that old versions refuse to open
+- level hold: while the operator pins the feature level (`hold_feature_level`), no tree and no data directory is above
+  it
 """
 
 from __future__ import annotations
@@ -44,7 +48,10 @@ _OLD_TERM_BYTES = len(new_term(0, 0, bytes(32), TreeOptions()))
 
 
 class Versions:
-    """Decides, with chance of its own, which version each machine runs."""
+    """Decides which version each machine runs, restarts members to change it, and checks what they receive.
+
+    It has its own random generator, so its choices do not shift the other random choices of a seed.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation

@@ -1,10 +1,10 @@
-"""What one client watches, and what it has to be told by when: each event once, and before any later reply.
+"""Checks watch delivery for one simulated client: each event arrives once, in order, and before any later reply.
 
-After a reconnect to a member whose history does not reach back, events stand for what lasting watches missed: then it
-has to be told of every znode that it must look at again.
+If the client reconnects to a member whose history does not reach back far enough, its persistent watches get synthetic
+events in place of the missed ones. These must cover every znode that the client has to read again.
 
-No event of a znode reaches a client without a role for it. While it has none, its watches there may be used up or
-dropped silently, so they promise nothing until they are set anew.
+A client gets no event for a znode that its tenant roles do not let it read. During that time its watches there may be
+consumed or dropped silently, so they guarantee nothing until the client sets them again.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ EVENTS_OF = {
 
 
 class WatchBook:
-    """The watches of one client, with the zxid of the state in which each was set."""
+    """Tracks one client's watches, and compares its notifications with the changes in the reference history."""
 
     def __init__(self, reference: Reference, name: str, read_verdicts: Callable[[bytes, int, int], set[bool]]) -> None:
         """`read_verdicts(path, first, last)`: whether the client may read the path, at each of these zxids."""
@@ -119,7 +119,7 @@ class WatchBook:
                 del self._armed[watch]
 
     def replied(self, zxid: int) -> None:
-        """A reply of this zxid came: all that was to be told up to there was told."""
+        """Check, on a reply with this zxid, that all notifications up to that zxid have arrived."""
         if self._rearmed_from is not None or zxid <= self._checked:
             return
         self._look(self._checked, zxid)

@@ -1,4 +1,8 @@
-"""Members at which every write is heavy: one is under way at a time, and the others wait there and take turns."""
+"""Shrinks the servers' write windows (their limits on writes in flight) in some runs, so that writes have to queue.
+
+With a narrow window, every write counts as costly, so a member proposes one at a time and the sessions take turns. Some
+other runs only start with a window so small that a few clients fill it.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Simulated time: what happens when, and what the clocks of the processes show meanwhile. All chance is from one seed.
+"""The simulator's event loop: simulated time, a seeded random generator, and processes with separate clocks.
 
-A `Process` is one run of one member. Whatever it does is an event of the world, so that nothing of it happens after its
-end, and all that would have happened while it was paused happens when it goes on.
+Everything that a `Process` does is an event in the `World`. So a process does nothing after it is killed, and the
+events that fall due while it is paused run when it resumes.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MIN_DELAY_S = 1e-6
 
 
 class Event:
-    """Something that is to happen; nothing does if `call` is None."""
+    """A scheduled call. Setting `call` to None cancels it."""
 
     __slots__ = ("call", "label")
 
@@ -34,7 +34,7 @@ class Event:
 
 
 class World:
-    """All that is to happen, and what happened. Equal seeds give equal worlds."""
+    """The event queue, clock, random generator and trace of one run. The same seed gives the same events."""
 
     def __init__(self, seed: int, show: bool = False) -> None:
         self.chance = random.Random(seed)
@@ -52,11 +52,11 @@ class World:
         self._events: list[tuple[float, int, Event]] = []
 
     def at(self, delay_s: float, label: str, call: Callable[[], object]) -> Event:
-        """Have something happen later."""
+        """Schedule a call after a delay."""
         return self.at_time(self.now_s + delay_s, label, call)
 
     def at_time(self, time_s: float, label: str, call: Callable[[], object]) -> Event:
-        """Have something happen then; what was to happen at exactly the same time goes first."""
+        """Schedule a call at a given time. Calls for the same time run in the order in which they were scheduled."""
         self.event_count += 1
         event = Event(label, call)
         heapq.heappush(self._events, (time_s, self.event_count, event))
@@ -75,7 +75,7 @@ class World:
         require(self.event_count < self.max_events, "liveness", "it comes to no end")
 
     def note(self, text: str, data: bytes = b"") -> None:
-        """Put down what happened; `data` counts for the run's digest, and is not shown."""
+        """Add a line to the trace. `data` goes into the run's digest, but is not shown."""
         line = f"{self.now_s:.6f} {text}"
         self.digest.update(line.encode() + data)
         self.trace.append(line)
@@ -102,7 +102,11 @@ class World:
 
 
 class Process:
-    """One run of one member, with clocks of its own: `rate` is how fast they go."""
+    """A simulated OS process, such as a member from its start to its exit. It can be paused and killed.
+
+    It has its own clocks: the monotonic one runs at `rate` times simulated time, and the wall clock is off by
+    `wall_offset_s`.
+    """
 
     def __init__(
         self, world: World, name: str, rate: float, wall_offset_s: float, looked_at: Callable[[], None]
@@ -118,7 +122,7 @@ class Process:
         self._looked_at = looked_at
 
     def run(self, call: Callable[[], object]) -> None:
-        """Do this as the process, if it lives; when it goes on, if it is paused."""
+        """Run a call in this process: now, or after it resumes if it is paused, or never if it is dead."""
         if not self.is_alive:
             return
         if self.is_paused:
@@ -153,7 +157,7 @@ class Process:
 
 
 class Timer:
-    """What `callLater` returns."""
+    """A stand-in for Twisted's `DelayedCall`, on the clock of a simulated process."""
 
     def __init__(self, process: Process, delay_s: float, call: Callable[[], object]) -> None:
         self._process = process
@@ -183,7 +187,7 @@ class Timer:
 
 
 class ProcessReactor:
-    """What a process takes for its reactor."""
+    """A stand-in for the Twisted reactor of one simulated process. It has timers, but does no I/O."""
 
     def __init__(self, process: Process, stopped: Callable[[], None], pool: object = None) -> None:
         """`stopped` is called when the process wants to end."""

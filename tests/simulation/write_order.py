@@ -1,4 +1,4 @@
-"""Each write takes effect at most once, and a session's writes in the order in which its client sent them."""
+"""Checks that each write takes effect at most once, and that a session's writes do so in the order they were sent."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _OF_OPERATORS = (Op.RECONFIG, Command.DECIDED_RECONFIG, Op.CLOSE_SESSION)
 
 
 class Sent:
-    """The writes of one connection, in the order in which its client sent them."""
+    """The writes sent on one connection, in order. The first `admitted` of them have taken effect or never will."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[int, Call]] = []
@@ -24,7 +24,11 @@ class Sent:
 
 
 class WriteOrder:
-    """What each connection sent, and how much of it took effect."""
+    """Matches each applied client command to the write that was sent, and checks the order within its session.
+
+    Connections are identified by session id and "attach", the number that tells a session's successive connections
+    apart.
+    """
 
     def __init__(self) -> None:
         #: By session and attach.
@@ -58,7 +62,7 @@ class WriteOrder:
         self._sent_of_line[line].calls.append((ordinal, call))
 
     def admitted(self, zxid: int, step: Step) -> None:
-        """A command of a client takes effect: the next one that was sent, or those before it never will."""
+        """Match an applied command to a write of its connection. Earlier unmatched writes may never take effect now."""
         session_id, attach, sequence, _, _ = step.result
         if step.op == TXN:  # of the session in which the native API writes
             require(

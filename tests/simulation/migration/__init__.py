@@ -1,1 +1,1 @@
-"""A live migration in the simulator: whole members, a model of the old ensemble, clients of both, and an operator."""
+"""Simulates live migration from ZooKeeper: znoded members, a model of the old ensemble, clients, and an operator."""

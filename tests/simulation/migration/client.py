@@ -1,4 +1,7 @@
-"""A client that goes to the old servers or to the cell, as it is told. It checks from its replies alone."""
+"""The simulated client of a migration, which connects to both ZooKeeper and the znoded cluster.
+
+Its checks use only the replies that it gets, not the simulator's reference history.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,11 @@ _MIX = {"set": 8, "get": 8, "watch": 4, "create": 3, "delete": 1, "multi": 3, "j
 
 
 class DataWatches:
-    """In place of a `WatchBook`: the mzxid that each watched znode had. The old servers here keep no watches."""
+    """Checks that a data watch fires before the client reads the change. It replaces `WatchBook` in migrations.
+
+    It keeps the mzxid that each watched znode had. Watches are dropped on a connection to ZooKeeper, as the model has
+    none.
+    """
 
     def __init__(self, client: MovingClient) -> None:
         self._client = client
@@ -55,6 +62,12 @@ class DataWatches:
 
 
 class MovingClient(Client):
+    """A client that takes its session back and forth between ZooKeeper and the znoded cluster.
+
+    Each new connection picks a side at random, with odds that the simulation sets. The client reads and writes shared
+    znodes, appends to a journal, and competes for a lock.
+    """
+
     simulation: MigrationSimulation
 
     def __init__(self, simulation: MigrationSimulation, number: int) -> None:
@@ -113,7 +126,7 @@ class MovingClient(Client):
         }[kind]
 
     def _ask(self, call: Call) -> None:
-        """Only a read behind a sync has to be up to date, as of when the sync was asked for."""
+        """Send a request. Only a read after a sync must be linearizable, counted from when the sync was sent."""
         sync = self._pending[-1] if self._pending and self._pending[-1].op == Op.SYNC else None
         super()._ask(call)
         self._call_began_s[call] = self.world.now_s

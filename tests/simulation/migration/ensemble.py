@@ -1,8 +1,11 @@
-"""A model of a ZooKeeper ensemble: one committed history, and leaders that come and go (protocol.md 15).
+"""A model of a ZooKeeper ensemble: one committed history, with changing leaders.
 
-A leader may die with proposals under way, of which the next one keeps some, and with INFORMs that never arrive. It may
-lose its quorum and go on answering. And the ensemble may lose what it had committed. A new leader may have another
-pzxid or count of creates than the last one, as the replay of a fuzzy snapshot leaves them.
+Section 15 of docs/internals/protocol.md describes the real behaviour. The model can fail as ZooKeeper does:
+
+- A leader dies with proposals in flight, of which the next leader keeps some, and with INFORM packets undelivered.
+- A leader loses its quorum and keeps answering for a while.
+- The ensemble loses committed writes.
+- A new leader has a different pzxid or count of child creates for a znode, as after the replay of a fuzzy snapshot.
 """
 
 from __future__ import annotations
@@ -43,7 +46,10 @@ EMPTIED = b"/emptied"
 
 
 class Ensemble:
-    """`expired(session)` is called when it decides to end a silent session."""
+    """Three ZooKeeper servers modelled as one object: elections, sessions, and the ordering and commit of writes.
+
+    `expired(session)` is called when the leader decides to expire a session.
+    """
 
     def __init__(self, world: World, reached: Counter[str], expired: Callable[[int], None]) -> None:
         self.world, self.reached, self._expired = world, reached, expired
@@ -251,7 +257,10 @@ class Ensemble:
         record: bytes,
         then: Callable[[Store], None] | None = None,
     ) -> None:
-        """Every record that the clients here write is another, but for deletes."""
+        """Propose a write, and call `then` after its commit.
+
+        The clients' creates, sets and multis are all distinct, so a repeated one must have been forwarded twice.
+        """
         if op in (Op.CREATE, Op.SET_DATA, Op.MULTI) and record != PLACEHOLDER and isinstance(owner, Learner):
             require((session, record) not in self._forwarded, "exactly-once writes", f"{record!r} is forwarded twice")
             self._forwarded.add((session, record))

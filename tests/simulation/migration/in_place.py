@@ -1,15 +1,20 @@
-"""`znoded migrate run` on three simulated machines, and its `--undo` from any moment. It adds these invariants:
+"""Simulates an in-place migration: `znoded migrate run` on the three ZooKeeper machines, and `--undo` at any point.
 
-- orderly takeover: a ZooKeeper server is stopped only while the others take part; no command gives up unless a step has
-  failed; and when the commands are repeated, every run ends with all machines migrated, or all undone
-- ZooKeeper stays fenced: whatever files are put back, no ZooKeeper starts after its fence but from the export of the
-  present freeze; and the cluster thaws only when every export is fenced, and none has taken a write
-- tried before trusted: at the cutover every ZooKeeper is fenced, and no machine has a command that does not work
-- failure leaves service up: where nothing else goes wrong, a command that fails leaves the client port with an owner,
-  and the cluster not frozen
+A fence is an invalid snapshot that keeps ZooKeeper from starting. A freeze blocks the cluster's writes while its tree
+is exported back to ZooKeeper, and a thaw cancels the freeze. In addition to the invariants of `simulation.py`, this
+module checks:
 
-Two things are left out, because no file can stop them: a start with the original zoo.cfg after a migration by
-version 0.4, which wrote no fence, and an emptied `version-2` on more than one machine.
+- orderly takeover: a ZooKeeper server is stopped only while the others are in the quorum; no command gives up unless a
+  step has failed; and if the commands are repeated, every run ends with all machines migrated, or all undone
+- ZooKeeper stays fenced: whichever files are restored, a fenced ZooKeeper starts again only from the export of the
+  current freeze; and the cluster thaws only when every ZooKeeper is fenced, and none has accepted a write
+- tried before trusted: at the cutover every ZooKeeper is fenced, and the operator's start, stop and restart commands
+  work on every machine
+- failure leaves service up: if nothing else goes wrong, a failed command leaves some server on the client port, and
+  does not leave the cluster frozen
+
+Two cases are left out, because no file can prevent them: a start with the original zoo.cfg after a migration by version
+0.4, which wrote no fence, and an emptied `version-2` directory on more than one machine.
 """
 
 from __future__ import annotations
@@ -44,6 +49,12 @@ def is_in_place(seed: int) -> bool:
 
 
 class InPlaceSimulation(MigrationSimulation):
+    """A migration driven by `znoded migrate run` on each machine, and often undone again.
+
+    Besides the usual faults, commands are killed, steps fail, machines reboot, and configuration management restores
+    ZooKeeper's files.
+    """
+
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         super().__init__(seed, directory, show)
         self.sites = [Site(self, server, self.machines[place]) for place, server in enumerate(NUMBERS, 1)]
@@ -93,14 +104,14 @@ class InPlaceSimulation(MigrationSimulation):
             super().begin_trouble()
 
     def strikes(self, kind: str, action: Action) -> bool:
-        """Mostly where the command does something."""
+        """Decide whether a fault of this kind happens now. Faults are ten times rarer at steps that mostly wait."""
         odds = self._odds[kind] / (10 if action in (Action.WAIT, Action.CONFIRM, Action.SET_BOARD) else 1)
         has_struck = self._left[kind] > 0 and self.world.odds(odds)
         self._left[kind] -= has_struck
         return has_struck
 
     def meddle(self, site: Site) -> None:
-        """While the command at `site` waits: at that machine, or at all."""
+        """While the command at `site` waits, maybe restore files or reboot, on that machine or on others too."""
         if site.step.action in self._reboots_at and self.world.odds(0.4):
             self._reboots_at.remove(site.step.action)
             for each in self.chance.sample(self.sites, self.chance.randint(1, len(self.sites))):

@@ -1,4 +1,4 @@
-"""A simulated machine whose member takes part in the migration."""
+"""A simulated machine whose member takes part in a live migration from ZooKeeper."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 class MigratingMachine(Machine):
-    """It starts and stops `control` when the service would."""
+    """A `Machine` that also runs the product's migration `Control` and `Follower` against the ZooKeeper model.
+
+    It starts and stops `control` at the same points as the real service.
+    """
 
     simulation: MigrationSimulation
 
@@ -60,7 +63,7 @@ class MigratingMachine(Machine):
         super().stop()
 
     def _applied(self, *_: object) -> None:
-        """The reference takes a zxid for a log index; `look_at` stands in for it."""
+        """Skip the reference check, which assumes that zxids are log indexes. `look_at` checks the tree instead."""
 
     _loaded = _applied
 

@@ -1,4 +1,4 @@
-"""The ZooKeeper server of one machine, with its files. Whoever starts it, it does what those files say."""
+"""Models the ZooKeeper server on one machine of an in-place migration, with the files that control its start."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OWN_DATA = Store.new()
 
 
 class Text(Enum):
-    """Of its configuration."""
+    """The state of ZooKeeper's configuration: original, half written, or edited to free the client port."""
 
     ORIGINAL = auto()
     HALF = auto()
@@ -26,6 +26,12 @@ class Text(Enum):
 
 
 class OldServer:
+    """One ZooKeeper server with its configuration, `myid` file, data and fence (a file that keeps it from starting).
+
+    These files alone decide what a start does, whether the migration, a reboot or a supervisor causes it. A start that
+    would serve stale data is a violation.
+    """
+
     def __init__(self, simulation: InPlaceSimulation, number: int) -> None:
         self._simulation, self._ensemble, self.number = simulation, simulation.ensemble, number
         self.text = Text.ORIGINAL

@@ -1,4 +1,4 @@
-"""The two ports of the modelled ZooKeeper: the leader's side of the learner protocol, and a plain client port."""
+"""The network side of the ZooKeeper model: the leader's end of the learner protocol, and a minimal client port."""
 
 from __future__ import annotations
 
@@ -33,7 +33,11 @@ _TOUCH = struct.Struct(">qi")
 
 
 class Learner(Line):
-    """A member's connection to the quorum port. The member has the server's end of the line."""
+    """The ZooKeeper leader's end of a connection from a znoded member that follows it as an observer.
+
+    It syncs the member by DIFF, TRUNC or SNAP, proposes the requests that the member forwards, and checks the order of
+    its packets. The roles in `Line` are reversed here: the member has the server's end.
+    """
 
     def __init__(self, ensemble: Ensemble, machine: Machine, protocol: Any) -> None:
         self.ensemble = ensemble
@@ -136,7 +140,7 @@ class Learner(Line):
 
 
 class Visit(Line):
-    """A member's connection to an old client port: a four-letter word, or a session."""
+    """A znoded member's connection to a ZooKeeper client port, for a four-letter word or a session."""
 
     def __init__(self, ensemble: Ensemble, machine: Machine, protocol: Any, server: int) -> None:
         self._port = ClientPort(ensemble, server)
@@ -157,7 +161,7 @@ class Visit(Line):
 
 
 class ClientPort:
-    """A client's connection at an old server. It takes one request at a time, and has no watches."""
+    """A ZooKeeper server's end of one client connection. It serves one request at a time, and supports no watches."""
 
     def __init__(self, ensemble: Ensemble, server: int) -> None:
         self.ensemble, self.server, self.session = ensemble, server, 0

@@ -1,4 +1,4 @@
-"""Which kind of migration a seed runs."""
+"""Runs one migration seed. The seed decides between an in-place migration and one with separate machines."""
 
 from __future__ import annotations
 

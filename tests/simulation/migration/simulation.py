@@ -1,19 +1,26 @@
-"""A live migration under simulated trouble, from one seed. What has to hold:
+"""Simulates a live migration from ZooKeeper to a znoded cluster under random faults, from one seed.
 
-- learner protocol: the cell keeps to the learner protocol
-- one write order: while it follows, the cell's tree is one that ZooKeeper committed, and it never goes
-  back by itself
-- members agree: members that have applied the same entries are the same
-- exactly-once writes: a write is forwarded at most once, takes effect at most once, and an acknowledged one stays
-- divergence is detected: the cell diverges if ZooKeeper has lost a write that it has, and only then
-- no link, no clients: the cell does not go on answering a session that ZooKeeper has ended
-- counters grow: zxids only grow, there and back; no znode's pzxid or count of creates goes back
+The cluster first follows ZooKeeper as an observer and forwards writes to it. At the cutover it takes over the ordering
+of writes. The invariants are:
+
+- learner protocol: the cluster obeys ZooKeeper's learner protocol
+- one write order: while the cluster follows, its tree is one that ZooKeeper committed, and it never reverts to an older
+  one by itself
+- members agree: members that have applied the same entries have the same state
+- exactly-once writes: a write is forwarded at most once and takes effect at most once, and no acknowledged write is
+  lost
+- divergence is detected: the cluster reports a divergence if, and only if, ZooKeeper has lost a write that the cluster
+  has
+- no link, no clients: a cluster that is cut off from ZooKeeper stops serving, so it does not keep answering a session
+  that ZooKeeper has ended
+- counters grow: zxids only grow, also across the cutover and a return to ZooKeeper; no znode's pzxid or count of child
+  creates decreases
 - one lock holder: no client takes the lock while another holds it
-- checks block steps: a check blocks its step unless it is the one that is waived, and `verify` finds no loss where
-  there is none
-- session integrity: without trouble no session expires, in any step
+- checks block steps: a failed check blocks its step unless that very check is waived, and `verify` reports no loss
+  where there is none
+- session integrity: without faults no session expires, in any step
 
-The invariants of every simulation hold too: those of Raft, responses, watches, linearizability and proxies.
+The simulator's general invariants hold too: those of Raft, responses, watches, linearizability and proxies.
 """
 
 from __future__ import annotations
@@ -64,6 +71,8 @@ NOTICE_S = 5.0
 
 
 class MigrationSimulation(Simulation):
+    """One migration run: a `Simulation` with a ZooKeeper model, clients that use both sides, and faults on both."""
+
     module = "tests.simulation.migration"
     may_have_tenant = settings_may_differ = False
     may_have_operations = False
@@ -211,7 +220,7 @@ class MigrationSimulation(Simulation):
     # ---- proxies
 
     def proxy_began(self, host: ProxyHost) -> None:
-        """The reference takes a zxid for a log index; `look_at` stands in for it."""
+        """Check the proxy's tree with `look_at`, because the reference assumes that zxids are log indexes."""
         host.tree.observe = host.tree.loaded = None
         observer = TreeObserver()
         look = partial(self.world.at, 0, "looks at a proxy", partial(self._look_at_proxy, host))
@@ -229,7 +238,10 @@ class MigrationSimulation(Simulation):
         return line
 
     def _proxy_closes(self, host: ProxyHost, line: Line) -> None:
-        """The end of a link, a session that went to an old server, and a retreat are reasons too."""
+        """Check that a proxy has a reason to close a connection.
+
+        A migration adds three: the link to ZooKeeper ended, the session moved to ZooKeeper, or the cluster retreats.
+        """
         migration, session = host.tree.migration, host.tree.sessions.get(line.connection.session_id)
         if migration is None or session is None or (session.sequence != ELSEWHERE and migration.own_config is None):
             self.proxies.witness.closes(host, line)

@@ -1,8 +1,8 @@
-"""One machine of a migration in place: its ZooKeeper server with its files, its member, and `znoded migrate run`.
+"""Models one machine of an in-place migration: its ZooKeeper server, its znoded member, and `znoded migrate run`.
 
-The decisions are the product's `next_step`, and the member's part is the product's too. The effects on ZooKeeper are
-modelled here, as generators that yield how long they wait. At each of those points the command can be killed, the
-machine can reboot, and configuration management can put ZooKeeper's files back.
+The product's `next_step` makes the decisions, and the member runs the product's code too. The effects on ZooKeeper are
+modelled here, as generators that yield the time to wait. At each yield the command can be killed, the machine can
+reboot, and configuration management can restore ZooKeeper's files.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ TIMEOUT_S = 3.0
 
 
 class StepFailed(Exception):
-    """What the command takes for a failed step."""
+    """Raised when a step of the simulated `znoded migrate run` fails or times out."""
 
 
 class Flaw(Enum):
-    """What is wrong with one of the operator's commands, until a run has failed by it."""
+    """A defect in the start, stop or restart command that the operator supplies. It is fixed after it fails a run."""
 
     STOP_DOES_NOTHING = auto()
     STOP_HANGS = auto()
@@ -53,7 +53,7 @@ class Flaw(Enum):
 
 
 class InPlaceMachine(MigratingMachine):
-    """Its member runs only while it is enabled, and takes clients only while it has ZooKeeper's port."""
+    """A machine whose member runs only while enabled, and accepts clients only while it owns the client port."""
 
     is_enabled = False
     site: Site
@@ -80,6 +80,11 @@ class InPlaceMachine(MigratingMachine):
 
 
 class Site:
+    """One host of the migration. It runs the loop of `znoded migrate run`: observe, call `next_step`, take the step.
+
+    The simulated operator repeats the command after it is killed or fails, and after a reboot.
+    """
+
     def __init__(self, simulation: InPlaceSimulation, server: int, machine: InPlaceMachine) -> None:
         self._simulation, self._world, self._ensemble = simulation, simulation.world, simulation.ensemble
         self.server, self.machine, self.zookeeper = server, machine, OldServer(simulation, server)
@@ -107,7 +112,7 @@ class Site:
     # ---- the machine
 
     def put_files_back(self) -> None:
-        """Configuration management: any of them, or all."""
+        """Restore some or all of ZooKeeper's original files, as configuration management would."""
         self._world.note(f"files are put back at {self.server}")
         self._simulation.reached[f"files put back in phase {self._simulation.phase_name}"] += 1
         self.zookeeper.has_myid |= self._world.odds(0.8)
@@ -140,7 +145,7 @@ class Site:
     # ---- the command's process
 
     def run_command(self, is_undo: bool) -> None:
-        """In place of one that runs. A machine that has left has nothing to undo."""
+        """Start the command, replacing one that is running. A machine that has completed its undo is left alone."""
         if self.ending is not Action.LEAVE:
             self.is_undo, self.ending, self._is_confirmed, self._failed = is_undo, None, False, []
             if not self.is_off:
@@ -365,7 +370,7 @@ class Site:
             raise StepFailed
 
     def _stop_zookeeper(self, cluster: steps.Cluster) -> None:
-        """A server that has gone down since the command looked is not its fault."""
+        """Stop the server, and check that the others are in the quorum, unless they failed since the command looked."""
         if cluster.phase != "following" or self.server != cluster.board.turn:
             self.went_down_s = self._world.now_s
         others = [each for each in self._simulation.sites if each is not self]

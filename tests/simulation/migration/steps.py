@@ -1,4 +1,7 @@
-"""The operator of a simulated migration. Each step is tried under trouble first, and has to succeed once that ends."""
+"""The simulated operator of a live migration, who issues its steps one by one.
+
+Each step is first tried while faults are injected, and must succeed after they stop.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +43,12 @@ QUIET, LOST = b"/quiet", b"/quiet/lost"
 
 
 class Operator:
+    """Takes a migration along a random path. The cluster follows ZooKeeper, and then takes over at the cutover.
+
+    After that the operator finishes the migration, returns to ZooKeeper, or starts to return and aborts. Before the
+    cutover it may verify the data, cut the link to ZooKeeper for a long time, or make ZooKeeper lose a write.
+    """
+
     def __init__(self, simulation: MigrationSimulation) -> None:
         self._simulation, self._ensemble = simulation, simulation.ensemble
         self._world, self._chance = simulation.world, simulation.chance

@@ -1,4 +1,4 @@
-"""The data of the modelled ZooKeeper: what a request makes of it, as a txn and as a reply."""
+"""The data tree of the ZooKeeper model. It turns each request into a new state, a transaction (txn) and a reply."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _REQUESTS = {Op.CREATE: CreateRequest, Op.DELETE: DeleteRequest, Op.SET_DATA: Se
 
 
 class Node(NamedTuple):
-    """The fields after `data` are in the order of a snapshot."""
+    """A znode of the model. The fields after `data` are its stat, in the order of a ZooKeeper snapshot."""
 
     data: bytes = b""
     czxid: int = 0
@@ -42,11 +42,11 @@ class Node(NamedTuple):
 
 
 class Refusal(Exception):
-    """Its argument is the error code."""
+    """Raised when the model rejects a request. Its argument is the ZooKeeper error code."""
 
 
 class Store:
-    """The state after one txn. It is not changed once it is made."""
+    """ZooKeeper's znodes and sessions after one transaction. It is never modified: `after` returns the next state."""
 
     def __init__(self, zxid: int, nodes: dict[bytes, Node], sessions: dict[int, int]) -> None:
         self.zxid, self.nodes, self.sessions = zxid, nodes, sessions
@@ -64,7 +64,7 @@ class Store:
         return cls(zxid, nodes, state.sessions)
 
     def changed(self, path: bytes, node: Node | None) -> Store:
-        """As a server has it whose replay of the same txns came to another znode here, or to none."""
+        """Return a copy with one znode replaced (None: removed), as on a server whose log replay differed."""
         store = copy(self)
         store.nodes = {each: own for each, own in {**self.nodes, path: node}.items() if own is not None}
         return store

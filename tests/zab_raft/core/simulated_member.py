@@ -20,9 +20,10 @@ TICK = 100
 class Trouble:
     """The cluster size, length and fault rates of one run, drawn from its seed.
 
-    `drop`, `repeat` and `late` are probabilities per message. `skew` is the most by which a member's clock runs fast,
-    as a factor. The delays are upper bounds in units of simulated time. `crash`, `pause`, `cut` (a network partition),
-    `change` (of membership) and `elect` are relative weights for choosing the next action.
+    - `drop`, `repeat` and `late` are probabilities per message.
+    - A member's clock runs up to `skew` times too fast.
+    - The delays are upper bounds, in units of simulated time.
+    - `crash`, `pause`, `cut` (partition), `change` (of membership) and `elect` are weights for picking the next action.
     """
 
     members: int

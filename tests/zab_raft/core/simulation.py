@@ -37,7 +37,7 @@ TRACE_LINES_SHOWN = 60
 
 
 class Simulation:
-    """One run of the simulator. It plays the network, the disks, the clients and the driver of each member's `Node`.
+    """One run of the simulator. It drives each member's `Node`, and plays the network, the disks and the clients.
 
     The same seed gives the same run, event by event.
     """

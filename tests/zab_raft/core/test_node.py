@@ -1,4 +1,4 @@
-"""Tests the contract between `Node` and its driver.
+"""Tests the contract between the Raft `Node` and its driver, the caller that does all I/O for it.
 
 It covers what each `Ready` batch asks the driver to store, send and apply, and how the node reacts when the driver
 reports a write as durable.

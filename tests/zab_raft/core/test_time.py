@@ -1,4 +1,4 @@
-"""Tests that a paused leader serves no stale read or write, and that clock skew deposes no leader."""
+"""Tests pauses and clock skew: a leader deposed during a pause serves nothing, and skew causes no election."""
 
 from __future__ import annotations
 
