@@ -1,7 +1,7 @@
-"""Who is let in, and how a blank member finds its cluster: the product's own `Peers`, on connections in memory.
+"""Runs the product's peer handshakes, admission checks and cluster bootstrap on in-memory connections.
 
-Its gate, handshakes and bootstrap rounds are real. Links and snapshot streams are those of `network.py`, which asks
-here before it opens one.
+The links that carry frames are simulated in `network.py`, which runs a real handshake here before it opens one.
+Snapshot transfers are in `snapshot_streams.py`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Post = Callable[[Process, Callable[[], None]], None]
 
 
 class End:
-    """The transport at one end of a connection."""
+    """The Twisted transport at one end of an in-memory connection. `post` schedules each delivery and close."""
 
     def __init__(self, process: Process, protocol: Any, post: Post) -> None:
         self.other: End
@@ -74,7 +74,7 @@ class End:
 
 
 class Admission(Peers):
-    """The `Peers` of one process, without links."""
+    """The product's `Peers` for one simulated process, without links: it only does handshakes, bootstrap and joins."""
 
     def __init__(self, network: Network, process: Process, host: int, *arguments: Any, **named: Any) -> None:
         chance = network.world.chance

@@ -1,12 +1,16 @@
-"""The connections between simulated members, as `Peers` makes them: a link for each ordered pair.
+"""The simulated network between members, and `WorldPeers`, which stands in for the product's `Peers` on it.
 
-A frame is late, or lost together with its connection; those of different connections overtake each other. While a way
-is cut, what is sent on it stays under way: when the cut ends it arrives late, or the connection is found broken. The
-end of a process is seen by the others at once, that of a machine only when somebody speaks to it again.
+As in `Peers`, each member dials its own link to each other member. Frames on one connection stay in order, but may
+overtake those on another. A frame can be delayed, and is lost in transit only together with its connection. The others
+see a process exit at once. If a machine goes down, they see no close: a connection to it breaks only when it times out,
+or when they send on it after the machine has restarted.
 
-A blocked way holds up the connection that one member dials, from the first frame that is too large; the other member's
-connection to it works. TCP gives a connection up whose frames stay unacknowledged, and only the sender sees that.
-A stalled connection stays so for ever, and only the members can give it up.
+A *way* is one direction between two hosts. The faults are:
+
+- A cut way holds all frames. When the cut ends, they arrive late or the connection turns out to be broken.
+- A blocked way holds up the connection that one member dials, from the first frame above a size limit. The connection
+  that the other member dials still works. TCP times out on the unacknowledged frames, and only the sender sees that.
+- A stalled connection never delivers again, and TCP does not notice. Only the members' own timeouts close it.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ OnFrame = Callable[["WorldPeers", int, FrameKind, FrameRecord], None]
 
 
 class Weather:
-    """How bad the network is just now."""
+    """The current probabilities that a frame is delayed, meets a full send queue, or (Raft only) is duplicated."""
 
     def __init__(self) -> None:
         self.late = 0.0
@@ -46,9 +50,10 @@ class Weather:
 
 
 class Network:
-    """Who can reach whom. `cuts` are ordered pairs of hosts. A member's host is its number; a copy has another.
+    """The hosts, their addresses, and the network faults between them. `cuts` holds (sender, receiver) pairs of hosts.
 
-    `sent` and `received` are called with each frame as it leaves and when it arrives; the latter has to deliver it.
+    A member's host has the member's number. A process on a copy of its data directory runs on another host.
+    The callback `sent` sees each frame as it leaves. `received` gets it on arrival, and must deliver it to the replica.
     """
 
     def __init__(self, world: World, sent: OnFrame, received: OnFrame) -> None:
@@ -150,7 +155,10 @@ class Network:
 
 
 class Link:
-    """The connections from one member to another. The product's `Lanes` decides which of them a frame takes."""
+    """The one or two connections that a member dials to another, and redials when they are lost.
+
+    The product's `Lanes` decides which connection a frame takes.
+    """
 
     def __init__(self, owner: WorldPeers, raft_id: int, number: int, address: str) -> None:
         self.owner = owner
@@ -279,7 +287,10 @@ class Link:
 
 
 class WorldPeers:
-    """The `Peers` of one process."""
+    """The fake of `Peers` that a simulated member's replica uses. It sends frames over simulated `Link`s.
+
+    It delegates handshakes and bootstrap to `Admission`, and snapshot transfers to `SnapshotStreams`.
+    """
 
     streams: SnapshotStreams
     #: Called with the raft id when a link has opened.
