@@ -8,6 +8,7 @@ from pathlib import Path
 
 from tests.zab_raft.damage import flip_text
 from tests.zab_raft.replica.harness import Cell, TestMember
+from znoded.common.feature_level import Level
 from znoded.zab_raft.errors import Excluded
 from znoded.zab_raft.replica.recovery.repair import note_failure
 from znoded.zab_raft.storage.directory import DataDirectory
@@ -52,3 +53,12 @@ def waits_to_rejoin(member: TestMember) -> bool:
 def wipe(lost: TestMember) -> None:
     lost.cut_power()
     shutil.rmtree(lost.directory)
+
+
+def upgrade_without(cell: Cell, number: int) -> None:
+    """Wipe a member, and raise the others to `Level.SAFETY` as if they had never seen its data directory."""
+    wipe(cell[number])
+    cell.level = Level.SAFETY
+    for each in cell.running:
+        del each._peers.incarnations.known[number]
+        each._peers.levels.require(Level.SAFETY)

@@ -1,4 +1,7 @@
-"""A cell of whole replicas on real disks, driven by hand. Nothing here waits for the time of day."""
+"""A cluster of complete replicas in one process, with real files, an in-memory network and a fake clock.
+
+Time passes only when the test steps the clock, and all work runs in the test's thread.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from tests.zab_raft.journal import application_of
 from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.hand_over import hand_over
 from tests.zab_raft.replica.journal import CellJournal, command, member, membership_command
-from tests.zab_raft.replica.network import Network, SimulatedPeers
+from tests.zab_raft.replica.network import AttachedPeers, Network
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
@@ -35,11 +38,14 @@ NEVER_MS = 10**9
 
 
 class Pool:
-    """A thread pool that works at once, in the caller's thread."""
+    """A stand-in for a thread pool, which runs each call at once in the caller's thread."""
 
     def start(self) -> None: ...
 
     def stop(self) -> None: ...
+
+    def callInThread(self, call: Callable[[], None]) -> None:
+        call()
 
     def callInThreadWithCallback(
         self, on_result: Callable[[bool, Any], None], call: Callable[..., Any], *arguments: Any
@@ -53,7 +59,10 @@ class Pool:
 
 
 class HandLogThread:
-    """Writes when the test lets it: `held`, nothing becomes durable, and a crash loses all that waits."""
+    """A stand-in for the log's writer thread, which writes on the fake clock.
+
+    While `held` is set, as on a hung disk, writes queue in `waiting`. A crash loses the queued writes.
+    """
 
     def __init__(
         self,
@@ -126,7 +135,7 @@ def close_members() -> None:
 
 
 class TestMember:
-    """One member: its disk, and its process as long as that runs."""
+    """One member of a test cluster: its data directory, which survives restarts, and its current replica."""
 
     __test__ = False
 
@@ -150,6 +159,7 @@ class TestMember:
             cell.table,
             log_tail_bytes=cell.log_tail_bytes,
             batch_delays=cell.batch_delays,
+            hold_level=cell.level,
         )
         application = application_of(self.journal, self.errors.append)
         if cell.heals:
@@ -171,17 +181,16 @@ class TestMember:
     def kill(self) -> None:
         """End the process: what was not durable is lost, the others see its connections closed."""
         self._end()
-        self._cell.network.die(self.number)
 
     def cut_power(self) -> None:
-        """End the machine: as `kill`, but nobody hears of it."""
+        """End the machine: as `kill`, but the others see their connections time out, not closed."""
+        self._cell.network.time_out(lambda way: self.number in way)
         self._end()
-        del self._cell.network.ends[self.number]
 
     def _end(self) -> None:
         self.replica._driver.failed = True
         self.replica._startup.close()
-        self._peers.is_open = False
+        self._peers.stop()
         if self.replica.has_joined:
             self.log_thread.dead = True
             self.log_thread.log.close()
@@ -193,8 +202,9 @@ class TestMember:
         return self.replica.configuration
 
     def _make_peers(self, identity: Identity, path: str, handler: PeerHandler, _proxies: None) -> Any:
-        self._peers = SimulatedPeers(self._cell.network, identity, path, handler)
-        self._peers.levels.supported = self._cell.level
+        self._peers = AttachedPeers(self._cell.network, identity, path, handler)
+        self._peers._sending_pool = self._peers._receiving_pool = cast(Any, Pool())
+        self._peers.levels.supported = max(self._cell.level, Level.HEALING)
         return self._peers
 
     def _make_log_thread(self, *arguments: Any) -> Any:
@@ -203,7 +213,12 @@ class TestMember:
 
 
 class Cell:
-    """`start` founds it. Member 1 is the first to stand, if the test does not say otherwise."""
+    """A test cluster, indexed by member number. `start` bootstraps it and elects a leader, by default member 1.
+
+    The cluster is held at the feature level `level`. Its members support at least `Level.HEALING`, so they exchange
+    health reports and digests at any level. With `heals`, the leader replaces a member that has lost its data, and a
+    member may restart itself.
+    """
 
     def __init__(
         self,
@@ -224,10 +239,10 @@ class Cell:
         self.checkpoint_bytes = checkpoint_bytes
         self.log_tail_bytes = log_tail_bytes
         self.reactor = PumpReactor()
-        self.network = Network(self.reactor, directory)
+        self.network = Network(self.reactor)
         self.membership = Membership.initial(member(number) for number in range(1, members + 1))
         self.table = Table(
-            b"table",
+            bytes(32),
             frozenset(range(1, members + 1)),
             {each.number: each.peer for each in self.membership.members.values()},
         )
@@ -249,10 +264,10 @@ class Cell:
         """Let this member lead: the first one to, or by the hand of the present leader."""
         entered = [each.replica._running for each in self.running if each.replica.has_joined]
         self.run_until(lambda: not any(each.node.raft.abstains for each in entered))
-        if self[number].replica.has_leader:
-            hand_over(self.leader.replica, number)
-        else:
+        if not self[number].replica.has_leader:
             self[number].replica._running.elections._campaign()
+        elif self.leader.number != number:
+            hand_over(self.leader.replica, number)
         self.run_until(lambda: all(each.replica.leader == number for each in self.running))
         self.run_until(lambda: self[number].replica.leads)
 

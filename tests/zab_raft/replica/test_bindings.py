@@ -8,12 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.replica.changes import change, voters, with_learner
-from tests.zab_raft.replica.faults import exclude, flip_in_checkpoint, refusal, wipe
+from tests.zab_raft.replica.faults import exclude, flip_in_checkpoint, refusal, upgrade_without, wipe
 from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.startup.seeds import Backups, seeded, stop_waiting
 from znoded.common.feature_level import CURRENT, Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers.join import LEARNERS_S, LISTEN_S
 
 
 def recorded(at: TestMember) -> dict[int, str]:
@@ -26,7 +27,7 @@ def actual(cell: Cell) -> dict[int, str]:
 
 def start_voters(cell: Cell) -> None:
     started = [cell[number].start() for number in sorted(cell.table.voters)]
-    cell.run_until(lambda: any(each.replica.leads for each in started))
+    cell.run_until(lambda: any(each.replica.leads for each in started), LEARNERS_S + 5)
 
 
 def test_founders_and_later_members_are_recorded_everywhere_and_across_restarts(quick_path: Path) -> None:
@@ -34,10 +35,10 @@ def test_founders_and_later_members_are_recorded_everywhere_and_across_restarts(
     assert recorded(cell[3]) == actual(cell)
     change(cell, 1, "1", "2", "3", "4")
     cell.run(0.1)
-    cell.network.cuts = {(4, 1)}  # a follower passes its request on
+    cell.network.cuts = {(4, 1), (4, 2), (2, 4)}  # member 3 passes its request on, and it never meets member 2
     cell.join(4)
     cell.run_until(lambda: cell[4].started.called)
-    cell.network.heal()
+    cell.network.cuts.remove((4, 1))
     cell.run_until(lambda: voters(cell, 4) == {1, 2, 3, 4})
     cell.checkpoint(2)
     cell[2].kill()
@@ -69,12 +70,9 @@ def test_an_upgrade_records_the_directories_that_were_seen_and_gives_no_voters_i
     cell = Cell(quick_path).start()
     cell.run(0.3)
     assert not any(recorded(cell[1]).values())
-    cell[1].replica._startup.peers.incarnations.admit(2, cell[2].replica.directory.identity.incarnation)
-    cell.level = Level.SAFETY
-    for each in cell.running:
-        each.replica._startup.peers.levels.supported = Level.SAFETY
-    cell.run_until(lambda: recorded(cell[2]) == {**actual(cell), 3: ""})
-    wipe(cell[3])
+    seen = {**actual(cell), 3: ""}
+    upgrade_without(cell, 3)
+    cell.run_until(lambda: recorded(cell[2]) == seen)
     cell[3].start()
     cell.run(1)
     assert (cell[3].started.called, recorded(cell[1])[3]) == (False, "")
@@ -125,7 +123,7 @@ def test_the_directory_of_a_removed_member_rejoins_and_never_starts_a_cluster(qu
 
     alone = Cell(quick_path / "cell", members=1)
     alone[1].start()
-    alone.run(1)
+    alone.run(2 * LISTEN_S)
     assert not alone[1].started.called
     stop_waiting(alone[1])
     alone.membership = Membership()
@@ -144,8 +142,9 @@ def test_a_change_without_bindings_is_encoded_as_older_versions_read_it() -> Non
 @pytest.mark.parametrize(("level", "joins"), [(Level.BASE, False), (Level.SAFETY, True)])
 def test_a_late_voter_joins_beside_a_member_under_repair_only_if_it_is_bound(quick_path, level, joins):
     cell = Cell(quick_path, level=level, log_tail_bytes=0)
-    for number in (3, 2, 1):
-        cell[number].start()
+    for each in cell.members.values():
+        each.start()
+    cell.run_until(lambda: cell[1].started.called)
     stop_waiting(cell[2])
     cell.run_until(lambda: cell[3].started.called)
     cell.elect(1)
@@ -160,8 +159,8 @@ def test_a_late_voter_joins_beside_a_member_under_repair_only_if_it_is_bound(qui
     cell[2].start()
     cell.run(1)
     assert cell[2].replica.has_joined == joins
-    ends = cell.network.ends
-    assert "member 3 is new or being repaired" in ends[3].answer(ends[2].identity, cell.table).reason
+    denied = cell[3].replica._peer_events.welcome(cell[2].replica.directory.identity, None, "")
+    assert "member 3 is new or being repaired" in denied.reason
     cell.network.heal()
     if not joins:
         stop_waiting(cell[2])

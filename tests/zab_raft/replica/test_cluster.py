@@ -347,8 +347,7 @@ def test_machine_is_told_that_what_it_told_the_leader_may_be_lost(quick_path: Pa
     reached = cell[2].journal.reached
     cell.network.cut(1)
     cell.network.heal()
-    cell.run(0.01)
-    assert cell[2].journal.reached > reached
+    cell.run_until(lambda: cell[2].journal.reached > reached, 0.1)
 
 
 # ---- stopping

@@ -18,6 +18,7 @@ def cell(quick_path):
 
 def lose_packets(member, *raft_ids):
     member._peers.lossy = lambda: set(raft_ids)
+    member._peers.has_any_loss = lambda: bool(raft_ids)
 
 
 def report_as_0_5(cell, number):
@@ -118,6 +119,7 @@ def test_with_packet_loss_everywhere_the_leader_stays(cell):
 def test_loss_that_follows_the_leadership_moves_it_ever_more_rarely(cell):
     for each in cell.running:
         each._peers.lossy = lambda each=each: {1, 2, 3} if each.replica.leads else set()
+        each._peers.has_any_loss = lambda each=each: each.replica.leads
     cell.run(80)
     term = cell[1].replica.term
     cell.run(40)

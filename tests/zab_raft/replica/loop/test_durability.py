@@ -332,9 +332,7 @@ def test_crash_while_a_blank_member_enters_leaves_it_blank(quick_path: Path, mon
             cell.run(1)
     for each in cell.members.values():
         assert each.replica.directory.identity.unjoined
-        each.replica._startup.store.close()
-        each.replica.directory.close()
-    cell.network.ends.clear()
+        each.kill()
     cell.start()
     cell.write(2, 3)
     cell.check()

@@ -9,7 +9,7 @@ from twisted.internet.defer import fail, succeed
 
 from tests.zab_raft.damage import flip_byte
 from tests.zab_raft.replica.changes import voters, with_learner
-from tests.zab_raft.replica.faults import exclude, wipe
+from tests.zab_raft.replica.faults import exclude, upgrade_without, wipe
 from tests.zab_raft.replica.harness import Cell
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
@@ -99,8 +99,6 @@ def test_a_learner_stays_a_learner(quick_path):
 def test_a_member_is_replaced_below_feature_level_4_too(quick_path):
     cell = healing(quick_path, level=Level.BASE).start()
     cell.written = cell.write(1)
-    for number in (1, 2):
-        cell[number].replica._startup.peers.incarnations.admit(3, cell[3].replica.directory.identity.incarnation)
     wipe(cell[3])
     cell[3].start()
     await_role(cell, 3)
@@ -110,11 +108,7 @@ def test_a_member_is_replaced_below_feature_level_4_too(quick_path):
 def test_a_voter_whose_directory_was_never_recorded_is_replaced_too(quick_path):
     cell = healing(quick_path, level=Level.BASE).start()
     cell.written = cell.write(1)
-    wipe(cell[3])
-    cell.level = Level.SAFETY
-    for each in cell.running:
-        each.replica._startup.peers.levels.supported = Level.SAFETY
-        each.replica._startup.peers.levels.require(Level.SAFETY)
+    upgrade_without(cell, 3)
     cell[3].start()
     await_role(cell, 3)
     assert raft_id(cell, 3) == 4

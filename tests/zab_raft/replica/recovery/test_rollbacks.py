@@ -69,6 +69,21 @@ def test_one_survivor_brings_all_others_up_to_date(quick_path, size, leader, dow
     all_have(cell, written)
 
 
+@pytest.mark.parametrize(("connected_s", "raft_id"), [(0, 1), (2, 4)])
+def test_a_restored_member_is_not_replaced_with_the_help_of_one_that_has_just_connected(
+    quick_path, connected_s, raft_id
+):
+    cell = started(quick_path, leader=3)
+    snapshot(cell, 1)
+    written = cell.write(3, 5)
+    cell[2].kill()
+    cell[2].start()
+    cell.run(connected_s)
+    roll_back(cell, 1)
+    all_have(cell, written)
+    assert cell[3].replica.membership.raft_id(1) == raft_id
+
+
 def test_the_restored_pair_waits_for_a_survivor_that_it_reaches_a_little_later(quick_path):
     cell = started(quick_path)
     snapshot(cell, 1, 2)
@@ -160,10 +175,11 @@ def test_a_refusal_prolongs_the_wait_and_only_a_removal_for_as_long_as_it_lasts(
 def test_a_second_process_stops_unless_it_is_at_the_members_address(quick_path, cause, answers_at_its_address, stops):
     cell = started(quick_path)
     cell.network.cut(3)
+    if not answers_at_its_address:
+        cell.network.cuts.add((3, 3))
     cell[3].kill()
     replica = cell[3].start().replica
     errors, cell[3].errors = cell[3].errors, []
-    replica._startup.peers.placement.probed(answers_at_its_address)
     for _ in range(MAX_REFUSED_PERIODS):
         assert not errors
         cell.run(0.5)

@@ -62,9 +62,10 @@ def test_a_seed_below_any_member_prevents_an_empty_cluster(quick_path, number):
     shutil.copytree(Backups(quick_path).new, cell[number].directory / "data")
     for _ in range(2):
         members = [each.start() for each in cell.members.values()]
-        for _ in range(20):
-            cell.reactor.advance(0.1)
+        with pytest.raises(AssertionError):
+            cell.run(2)
         assert "data is a data directory" in str(cell[number].errors.pop())
+        cell.run(2)
         assert not any(each.replica.has_joined for each in members)
         for each in members:
             stop_waiting(each)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import shutil
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -76,7 +77,7 @@ def test_the_members_without_the_state_elect_nobody(backups: Backups, quick_path
 
 
 def test_a_seed_never_replaces_the_data_of_a_living_cell(backups: Backups, quick_path: Path) -> None:
-    cell = Cell(quick_path / "cell").start()
+    cell = Cell(quick_path / "cell", heals=True).start()
     written = cell.write(1, 1)
     cell.settle()
     cell[3].cut_power()
@@ -89,7 +90,7 @@ def test_a_seed_never_replaces_the_data_of_a_living_cell(backups: Backups, quick
     assert not cell[3].started.called
     cell[1].start()
     cell[2].start()
-    cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
+    cell.run_until(lambda: all(set(written) <= set(member.journal.effects) for member in cell.running))
     cell.run(1)
     assert not any(set(backups.in_new) & set(member.journal.effects) for member in cell.running)
     end(cell)
@@ -125,7 +126,6 @@ def standalone_directory(path: Path) -> tuple[Path, list[bytes]]:
     written = cell.write(2, 2)
     cell.checkpoint(2)
     written += cell.write(2, 2)
-    cell.network.ends.setdefault(2, cell[2]._peers)
     cell[2].cut_power()
     return cell[2].directory, written
 
@@ -146,9 +146,8 @@ def test_a_standalone_member_grows_wherever_the_power_is_cut(
             cut_power_after(patch, steps, cell[3].directory)
             for member in cell.members.values():
                 member.start()
-            for _ in range(5):
-                cell.reactor.run_calls()
-                cell.reactor.advance(0.1)
+            with suppress(AssertionError):
+                cell.run(0.5)
         if not cell[3].errors:
             break
         assert isinstance(cell[3].errors[0], PowerCut)
@@ -213,8 +212,10 @@ def test_a_founder_that_was_cut_short_still_has_the_same_seed_as_the_others(
     cell = seeded(quick_path / "cell", {1: directory, 3: directory})
     with monkeypatch.context() as patch:
         patch.setattr(DataDirectory, "enter_cluster", cut)
-        for number in (3, 2, 1):
-            cell[number].start()
+        for member in cell.members.values():
+            member.start()
+        with pytest.raises(AssertionError):
+            cell.run(1)
     assert isinstance(cell[1].errors.pop(), PowerCut)
     cell[1].stop()
     cell[1].start()
@@ -225,8 +226,9 @@ def test_a_founder_that_was_cut_short_still_has_the_same_seed_as_the_others(
 def test_a_backup_from_before_the_first_election_has_the_same_history_as_a_later_one(backups, quick_path, monkeypatch):
     monkeypatch.setattr(CellJournal, "history", b"before a restore")
     cell = seeded(quick_path / "cell", {1: backups.new})
-    for number in (3, 2, 1):
-        cell[number].start()
+    for member in cell.members.values():
+        member.start()
+    cell.run_until(lambda: cell[1].started.called)
     early, late = quick_path / "early", quick_path / "late"
     cell.result_of(cell[1].replica.backup(str(early)))
     cell.run_until(lambda: all(set(backups.in_new) <= set(each.journal.effects) for each in cell.running))

@@ -82,7 +82,7 @@ def test_the_unused_directory_with_the_highest_zxid_bootstraps(quick_path, first
 
 def test_a_directory_stays_unused_through_several_wrong_starts(quick_path):
     ran_standalone(Cell(quick_path / "first", 1)[1].directory)
-    seeded(quick_path / "cluster", {2: ran_in_cluster(quick_path / "first")}).start().write(2)
+    seeded(quick_path / "cluster", {2: ran_in_cluster(quick_path / "first")}).start(leader=2).write(2)
 
 
 @pytest.mark.parametrize(("members", "writes"), [(3, 0), (1, 1)])
