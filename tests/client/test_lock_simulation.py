@@ -3,40 +3,24 @@
 import pytest
 
 from tests.client.lock_simulation import Violation, run, run_seeds
-from znoded.client import Client, Held, Session
-from znoded.client.held_keys import HeldKeys
-from znoded.client.lock_delays import LockDelays
-from znoded.client.multiplexed import SharedCall
-from znoded.client.retries import Retrier
-from znoded.common.tenure import Tenure
+from tests.mutants.planted.locks import CLIENT
+from tests.mutants.planting import planted
 
-
-def returning(value):
-    async def method(*_):
-        return value
-
-    return lambda _real: method
-
-
-#: A class, a method, a function that makes the faulty method from the real one, and the check that must fail.
-BUGS = {
-    "timeout counts from the reply": (
-        Tenure, "confirm", lambda real: lambda it, _sent_s, now_s: real(it, now_s, now_s), "more time",
-    ),
-    "deleted key stays held": (HeldKeys, "confirm", lambda real: lambda it, keys, _: real(it, keys, ()), " safe"),
-    "jeopardy is not reported": (HeldKeys, "mark_unconfirmed", lambda _: lambda _: None, "not told"),
-    "jeopardy is not waited for": (Held, "wait_until_safe", returning(True), "not safe|in vain"),
-    "check always passes": (Held, "check", lambda _: lambda _: None, " safe"),
-    "guard ignores the token": (Held, "guard", lambda _: lambda it, txn: txn.in_session(it.session), "guarded write"),
-    "lock-delay is skipped": (LockDelays, "find_ms", returning(0), "lock-delay"),
-    "failed acquire is not withdrawn": (SharedCall, "is_withdrawn", returning(True), "^waiters|^contenders"),
-    "release is not repeated": (Session, "is_closing", lambda _: True, "^waiters|^contenders"),
-    "retries do not pause": (Retrier, "pause", returning(True), "without progress"),
-    "any line of a stream is progress": (Retrier, "extend", lambda _: Retrier.reset, "without progress"),
-    "writers share": (
-        Client, "lock", lambda real: lambda *given, **named: real(*given, **named | {"shared": True}), "falls|follows",
-    ),
-}  # fmt: skip
+#: For each planted bug, the check that must fail.
+CHECKS = {
+    "timeout counts from the reply": "more time",
+    "deleted key stays held": " safe",
+    "jeopardy is not reported": "not told",
+    "jeopardy is not waited for": "not safe|in vain",
+    "check always passes": " safe",
+    "guard ignores the token": "guarded write",
+    "lock-delay is skipped": "lock-delay",
+    "failed acquire is not withdrawn": "^waiters|^contenders",
+    "release is not repeated": "^waiters|^contenders",
+    "retries do not pause": "without progress",
+    "any line of a stream is progress": "without progress",
+    "writers share": "falls|follows",
+}
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -58,9 +42,7 @@ def test_the_runs_reach_every_fault_and_outcome():
     }
 
 
-@pytest.mark.parametrize("bug", BUGS)
-def test_a_planted_bug_is_found(bug, monkeypatch):
-    owner, name, plant, check = BUGS[bug]
-    monkeypatch.setattr(owner, name, plant(getattr(owner, name)))
-    with pytest.raises(Violation, match=check):
+@pytest.mark.parametrize("bug", CLIENT)
+def test_a_planted_bug_is_found(bug):
+    with planted("znoded", *CLIENT[bug]), pytest.raises(Violation, match=CHECKS[bug]):
         run_seeds(0, 200)

@@ -10,9 +10,11 @@ import gc
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import cache
 from importlib import import_module
+from os.path import normpath
 from pathlib import Path
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, ModuleType
 
 from tests.mutants.mutant import Mutant
 from tests.mutants.targets import ROOT
@@ -26,7 +28,7 @@ def planted(folder: str, *mutants: Mutant) -> Iterator[None]:
     """
     by_path = {path: replacements(path, each) for path, each in _by_path(folder, mutants).items()}
     for path in by_path:
-        import_module(".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"))
+        module_at(path)
     functions = functions_by_file()
     with ExitStack() as stack:
         for path, pairs in by_path.items():
@@ -37,10 +39,14 @@ def planted(folder: str, *mutants: Mutant) -> Iterator[None]:
         yield
 
 
+def module_at(path: Path) -> ModuleType:
+    return import_module(".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"))
+
+
 def _by_path(folder: str, mutants: Iterable[Mutant]) -> dict[Path, list[Mutant]]:
     by_path = defaultdict(list)
     for mutant in mutants:
-        by_path[ROOT / folder / mutant.file].append(mutant)
+        by_path[Path(normpath(ROOT / folder / mutant.file))].append(mutant)
     return by_path
 
 
@@ -62,6 +68,7 @@ def replacements(path: Path, mutants: Iterable[Mutant]) -> list[tuple[CodeType, 
     return _changed(path, original, source)
 
 
+@cache
 def _outside_functions(source: str) -> str:
     tree = ast.parse(source)
     for node in ast.walk(tree):
@@ -75,6 +82,7 @@ def _changed(path: Path, before: str, after: str) -> list[tuple[CodeType, CodeTy
     return [(old[key], new[key]) for key in old if key in new and _without_lines(old[key]) != _without_lines(new[key])]
 
 
+@cache
 def _definitions(path: Path, source: str) -> dict[tuple[str, int], CodeType]:
     """Compile a source. The keys are numbered, as a property's getter and setter have the same name."""
     definitions, seen = {}, Counter[str]()

@@ -13,6 +13,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.mutants.planted.features import BACKPRESSURE
+from tests.mutants.planting import planted
 from tests.simulation import backpressure, calls, scenarios, settings
 from tests.simulation.backpressure import LIMIT_BYTES, has_backpressure
 from tests.simulation.connected import IdleHolder
@@ -21,8 +23,6 @@ from tests.simulation.search import any_seed, unreached
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation, require
 from znoded.zab_raft.replica import event_log
-from znoded.zab_raft.replica.loop.backpressure import Backpressure
-from znoded.zab_raft.replica.loop.throttle import Throttle
 
 
 @pytest.fixture
@@ -173,18 +173,10 @@ def test_a_full_disk_under_backpressure_ends_with_the_fault(play):
     play(steps, voters=0)
 
 
-@pytest.mark.parametrize(
-    ("part", "name", "fault", "failing"),
-    [
-        (Throttle, "tick", lambda *_: None, slice(None)),
-        (Backpressure, "refuses_entries", False, slice(2, None)),
-    ],
-    ids=["no throttle", "no refusal"],
-)
-def test_the_backlog_check_finds_a_log_without_a_bound(play, monkeypatch, part, name, fault, failing):
-    monkeypatch.setattr(part, name, fault)
-    monkeypatch.setattr(Backpressure, "refuses_entries", False)
-    with pytest.raises(Violation, match="backlog is bounded"):
+@pytest.mark.parametrize("bug", BACKPRESSURE)
+def test_the_backlog_check_finds_a_log_without_a_bound(play, bug):
+    failing = {"no throttle": slice(None), "no refusal": slice(2, None)}[bug]
+    with planted("znoded", *BACKPRESSURE[bug]), pytest.raises(Violation, match="backlog is bounded"):
         play(lambda run, catch_up, flood, *machines: stop_writes(run, catch_up, flood, *machines[failing]))
 
 

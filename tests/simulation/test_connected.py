@@ -1,4 +1,7 @@
-"""A lock holder that the leader does not hear is disconnected before its session expires, at any kind of server."""
+"""If the leader gets no sign of life from a lock holder, its server disconnects it before its session expires.
+
+The cases put the holder at each kind of server.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.mutants.planted.features import BUGS
+from tests.mutants.planting import planted
 from tests.simulation import calls
 from tests.simulation.blocked_streams import OBSTACLES
 from tests.simulation.calm import PLACES, SEED, Calm
 from tests.simulation.connected import ping_late
 from tests.simulation.laws import simulated
-from tests.simulation.planted import planted
 from tests.simulation.trouble import TICK_MS
 from tests.zab_raft.core.history import Violation
 
@@ -84,5 +88,5 @@ def test_a_client_with_serializable_reads_is_disconnected_before_its_session_exp
 def test_the_check_finds_a_client_that_stays_connected_past_its_session(
     tmp_path: Path, bug: str, place: str, obstacle: str
 ) -> None:
-    with planted(bug), pytest.raises(Violation, match="connected session is live"):
+    with planted("znoded", *BUGS[bug]), pytest.raises(Violation, match="connected session is live"):
         silence(tmp_path, place, obstacle, is_serializable=True)

@@ -9,17 +9,16 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
-from contextlib import nullcontext
 from functools import cache
 
 import pytest
 
 from tests.fencing.resources import Violation as ResourceViolation
+from tests.mutants.planted.locks import CLUSTER
+from tests.mutants.planting import planted
 from tests.simulation import locks
 from tests.simulation.search import any_seed, unreached
 from tests.zab_raft.core.history import Violation
-from znoded.common.tenure import Tenure
-from znoded.fencing import InProcessGuard
 
 #: Seeds that found something once.
 FAILED_SEEDS = (1796185770, 1796187311, 1796205961, 8000236, 1796423431321)
@@ -63,19 +62,17 @@ def is_found(bug: str, pattern: str, seeds: range) -> bool:
             return True
         return False
 
-    return any_seed(bug, finds, seeds)
+    with planted("znoded", *CLUSTER[bug]):
+        return any_seed(bug, finds, seeds)
 
 
-def test_a_guard_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(InProcessGuard, "holding", lambda guard, name, token: nullcontext())
+def test_a_guard_that_lets_everybody_in_is_seen() -> None:
     assert is_found("guard-lets-everybody-in", ResourceViolation.__name__, range(60))
 
 
-def test_a_lock_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(locks.Queue, "predecessor", lambda *_: None)
+def test_a_lock_that_lets_everybody_in_is_seen() -> None:
     assert is_found("lock-lets-everybody-in", "tokens grow|one lock holder", range(60))
 
 
-def test_a_holder_that_trusts_its_lease_for_too_long_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(locks, "Tenure", lambda heard_s, timeout_s, *rest: Tenure(heard_s, 1.5 * timeout_s, *rest))
+def test_a_holder_that_trusts_its_lease_for_too_long_is_seen() -> None:
     assert is_found("lease-is-trusted-too-long", "one lock holder", range(28, 88))  # about one seed in eight shows it

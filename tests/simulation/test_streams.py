@@ -1,15 +1,15 @@
-"""Watch streams in simulated cells: every change once and in order, at whichever member, whatever happens to it.
+"""Watch streams in simulated clusters deliver every change once and in order, at any member and under any fault.
 
-The properties come from etcd's watch bugs:
+The checked properties come from etcd's watch bugs. The numbers are those of etcd's issues.
 
-- event order: no event twice (17247), none backwards after a partition (15271)
-- no lost event: none lost on a starved stream (17529), nor when a compaction meets a delete (18089, 19179)
-- stream stays open: no stream ends for a compaction that did not happen
-- progress order: progress in order (15220)
-- revisions stay: a revision that was told stays: over a crash in a compaction (17780), in a checkpoint or when a
-  snapshot takes its place (14685), and in a cell of one (14370)
-- no future start: no events for a start in the future (20221)
-- past reads agree: a past revision is read alike at all members, or refused (18667)
+- event order: no event is repeated (17247), and none goes backwards after a partition (15271)
+- no lost event: no event is lost on a starved stream (17529), or when a compaction meets a delete (18089, 19179)
+- stream stays open: no stream ends because of a compaction that did not happen
+- progress order: progress notifications arrive in order (15220)
+- revisions stay: a revision that a client has seen survives a crash during a compaction (17780), a checkpoint or the
+  installation of a snapshot (14685), and a crash of a single-member cluster (14370)
+- no future start: a stream that starts at a future revision gets no events (20221)
+- past reads agree: a read at a past revision gives the same result at all members, or is refused (18667)
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from functools import cache
 
 import pytest
 
+from tests.mutants.planted.features import STREAMS
+from tests.mutants.planting import planted
 from tests.simulation.search import unreached
 from tests.simulation.streams import run
 from tests.zab_raft.core.history import Violation
-from znoded.api.watches.changes import WatchStream
-from znoded.api.watches.streams import Group
 
 SEEDS = int(os.environ.get("ZNODED_STREAM_SEEDS", "12"))
 #: So many more are searched for a situation that none of those reaches.
@@ -53,22 +53,7 @@ def test_the_seeds_reach_every_situation() -> None:
     assert not unreached("streams", wanted, reached_by, range(SEEDS, 2 * SEEDS + SPARE_SEEDS))
 
 
-def skip_the_history(stream: WatchStream, group: Group) -> None:
-    """Goes on where the others are, and leaves out what was missed."""
-    stream.position = stream._feed.position
-    stream.is_live = True
-    stream.next_line = group.end
-
-
-def tell_all_again(stream: WatchStream, group: Group) -> None:
-    """Begins with what its group has in its queue, whatever the client has seen of it."""
-    stream.position = stream._feed.position
-    stream.is_live = True
-    stream.next_line = group._first
-
-
-@pytest.mark.parametrize("planted", [skip_the_history, tell_all_again])
-def test_planted_bugs_are_found(planted: object, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(WatchStream, "_catch_up", planted)
-    with pytest.raises(Violation, match="event order|no lost event"):
+@pytest.mark.parametrize("bug", STREAMS)
+def test_planted_bugs_are_found(bug: str) -> None:
+    with planted("znoded", *STREAMS[bug]), pytest.raises(Violation, match="event order|no lost event"):
         all(map(run, range(SEEDS)))

@@ -1,24 +1,18 @@
-"""Simulated live migrations keep their invariants, come to what they are meant to try, and notice planted faults."""
+"""Simulated live migrations keep their invariants, reach every intended situation, and find the planted bugs."""
 
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import replace
 
 import pytest
 
+from tests.mutants.planted.migration import BUGS, IN_PLACE
+from tests.mutants.planting import planted
 from tests.simulation.migration.in_place import is_in_place
 from tests.simulation.migration.runs import run
 from tests.simulation.migration.site import Flaw
 from tests.zab_raft.core.history import Violation
-from znoded.member import application as flows
-from znoded.migrate.checks import comparison
-from znoded.migrate.checks.differences import Kind, differences
-from znoded.migrate.in_place import steps
-from znoded.migrate.in_place.steps import Action, Step, next_step
-from znoded.migrate.live import link, resync
-from znoded.migrate.live.follower import Follower
-from znoded.tree.migration import apply
+from znoded.migrate.in_place.steps import Action
 
 #: By hand and in place, each with proxies and without.
 SEEDS = (0, 2, 7, 14, 19, 27)
@@ -65,51 +59,6 @@ def run_seeds(count: int, in_place: bool) -> None:
             run(seed)
 
 
-def _harmless_is_lost(*arguments):
-    return (each._replace(kind=Kind.LOST_WRITE) for each in differences(*arguments))
-
-
-def _no_loss(*arguments, **options):
-    return (each for each in differences(*arguments, **options) if each.kind is not Kind.LOST_WRITE)
-
-
-def _keeps_old_data(machine, cluster, is_undo):
-    """It takes the data from before the cutover for the export."""
-    is_frozen = cluster and cluster.phase == "frozen"
-    seen = replace(machine, first_zxid=cluster.zxid) if is_frozen else replace(machine, has_data=False)
-    return next_step(seen if is_undo else machine, cluster, is_undo)
-
-
-def _remembers_the_edit(machine, cluster, is_undo):
-    return next_step(replace(machine, is_edited=not machine.is_original), cluster, is_undo)
-
-
-def _trusts_the_commands(machine, cluster, is_undo):
-    return next_step(replace(machine, is_proven=True), cluster, is_undo)
-
-
-def _thaws_at_once(machine, cluster):
-    return Step(Action.THAW, "thawing")
-
-
-FAULTS = {
-    "a snapshot is taken unseen": (resync, "differences", _no_loss),
-    "a silent link is kept": (link.Link, "tick", lambda *_: None),
-    "sessions are not reported": (Follower, "take_active_sessions", lambda self: ()),
-    "held writes are dropped": (apply._Entry, "_release_held", lambda self: iter(())),
-    "txns of different sessions pass each other": (flows, "_LEGACY_TXN", None),
-    "another pzxid is a lost write": (comparison, "differences", _harmless_is_lost),
-    "a snapshot lowers the counts": (resync, "_keep_ours", lambda *_: None),
-}
-FAULTS_IN_PLACE = {
-    "no turn waits for a server to rejoin": (steps, "SERVING_MODES", (*steps.SERVING_MODES, "")),
-    "an undo keeps outdated data": (steps, "next_step", _keeps_old_data),
-    "an edit is remembered": (steps, "next_step", _remembers_the_edit),
-    "the commands are not tried": (steps, "next_step", _trusts_the_commands),
-    "the fence follows the cutover": (steps, "_cut_over", lambda *_: Step(Action.CUT_OVER, "cutting over")),
-    "a failed undo thaws at once": (steps, "_cancel_freeze", _thaws_at_once),
-    "a failed step is not taken back": (steps, "MAX_FAILURES", 0),
-}
 #: What a run needs to meet a fault. The test makes that certain, so that it need not try many seeds.
 NEEDED = {
     "txns of different sessions pass each other": ("windows.ODDS",),
@@ -120,14 +69,9 @@ NEEDED = {
 }
 
 
-def test_every_planted_fault_replaces_a_name_that_exists() -> None:
-    assert not [fault for fault, (owner, name, _) in (FAULTS | FAULTS_IN_PLACE).items() if not hasattr(owner, name)]
-
-
-@pytest.mark.parametrize("fault", [*FAULTS, *FAULTS_IN_PLACE])
+@pytest.mark.parametrize("fault", BUGS | IN_PLACE)
 def test_a_planted_fault_is_found(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(*(FAULTS | FAULTS_IN_PLACE)[fault])
     for odds in NEEDED.get(fault, ()):
         monkeypatch.setattr(f"tests.simulation.{odds}", 1.0)
-    with pytest.raises(Violation):
-        run_seeds(200, fault in FAULTS_IN_PLACE)
+    with planted("znoded", *(BUGS | IN_PLACE)[fault]), pytest.raises(Violation):
+        run_seeds(200, fault in IN_PLACE)
