@@ -44,4 +44,4 @@ def test_the_same_seed_is_the_same_run():
 @pytest.mark.parametrize("bug", RECIPES)
 def test_a_planted_bug_is_found(bug):
     with planted("znoded", *RECIPES[bug]), pytest.raises(Violation, match=CHECKS[bug]):
-        run_seeds(range(60))
+        run_seeds(range(200))
