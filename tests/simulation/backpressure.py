@@ -4,6 +4,9 @@ Some runs have a small backlog limit, and end with a flood of writes while check
 
 - backlog is counted: the backlog size that a member reports equals that of the entries on its disk
 - backlog is bounded: during the flood, no backlog grows by more than the limit plus the writes in flight
+
+An entry counts as backlog once it is synced. So a member with a slow disk may accept more than the limit before its
+backlog reaches it. Raft's flow control bounds that excess, and is not scaled down here, so the check allows for it.
 """
 
 from __future__ import annotations
@@ -38,6 +41,12 @@ FLOOD_S = 3.0
 
 def has_backpressure(seed: int) -> bool:
     return random.Random(f"{seed} backpressure").random() < ODDS
+
+
+def _accepted_bytes(machine: Machine) -> int:
+    """Return the size of the member's backlog plus the entries that it has accepted but not yet synced."""
+    running = machine.replica._running
+    return machine.replica.backlog_bytes + (size_bytes(running.node.raft.log.unstable.entries) if running else 0)
 
 
 class Backpressure:
@@ -118,17 +127,17 @@ class Backpressure:
         """Have one client write at a fixed rate. After each write, check every member's backlog and call `check`."""
         simulation = self._simulation
         simulation.is_quiet = False
-        bounds = {
-            each: max(LIMIT_BYTES, each.replica.backlog_bytes) + IN_FLIGHT_BYTES for each in simulation._running()
-        }
+        allowed_bytes = {each: max(LIMIT_BYTES, _accepted_bytes(each)) for each in simulation._running()}
         held_bytes = 0
         for _ in range(round(lasts_s / FLOOD_EVERY_S)):
             held_bytes = max(held_bytes, self._held_bytes())
             self._write(FLOOD_VALUE_BYTES)
             simulation.let_pass(FLOOD_EVERY_S)
-            for machine, bound_bytes in bounds.items():
+            for machine in allowed_bytes:
                 if machine.is_in_cluster:
-                    self._check(machine, bound_bytes + held_bytes)
+                    if machine.replica.backlog_bytes < LIMIT_BYTES:
+                        allowed_bytes[machine] = max(allowed_bytes[machine], _accepted_bytes(machine))
+                    self._check(machine, allowed_bytes[machine] + IN_FLIGHT_BYTES + held_bytes)
             check()
 
     def _check(self, machine: Machine, bound_bytes: int) -> None:

@@ -16,12 +16,13 @@ import pytest
 from tests.mutants.planted.features import BACKPRESSURE
 from tests.mutants.planting import planted
 from tests.simulation import backpressure, calls, scenarios, settings
-from tests.simulation.backpressure import LIMIT_BYTES, has_backpressure
+from tests.simulation.backpressure import IN_FLIGHT_BYTES, LIMIT_BYTES, has_backpressure
 from tests.simulation.connected import IdleHolder
 from tests.simulation.scenarios import Scenario, Script, run_scenario
 from tests.simulation.search import any_seed, unreached
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation, require
+from znoded.zab_raft.core.messages import size_bytes
 from znoded.zab_raft.replica import event_log
 
 
@@ -109,6 +110,23 @@ def test_one_follower_lags_and_slows_nobody_down(play, hangs):
         )
         assert sick.replica.last_index < leader.replica.last_index - 50
         assert "checkpoint" in sick.replica.stall
+
+    play(steps)
+
+
+def test_a_follower_syncs_the_entries_that_it_accepted_below_its_limit_and_accepts_no_more(play):
+    def steps(run, catch_up, flood, leader, _other, sick):
+        catch_up.fail(sick)
+        run.disk_faults.hang(sick)
+        log = sick.replica._running.node.raft.log
+
+        def mend_beyond_the_bound():
+            if size_bytes(log.unstable.entries) > LIMIT_BYTES + IN_FLIGHT_BYTES:
+                run.disk_faults.mend()
+
+        flood(5.0, mend_beyond_the_bound)
+        assert sick.replica.backlog_bytes > LIMIT_BYTES + IN_FLIGHT_BYTES
+        assert sick.replica.last_index < leader.replica.last_index - 50
 
     play(steps)
 
