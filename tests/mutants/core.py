@@ -187,7 +187,7 @@ MUTANTS = [
         "union-majority-elects",
         "quorum.py",
         "joint_vote(configuration.voters, configuration.outgoing, self._votes)",
-        "vote(configuration.deciders, self._votes)",
+        "vote(configuration.all_voters, self._votes)",
     ),
     Mutant(
         "union-majority-is-active",
