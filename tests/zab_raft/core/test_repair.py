@@ -29,16 +29,6 @@ from znoded.zab_raft.core.stored import StoredLog
 THREE = Configuration.of([1, 2, 3])
 
 
-def discard_log(cell: Cell, number: int) -> None:
-    member = cell.members[number]
-    old = member.node
-    floor = LogEnd(old.raft.log.last_term, old.last_index)
-    member.snapshot, member.entries = Snapshot(0, 0, Configuration()), []
-    member.node = Node(
-        number, StoredLog(member.snapshot), HardState(old.term, old.raft.vote), random_below=lambda _: 0, floor=floor
-    )
-
-
 def repaired(floor: LogEnd) -> Node:
     """Return a node under repair that already has a snapshot, up to index 3 of term 1."""
     return Node(2, StoredLog(Snapshot(3, 1, THREE)), HardState(2), random_below=lambda _: 0, floor=floor)
@@ -92,7 +82,7 @@ def test_idle_leader_that_knew_the_old_log_sends_a_snapshot() -> None:
     cell.elect(1)
     cell.propose(1, b"a", b"b")
     cell.settle()
-    discard_log(cell, 2)
+    cell.members[2].discard_log()
     cell[1].unreachable(2)
     cell.tick(1)
     cell.settle()
@@ -111,7 +101,7 @@ def test_member_that_lacks_a_committed_entry_is_not_elected_by_the_repaired_one(
     cell.propose(1, b"acknowledged")
     cell.settle(lambda message: message.to != 3)
     cell.take()
-    discard_log(cell, 2)
+    cell.members[2].discard_log()
     cell.do(3, lambda node: node.campaign())
     cell.settle(lambda message: message.to != 1)
     assert cell[3].role is not Role.LEADER
