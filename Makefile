@@ -39,7 +39,7 @@ PYTEST = $(BIN)/python -m pytest $(PARALLEL) --durations=15 --durations-min=5
 BY_TEST := --numprocesses=logical --dist=worksteal
 # The parts of `make full`, and the sizes at which its campaigns take at most 30 minutes each on two cores.
 PARTS := units servers crash scenarios fixed-seeds planted rare-bugs planted-migration sim replay fencing mutants model \
-	drill zones partitions soak endurance interop migration releases oldest bench-tests kubernetes containers rollout \
+	explore drill zones partitions soak endurance interop migration releases oldest bench-tests kubernetes containers rollout \
 	consumers
 FULL_SIZES := SEEDS=100 LOGS=60 ROUNDS=30 KILLS=20 PAUSES=4 CUTS=4 PROXY_FAULTS=10 WIPES=4 SLOW_DISKS=2 DISK_PAUSES=2
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
@@ -203,6 +203,9 @@ mutate: $(VENV)/installed-lint ## list generated mistakes that `make test` misse
 
 consumers: $(VENV)/installed-test ## test SolrCloud, ClickHouse, Spark, Zuul and tooz through failovers; needs Debian, Java and micromamba
 	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/consumers/check_%.py)
+
+explore: $(VENV)/installed-test ## model-check the Raft core: try every order of events within bounds; ARGS="NAME ..." chooses searches
+	$(BIN)/python -m tests.zab_raft.core.explore $(ARGS)
 
 model: ## model-check the rules for who may vote; needs spin and gcc
 	$(PYTHON) -m tests.model

@@ -18,8 +18,8 @@ jobs:
       matrix:
         part: [
           units, servers, crash, scenarios, fixed-seeds, planted, rare-bugs, planted-migration, sim, replay, fencing,
-          mutants, model, drill, zones, partitions, soak, endurance, interop, migration, releases, oldest, bench-tests,
-          kubernetes, containers, rollout, consumers,
+          mutants, model, explore, drill, zones, partitions, soak, endurance, interop, migration, releases, oldest,
+          bench-tests, kubernetes, containers, rollout, consumers,
         ]
     env:
       ZNODED_REQUIRE_INTEROP: "1"
