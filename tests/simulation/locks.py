@@ -64,9 +64,10 @@ class Phase(Enum):
 
 
 class Worker(Client):
-    """A client that repeatedly takes the lock, increments both resources, and releases the lock.
+    """A client that repeatedly takes the lock, increments two shared counters, and releases the lock.
 
-    Its whole process can be paused: its timers and incoming frames then wait until it resumes.
+    One counter checks fencing tokens, and the other does not.
+    The worker's whole process can be paused: its timers and incoming frames then wait until it resumes.
     """
 
     def __init__(self, simulation: LockSimulation, number: int) -> None:

@@ -1,4 +1,4 @@
-"""Moves the tenant to another cluster and back during the random faults. The move may crash, resume or be aborted.
+"""Moves a run's tenant to another cluster and back during the faults. The move may crash, resume or be aborted.
 
 The mover and the admin routes are the real code. The other cluster is one member in memory, without faults. The checks:
 
@@ -105,7 +105,7 @@ def values_of(nodes: Nodes) -> dict[bytes, bytes]:
 
 
 class Moves:
-    """Plays the operator who starts, resumes and aborts the tenant's moves, and checks each arrival of the tenant.
+    """Plays an operator who moves a tenant's subtree between two clusters, and checks its data after each move.
 
     "Here" is the simulated cluster, and "there" is the other one.
     """

@@ -48,7 +48,7 @@ STREAM_LAWS: list[tuple[Any, str, Any]] = [
 
 
 class Pace:
-    """A run's snapshot bandwidth and verification times. They still apply after the faults have stopped."""
+    """How fast a run's snapshots are sent, and how long each end takes to verify one. This outlasts the faults."""
 
     def __init__(self, seed: int) -> None:
         chance = random.Random(f"{seed} snapshots")

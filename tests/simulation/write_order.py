@@ -16,7 +16,7 @@ _OF_OPERATORS = (Op.RECONFIG, Command.DECIDED_RECONFIG, Op.CLOSE_SESSION)
 
 
 class Sent:
-    """The writes sent on one connection, in order. The first `admitted` of them have taken effect or never will."""
+    """The writes sent on one connection, in order. `admitted` counts those up to the last that was applied."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[int, Call]] = []
