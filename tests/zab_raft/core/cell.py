@@ -130,9 +130,9 @@ class Member:
                 return
         require(False, "liveness", f"the output of {self.id} does not end")
 
-    def take_ready(self) -> bool:
-        """Handle the core's next Ready, and return whether there was one."""
-        if (ready := self.node.ready()) is None:
+    def take_ready(self, max_committed: int | None = None) -> bool:
+        """Handle the core's next Ready, with at most so many entries to apply. Return whether there was one."""
+        if (ready := self.node.ready(lambda entries: len(entries[:max_committed]))) is None:
             return False
         self.cell.note_state(self)
         self.cell.sent(self, ready.messages)
@@ -148,7 +148,7 @@ class Member:
 
     def sync(self, count: int | None = None) -> None:
         """Make the first `count` pending writes durable, or all of them."""
-        for _ in range(len(self.writes) if count is None else count):
+        for _ in list(self.writes)[:count]:
             ready = self.writes.popleft()
             self._write(ready)
             self.cell.sent(self, self.node.after_sync(ready))
@@ -157,7 +157,7 @@ class Member:
 
     def apply(self, count: int | None = None) -> None:
         """Apply the first `count` committed entries that are waiting, or all of them, and report them at once."""
-        entries = [self.to_apply.popleft() for _ in range(len(self.to_apply) if count is None else count)]
+        entries = [self.to_apply.popleft() for _ in list(self.to_apply)[:count]]
         for entry in entries:
             self.cell.note(f"{self.id} applies {describe_entry(entry)}")
             self.cell.observer.applies(self, entry)
@@ -169,8 +169,8 @@ class Member:
 
     def restart(self, writes_kept: int = 0) -> None:
         """Crash, and start again from the disk. Of the pending writes, the first `writes_kept` have reached it."""
-        for _ in range(writes_kept):
-            self._write(self.writes.popleft())
+        for ready in list(self.writes)[:writes_kept]:
+            self._write(ready)
         self.writes.clear()
         self.to_apply.clear()
         self.pending_reads.clear()

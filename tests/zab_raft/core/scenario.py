@@ -5,12 +5,12 @@ next empty line. MESSAGES selects by link and by type; either may be left out. A
 for any member, and 1,2,3 means all links among these members. MESSAGE is one message, exactly as the trace prints it.
 
     cell 1,2,3 [learners 4] [NAME=NUMBER ..]      begin; the names are those of the options
-    check                                         from now on, check the invariants of safety.py; use it after `cell`
+    check                                         after `cell`: check safety.py's invariants, and that no core fails
     member ID term=T log=T,T,.. [commit=N]        start a member again, with that log stored
     join ID                                       start a member without a configuration
     campaign ID | forget ID | tick ID [N]         the member campaigns, forgets its leader, has N ticks
     elect ID VOTER,..                             it campaigns among these voters, who forget their leader
-    propose ID WORD .. | urgent ID WORD           propose commands, or an urgent one
+    propose ID WORD .. | urgent ID WORD ..        propose commands, or urgent ones
     read ID NUMBER [wait]                         request a read; with `wait`, it may wait for a heartbeat
     transfer ID TARGET | change ID STEP ..        steps: +5 a voter, ~5 a learner, -5 removed, simple, joint, leave
     deliver [MESSAGES] | settle [MESSAGES]        deliver the messages in transit; and those that they cause
@@ -19,7 +19,7 @@ for any member, and 1,2,3 means all links among these members. MESSAGE is one me
     duplicate MESSAGE                             deliver a copy of any message that was ever sent
     hold ID | sync ID [N]                         delay the member's writes; finish all, or the first N
     stall ID | apply ID [N]                       delay its committed entries; apply all, or the first N
-    batch ID | ready ID                           let its output collect; take one Ready
+    batch ID | ready ID [N]                       let its output collect; take a Ready, with at most N entries to apply
     restart ID [N]                                crash and start again; the first N pending writes were durable
     discard ID [PARTNER INDEX TERM]               restart without the log, as a repair does; see `messages.Partner`
     checkpoint ID | compact ID [FIRST]            begin a checkpoint; store it or a new one, keeping entries from FIRST
@@ -69,7 +69,8 @@ class Scenario:
         try:
             self.execute(line)
         except CoreFailure as failure:
-            self.cell.note(f"stops: {type(failure).__name__}: {failure}")
+            is_checked = isinstance(self.cell.observer, Recorder)
+            self.cell.note(f"{'violation' if is_checked else 'stops'}: {type(failure).__name__}: {failure}")
         except Violation as violation:
             self.cell.note(f"violation: {violation}")
         return list(self.cell.notes)
@@ -131,9 +132,10 @@ class Scenario:
     def do_propose(self, member: str, *commands: str) -> None:
         self._call(member, lambda node: node.propose([command.encode() for command in commands]))
 
-    def do_urgent(self, member: str, command: str) -> None:
+    def do_urgent(self, member: str, *commands: str) -> None:
         leader = self.cell.members[int(member)]
-        leader.urgent = LogEnd(leader.node.term, leader.node.propose([command.encode()], is_urgent=True))
+        leader.node.propose([command.encode() for command in commands], is_urgent=True)
+        leader.urgent = LogEnd(leader.node.term, leader.node.last_index)
         leader.pump()
 
     def do_read(self, member: str, context: str, wait: str = "") -> None:
@@ -202,8 +204,8 @@ class Scenario:
     def do_batch(self, member: str) -> None:
         self.cell.members[int(member)].takes_readies = False
 
-    def do_ready(self, member: str) -> None:
-        self.cell.members[int(member)].take_ready()
+    def do_ready(self, member: str, count: str | None = None) -> None:
+        self.cell.members[int(member)].take_ready(None if count is None else int(count))
         self.cell.members[int(member)].pump()
 
     def do_restart(self, member: str, writes_kept: str = "0") -> None:

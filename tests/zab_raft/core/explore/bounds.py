@@ -49,6 +49,7 @@ class Bounds:
         missing = [kind for kind in NETWORK_KINDS + MEMBER_KINDS if kind not in self.limits]
         if len(missing) < len(self.limits):
             parts = [f"any {self.total} but {', '.join(missing)}"]
+            parts += [f"{kind}={limit}" for kind, limit in self.limits.items() if limit < self.total]
         else:
             at = {kind: f" at {','.join(members)}" for kind, members in self._only.items()}
             parts = [f"{kind}={limit}{at.get(kind, '')}" for kind, limit in self.limits.items()]
@@ -78,6 +79,8 @@ def _events(member: Member, steps: tuple[str, ...]) -> Iterator[tuple[str, str]]
         yield FREE, "compact"
     if not member.takes_readies:
         yield FREE, "ready"
+        for admitted in range(node.committed_index - node.raft.log.handed_out):
+            yield FREE, f"ready {admitted}"
     yield "elections", "campaign"
     yield "ticks", "tick"
     if node.leader not in (NOBODY, member.id):
@@ -105,7 +108,7 @@ def _events(member: Member, steps: tuple[str, ...]) -> Iterator[tuple[str, str]]
 def _leader_events(member: Member, steps: tuple[str, ...]) -> Iterator[tuple[str, str]]:
     node = member.node
     yield "proposals", f"propose x{node.last_index + 1}"
-    yield "urgents", f"urgent x{node.last_index + 1}"
+    yield "urgents", f"urgent x{node.last_index + 1} x{node.last_index + 2}"
     for step in steps:
         yield "changes", f"change {step}"
     for peer, progress in node.progress.items():

@@ -72,7 +72,16 @@ READS = [
         "deposed-with-learners", s.DEPOSED_WITH_LEARNERS, Bounds({"reads at 1,4": 1}, cut="*->2 *->3"), DEPOSED_READ
     ),
     Search("deposed-after-growth", s.DEPOSED_AFTER_GROWTH, Bounds({"reads at 1,2": 1}, cut="*->4 *->5"), DEPOSED_READ),
-    Search("deposed-in-joint", s.DEPOSED_IN_JOINT, Bounds({"reads at 1,4": 1}, cut="*->2 *->3"), DEPOSED_READ),
+    *(
+        Search(name, s.deposed_in_joint(steps), Bounds({"reads at 1,4": 1}, cut="*->2 *->3"), DEPOSED_READ)
+        for name, steps in (("deposed-in-joint", "-2 -3 +4 +5 joint"), ("deposed-in-demotion", "~2 ~3 +4 +5"))
+    ),
+    Search(
+        "deposed-over-time",
+        s.DEPOSED,
+        Bounds({"ticks at 1": 4, "reads at 1": 1, "waiting_reads at 1": 1}, cut="1->*"),
+        f"{DEPOSED_READ}, step down",
+    ),
     Search("deposed-alone", s.DEPOSED_IN_JOINT_ALONE, Bounds({"reads at 1": 1}, cut="*->2 *->3"), DEPOSED_READ),
     Search("deposed-by-transfer", s.DEPOSED_BY_TRANSFER, Bounds({"reads at 1": 1}), DEPOSED_READ),
     Search(
@@ -100,7 +109,7 @@ READS = [
         Bounds({"proposals": 1, "reads at 3": 1, "changes": 1}, total=2, steps=("-3",)),
         "forwarded read, change",
     ),
-    Search("urgent", s.THREE, Bounds({"urgents": 1, "reads": 1}, cut="1->3"), "forwarded read, served read"),
+    Search("urgent", s.THREE_BY_ONE, Bounds({"urgents": 1, "reads": 1}, cut="1->3"), "forwarded read, served read"),
     Search("lost-urgent", s.LOST_URGENT, Bounds({}, cut="3->1"), "failed read, replaced entry"),
 ]
 MEMBERSHIP = [
@@ -131,6 +140,8 @@ MEMBERSHIP = [
         "joint commit, refused change",
     ),
     Search("joint-election", f"{s.JOINT}; restart 1", Bounds({"elections at 2,4": 1}, cut="*->1"), "joint election"),
+    Search("demotion", s.DEMOTION, Bounds({"elections at 4": 1}, cut="*->3"), "joint election, change"),
+    Search("late-votes-in-joint", s.LATE_VOTES_IN_JOINT, Bounds({}, cut="*->1"), "joint election"),
     Search("joint-left", s.JOINT_LEFT, Bounds({"elections at 2,3": 1}, cut="*->1"), "joint election, change"),
     Search(
         "promotion",
@@ -208,6 +219,10 @@ STORAGE = [
         Bounds({"elections at 2,3": 1, "ticks at 1": 1, "reports": 1}, cut="1,3"),
         "below the floor, repair",
     ),
+    Search(
+        "repair-and-longer-log", f"{s.LONGER_LOG}; discard 3", Bounds({"elections at 1": 2}, cut="*->2"), "refused vote"
+    ),
+    Search("repair-and-transfer", f"{s.LATE_TRANSFER}; discard 2", Bounds({}), "transfer, refused vote"),
     Search("repair-in-pair", s.DISCARDED_IN_PAIR, Bounds({"elections at 3": 1, "lost_leaders": 1}), "refused vote"),
     Search("repair-too-early", s.DISCARDED_TOO_EARLY, Bounds({"elections": 2}), "refused vote", can_recover=False),
 ]
@@ -230,23 +245,23 @@ def anything(total: int, *without: str, steps: tuple[str, ...] = ("-1", "~2", "-
 
 
 def wide_twin(search: Search, total: int) -> Search:
+    """Return a search with the same start and cut links, and any `total` events."""
     without = ["changes"] if "discard" in search.start else []
     steps = search.bounds.steps or anything(total).steps
     bounds = anything(total, *without, steps=steps, cut=search.bounds.cut)
-    return replace(search, name=f"{search.name}+{total}", bounds=bounds, reaches="ticks, crashes")
+    return replace(search, name=f"{search.name}+{total}", bounds=bounds, reaches=f"{search.reaches}, ticks, crashes")
 
 
-#: How many events a wide twin has, where two would give too many states.
-FEWER_EVENTS = {
-    **dict.fromkeys(
-        ("rivals", "slow-disks", "one-voter", "unsafe-change", "probed-disk", "two-streams", "later-commit"), 0
-    ),
-    **dict.fromkeys(("crashed-voter", "unaware-voter", "late-votes", "repeated-pre-votes", "unsynced-voter"), 1),
-    **dict.fromkeys(("figure-8", "figure-8-of-five", "diverged-on-slow-disk", "stale-responses", "stale-request"), 1),
-    **dict.fromkeys(("late-waiting-index", "lost-urgent", "joint", "promotion"), 1),
-    **dict.fromkeys(("replaced-on-slow-disk", "snapshot-and-append", "transfer-and-rival", "repeated-votes"), 1),
-    **dict.fromkeys(("late-index-after-restart", "late-index-after-failure", "two-changes", "two-snapshots"), 1),
-}
+#: The searches whose twins would be too large with two events, and those whose twins would be with one, or add nothing.
+ONE_EVENT = """
+    late-votes-in-joint demotion deposed-in-demotion repair-and-transfer crashed-voter unaware-voter late-votes
+    repeated-pre-votes unsynced-voter figure-8 figure-8-of-five diverged-on-slow-disk stale-responses stale-request
+    late-waiting-index lost-urgent joint promotion replaced-on-slow-disk snapshot-and-append transfer-and-rival
+    repeated-votes late-index-after-restart late-index-after-failure two-changes two-snapshots snapshot
+"""
+NO_TWIN = """
+    rivals slow-disks one-voter unsafe-change probed-disk two-streams later-commit deposed-over-time
+"""
 ASYNCHRONOUS_PAIR = f"{s.idle('1,2')}; hold 1; hold 2; stall 1; stall 2; batch 1; batch 2"
 LONG_RUNS = [
     Search("first-election", s.RIVALS, Bounds({"proposals": 1, "ticks": 1}, total=1), "rival candidates, commit"),
@@ -311,4 +326,7 @@ LONG_RUNS = [
         "change, forwarded read",
     ),
 ]
-LARGE = LONG_RUNS + [wide_twin(search, total) for search in SMALL if (total := FEWER_EVENTS.get(search.name, 2))]
+WIDE = [
+    wide_twin(each, 1 if each.name in ONE_EVENT.split() else 2) for each in SMALL if each.name not in NO_TWIN.split()
+]
+LARGE = LONG_RUNS + WIDE

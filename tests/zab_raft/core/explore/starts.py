@@ -44,7 +44,7 @@ LONGER_LOG = f"{THREE}; propose 1 a b c; drop; elect 2 3; settle 2,3; drop; rest
 LATE_VOTES = f"{fresh('1,2,3,4')}; campaign 1; deliver; deliver; tick 1 2"
 #: 1 is a candidate among five voters, and its vote requests are in transit.
 VOTES_OF_FIVE = f"{fresh('1,2,3,4,5')}; campaign 1; deliver; deliver"
-#: 1 has the vote of 2 and the next pre-vote of 3, and has begun yet another pre-vote. Its request to 4 is in transit.
+#: The election of 1 has timed out twice, and 3 has granted the first new pre-vote. The requests to 2 and 4 are late.
 REPEATED_PRE_VOTES = (
     f"{VOTES_OF_FIVE}; drop *->3 *->5; campaign 1; deliver 1->3; deliver 3->1;campaign 1; drop *->3 *->5"
 )
@@ -76,7 +76,7 @@ STALE_RESPONSES = (
     f"{FIVE}; propose 1 a b; read 1 1; deliver 1->2; drop 1->*; elect 5 3,4; settle 1,3,4,5; drop *->2; elect 1 3,4;"
     "drop 1->2 *->5"
 )
-#: 1 leads again in term 3, and 2 follows it with a longer log of term 1. A heartbeat of term 1 is in transit to 2.
+#: 1 leads again in term 3. 2 is still in term 1 with other entries, and a heartbeat of that term is in transit to it.
 STALE_REQUEST = (
     f"{FIVE}; propose 1 a b; deliver 1->2; drop; tick 1; drop *->3 *->4 *->5; elect 5 3,4; settle 1,3,4,5;"
     "elect 1 3,4; drop 5->2 *->5 VoteRequest; drop 5->2 *->5"
@@ -144,19 +144,27 @@ DEPOSED_BY_TRANSFER = f"{THREE}; transfer 1 2; deliver; settle 2,3; drop"
 
 # Membership
 
+
+def deposed_in_joint(steps: str) -> str:
+    """Return a start in which 1, 4 and 5 have applied a joint change. 2 and 3 have not, and have elected 2."""
+    return (
+        f"{THREE_AND_LEARNERS}; stall 2; stall 3; change 1 {steps}; deliver; deliver; drop *->2 *->3; settle;"
+        "elect 2 3; settle 2,3; drop"
+    )
+
+
+#: 2 and 3 are becoming learners, and 4 and 5 voters. The joint configuration is in effect, and its end is proposed.
+DEMOTION = f"{THREE_AND_LEARNERS}; change 1 ~2 ~3 +4 +5; deliver; deliver; deliver; drop; restart 1"
 #: The voters are changing from 1, 2 and 3 to 1, 4 and 5. The leader leaves this joint configuration only when told to.
 JOINT = f"{THREE_AND_LEARNERS}; change 1 +4 +5 -2 -3 joint; settle"
+#: The election of 4 in that joint configuration has timed out, and its vote requests are in transit.
+LATE_VOTES_IN_JOINT = f"{JOINT}; restart 1; forget 2; forget 3; forget 5; campaign 4; deliver; deliver; campaign 4"
 #: The voters have changed from 1, 2 and 3 to 3, 4 and 5. Only 1 knows that this is committed, and it has stepped down.
 JOINT_LEFT = (
     f"{THREE_AND_LEARNERS}; change 1 +4 +5 -1 -2 joint; settle; change 1 leave; deliver 1->2 1->3 1->4; deliver *->1;"
     "drop"
 )
-#: 1 leads a joint configuration whose new voters are 1, 4 and 5. 2 and 3 have not applied it, and have elected 2.
-DEPOSED_IN_JOINT = (
-    f"{THREE_AND_LEARNERS}; stall 2; stall 3; change 1 -2 -3 +4 +5 joint; deliver; deliver; drop *->2 *->3; settle;"
-    "elect 2 3; settle 2,3; drop"
-)
-#: As DEPOSED_IN_JOINT, but 1 is the only new voter.
+#: As `deposed_in_joint`, but 1 is the only new voter.
 DEPOSED_IN_JOINT_ALONE = (
     f"{THREE}; stall 2; stall 3; change 1 -2 -3 joint; deliver; deliver; drop; elect 2 3; settle 2,3; drop"
 )

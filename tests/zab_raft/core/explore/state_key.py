@@ -80,5 +80,5 @@ def _is_frozen(kind: type) -> bool:
 def _attributes(kind: type, in_dict: tuple[str, ...]) -> tuple[str, ...]:
     names = {*in_dict, *(name for base in kind.__mro__ for name in getattr(base, "__slots__", ()))}
     if not names:
-        raise TypeError(f"state_key cannot look into a {kind.__qualname__}")
+        raise TypeError(f"state_key cannot look into a {kind.__qualname__}: give that type a case of its own")
     return tuple(sorted(name for name in names if (kind, name) not in LEFT_OUT))

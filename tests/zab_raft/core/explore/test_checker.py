@@ -60,7 +60,8 @@ def test_a_search_reaches_the_harm_without_help_from_the_other_invariants(invari
     ("bug", "search", "last_line"),
     [
         ("heartbeat-commit-is-not-capped-by-the-match", "diverged", "violation: state machine safety"),
-        ("heartbeat-response-of-any-term-counts", "stale-responses", "stops: InvariantBroken"),
+        ("heartbeat-response-of-any-term-counts", "stale-responses", "violation: InvariantBroken"),
+        ("id-is-used-again", "changes", "violation: "),
         ("matching-entries-are-cut", "pipeline", "violation: "),
         ("joint-configuration-is-never-left", "auto-leave", "violation: liveness"),
     ],
@@ -71,7 +72,7 @@ def test_a_counterexample_is_a_script_that_fails_only_with_the_bug(bug, search, 
     assert found.script.splitlines()[-1].startswith(last_line)
     with planted(CORE.folder, BUGS[bug]):
         assert played(found.script) == found.script
-    assert not [line for line in played(found.script).splitlines() if line.startswith(("violation:", "stops:"))]
+    assert "\nviolation: " not in played(found.script)
 
 
 def test_any_exception_of_the_core_is_a_counterexample():
