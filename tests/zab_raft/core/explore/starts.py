@@ -193,7 +193,7 @@ SNAPSHOT_AFTER_REJECTION = (
 )
 #: Of three changes, 3 has the first but has not applied it. The snapshot in transit to it ends with the second.
 SNAPSHOT_WITH_CHANGES = (
-    f"{THREE_AND_LEARNER}; stall 3; change 1 +4; settle; change 1 ~4; settle 1,2,4; compact 1; change 1 -4;"
+    f"{THREE_AND_LEARNER}; stall 3; change 1 +4; settle; change 1 ~4; settle 1,2,4; compact 1; change 1 ~2;"
     "settle 1,2; drop; unreachable 1 3; tick 1; deliver 1->3; deliver 3->1; drop *->2 *->4; hold 3"
 )
 #: Two snapshots are in transit to 3, since the leader has given up the first. The second has a new learner.
