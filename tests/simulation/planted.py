@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import itertools
+import re
 import sys
 from collections.abc import Callable, Iterator
 
@@ -24,6 +25,8 @@ from tests.simulation.simulation import run
 from tests.simulation.tenants import has_rates, has_tenant
 from tests.zab_raft.core.history import Violation
 
+#: Python's errors for a planted bug that uses an old name or signature. Such a crash does not count as finding it.
+STALE_PLANT = re.compile("has no attribute|(positional|keyword|keyword-only) argument")
 MAX_SEEDS = 200
 BUGS = cluster.BUGS | proxies.BUGS | operations.BUGS | features.BUGS
 #: For each bug that only a scripted scenario finds, that scenario.
@@ -76,7 +79,9 @@ def finds(name: str, seed: int) -> str:
         run_scenario(SCENARIOS[name], seed) if name in SCENARIOS else run(seed)
     except Violation as violation:
         lines = str(violation).splitlines()
-        return next((line for line in reversed(lines) if "Violation" in line), lines[-2])
+        fault = next((line for line in reversed(lines) if "Violation" in line), lines[-2])
+        assert not STALE_PLANT.search(fault), f"{name} no longer fits the code: {fault}"
+        return fault
     return ""
 
 

@@ -252,13 +252,14 @@ def wide_twin(search: Search, total: int) -> Search:
     return replace(search, name=f"{search.name}+{total}", bounds=bounds, reaches=f"{search.reaches}, ticks, crashes")
 
 
-#: The searches whose twins would be too large with two events, and those whose twins would be with one, or add nothing.
+#: The small searches whose wide twin has one event, because two would give too many states.
 ONE_EVENT = """
     late-votes-in-joint demotion deposed-in-demotion repair-and-transfer crashed-voter unaware-voter late-votes
     repeated-pre-votes unsynced-voter figure-8 figure-8-of-five diverged-on-slow-disk stale-responses stale-request
     late-waiting-index lost-urgent joint promotion replaced-on-slow-disk snapshot-and-append transfer-and-rival
     repeated-votes late-index-after-restart late-index-after-failure two-changes two-snapshots snapshot
 """
+#: The small searches without a wide twin: it would be too large, or repeat another search.
 NO_TWIN = """
     rivals slow-disks one-voter unsafe-change probed-disk two-streams later-commit deposed-over-time
 """
