@@ -101,9 +101,9 @@ BUGS = by_name(
     ),
     Mutant(
         "reads-overtake-their-sessions-writes",
-        PIPELINE,
-        "if connection.pending:\n            connection.pending.append((xid, send, record))",
-        "if False:\n            connection.pending.append((xid, send, record))",
+        "server/requests/reply_order.py",
+        "if connection.pending:\n        connection.pending.append((xid, send, record))",
+        "if False:\n        connection.pending.append((xid, send, record))",
     ),
     Mutant(
         "clients-stay-when-a-snapshot-comes",

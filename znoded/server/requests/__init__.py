@@ -2,4 +2,5 @@
 
 Start at `pipeline.py`, which parses the requests. Writes go to the log through `write_batch.py`. Reads wait for the
 leader's confirmation in `read_gate.py`, and `answers.py` has their handlers. Under load, requests wait in `queue.py`.
+`authenticator.py` handles logins.
 """

@@ -10,21 +10,15 @@ from __future__ import annotations
 
 import struct
 import time
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Hashable, Sequence
 from functools import partial
-from operator import contains
 
 from twisted.logger import Logger
 
-from znoded.access import auth, logins
-from znoded.access.operator import is_still_operator_token
-from znoded.access.sasl import SaslFailure
-from znoded.common.login_schemes import OPERATOR, SASL
 from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
-from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
-from znoded.jute.records import AuthRequest, SaslRequest
+from znoded.jute.primitives import INT, JuteError, encode_buffer
 from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server import debug_log
@@ -38,14 +32,15 @@ from znoded.server.hooks import GRANTED_ONCE, HELD, REFUSED, Hooks
 from znoded.server.limiter import Limiter
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.requests.answers import CHILD_READS, PATH_READS, Answer, Answers
+from znoded.server.requests.authenticator import Authenticator
 from znoded.server.requests.queue import RequestQueue
 from znoded.server.requests.read_gate import HELD_BYTES_LIMIT, ReadGate
+from znoded.server.requests.reply_order import Send, hang_up, reply_in_order, send_last
 from znoded.server.requests.write_batch import REQUEST_HEADER_BYTES, WriteBatch
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import LiveSession
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
-from znoded.tree.acl import Identity
 from znoded.tree.commands import encode_command
 from znoded.tree.cost import reply_bytes
 from znoded.tree.reads import GET_DATA, read
@@ -99,8 +94,6 @@ LONG_COST = 16
 #: A reactor iteration this far over its budget rejects lists that grew a lot while they were queued after a write.
 MAX_OVERRUN_S = 0.25
 
-#: A function that sends the reply to a request, given the connection, the xid and the request's record.
-Send = Callable[[ClientConnection, int, bytes], None]
 #: A connection that needs flushing or pausing, the number of its reads that were answered at once, and whether those
 #: were its only requests.
 Served = tuple[ClientConnection, int, bool]
@@ -129,6 +122,7 @@ class Pipeline:
         self._limiter = limiter
         self._leases = leases
         self._handshake = handshake
+        self._authenticator = Authenticator(state, limiter)
         self.flusher = Flusher(state.tree, state.stats)
         self.unread = UnreadOutput(state, limiter, reactor)
         self.queue = RequestQueue(state, leases, self.unread, reactor)
@@ -489,7 +483,7 @@ class Pipeline:
         if op in CHANGES and self._load.requests.is_due():
             self._load.request(connection, op, record)
         if not connection.is_logged_in and op not in LOGINS:
-            self._refuse_login(connection, xid, logins.login_required_text(self._state.config.auth))
+            self._authenticator.require_login(connection, xid)
         elif send is not None and not (op == SYNC and (connection.is_read_only or op in connection.writes)):
             self._other_reads += op in GATED and not connection.pending
             if op in LARGE_READS and (connection.pending or connection.is_blocked):
@@ -497,11 +491,11 @@ class Pipeline:
                 connection.waiting_bytes += max(answer_bytes, connection.largest_write_bytes)
                 if op in LISTS and connection.pending:
                     send = partial(self._send_queued_list, op, 2 * answer_bytes + LONG_COST * LIST_BYTES_PER_READ)
-            self._reply_in_order(connection, PING_XID if op == PING else xid, send, record)
+            reply_in_order(connection, PING_XID if op == PING else xid, send, record)
         elif op == Op.AUTH:
-            self._auth(connection, xid, record)
+            self._authenticator.handle_auth(connection, xid, record)
         elif op == Op.SASL:
-            self._sasl(connection, xid, record)
+            self._authenticator.handle_sasl(connection, xid, record)
         elif op == Op.CLOSE_SESSION:
             self._close_session(connection, xid)
         elif op in NOT_READ_ONLY and connection.is_read_only:
@@ -515,7 +509,7 @@ class Pipeline:
             self._decline_write(connection, xid)
         else:
             # An unknown op, or one that clients may not send (createSession, deleteContainer, a check outside a multi).
-            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, -1, ErrorCode.UNIMPLEMENTED))
+            reply_in_order(connection, xid, send_last, reply_frame(xid, -1, ErrorCode.UNIMPLEMENTED))
 
     def _send_queued_list(self, op: int, max_bytes: int, connection: ClientConnection, xid: int, record: bytes) -> None:
         """Reply to a listing request, such as getChildren, that was queued after a write.
@@ -530,14 +524,6 @@ class Pipeline:
         ends_s = scheduler.clock() + scheduler.left_s
         self._senders[op](connection, xid, record)
         scheduler.spent(ends_s)
-
-    def _reply_in_order(self, connection: ClientConnection, xid: int, send: Send, record: bytes) -> None:
-        """Call `send` to reply now, or queue the reply after the session's pending requests."""
-        if connection.pending:
-            connection.pending.append((xid, send, record))
-            connection.waiting_bytes += len(record)
-        else:
-            send(connection, xid, record)
 
     def _sender_of(self, answer: Answer, op: int | None = None) -> Send:
         """Return a function that runs the handler `answer` and buffers its reply. With `op`, it samples load too."""
@@ -566,7 +552,7 @@ class Pipeline:
 
     def refuse(self, connection: ClientConnection, xid: int, error: ErrorCode) -> None:
         """Reply to a request with an error, after the replies to the connection's earlier requests."""
-        self._reply_in_order(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
+        reply_in_order(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
 
     def _decline_write(self, connection: ClientConnection, xid: int) -> None:
         """Reject a write that the log cannot accept: send an error if the disk is full, or disconnect at shutdown."""
@@ -575,7 +561,7 @@ class Pipeline:
             self.refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
         else:
             # After a lost connection the client retries at another member. After an error it would not.
-            self._reply_in_order(connection, xid, _hang_up, b"")
+            reply_in_order(connection, xid, hang_up, b"")
 
     def answer_waiting(self, connection: ClientConnection, despite_block: bool = False) -> None:
         """Reply to a connection's pending requests, up to the next write that is not applied yet.
@@ -597,78 +583,6 @@ class Pipeline:
                 connection.flush()
         self.flusher.lagging.pop(connection.session_id, None)
 
-    # ---- authentication
-
-    def _auth(self, connection: ClientConnection, xid: int, record: bytes) -> None:
-        """Handle an auth request. The identity applies at once, but the reply waits its turn, as Kazoo expects."""
-        try:
-            request = AuthRequest.decode(Reader(record))
-            if request.scheme == auth.ENSEMBLE and not self._is_own_ensemble(connection, request):
-                return
-            gained = auth.authenticate(request, connection.host, self._state.config.auth, self._state.token_dir)
-            self._check_identity_limit(connection, gained)
-        except (JuteError, auth.AuthFailed) as error:
-            self._stats.auth_failures += 1
-            self._state.client_log.add(connection.host, connection.port, f"authentication failed: {error}")
-            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.AUTH_FAILED))
-            return
-        if not self._limiter.admit_login(connection, gained):
-            return
-        connection.add_identities(gained)
-        if request.scheme == OPERATOR.name and self._state.token_dir:
-            is_valid = partial(is_still_operator_token, self._state.token_dir, request.auth or b"")
-            self._state.admission.track_login(connection, "the operator token", is_valid)
-        if gained:
-            debug_log.logins(connection)
-        is_serializable = auth.reads_serializable(request)
-        if is_serializable is not None:
-            connection.is_serializable = is_serializable
-        self._reply_in_order(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK))
-
-    def _refuse_login(self, connection: ClientConnection, xid: int, why: str) -> None:
-        self._stats.auth_failures += 1
-        self._state.client_log.add(connection.host, connection.port, why)
-        self._reply_in_order(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_AUTH))
-
-    def _check_identity_limit(self, connection: ClientConnection, gained: tuple[Identity, ...]) -> None:
-        try:
-            auth.check_identity_limit(connection.identities, gained, self._state.limits.identity_bytes_per_connection)
-        except auth.AuthFailed:
-            self._limiter.hits["identity_bytes_per_connection"] += 1
-            raise
-
-    def _is_own_ensemble(self, connection: ClientConnection, request: AuthRequest) -> bool:
-        """Return whether the ensemble name that the client sent is acceptable, and disconnect the client if not.
-
-        An AuthFailed reply would stop the client from trying its other servers.
-        """
-        result = auth.check_ensemble(request, self._state.config.auth)
-        self._stats.ensemble_checks[result] += 1
-        if result == "fail":
-            self._limiter.cut_off(connection, "it named an ensemble that is not in auth.ensemble_names")
-        return result != "fail"
-
-    def _sasl(self, connection: ClientConnection, xid: int, record: bytes) -> None:
-        try:
-            token = SaslRequest.decode(Reader(record)).token
-            answer = auth.sasl_step(connection, token or b"", self._state.config.auth)
-        except (JuteError, SaslFailure) as error:
-            self._stats.auth_failures += 1
-            self._state.client_log.add(connection.host, connection.port, f"SASL authentication failed: {error}")
-            no_token = encode_buffer(None)  # the one error that has a body (protocol.md 13)
-            is_required = SASL.text in self._state.config.auth.require
-            code = ErrorCode.SESSION_CLOSED_REQUIRE_AUTH if is_required else ErrorCode.AUTH_FAILED
-            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))
-            return
-        if connection.sasl is None:
-            config = self._state.config.auth
-            for user in auth.revocable_superusers(connection.identities, config):
-                self._state.admission.track_login(
-                    connection, f"sasl:{user}", partial(contains, config.sasl_users, user)
-                )
-            debug_log.logins(connection)
-        self._reply_in_order(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK, encode_buffer(answer)))
-
     def _reconfig(self, connection: ClientConnection, xid: int, record: bytes) -> None:
         """Propose a reconfig. The leader builds the final command, which depends on the members connected to it."""
         connection.waiting_bytes += len(record)
@@ -676,7 +590,7 @@ class Pipeline:
 
     def _close_session(self, connection: ClientConnection, xid: int) -> None:
         if connection.is_read_only:
-            self._reply_in_order(connection, xid, _send_last, reply_frame(xid, self._tree.zxid, ErrorCode.OK))
+            reply_in_order(connection, xid, send_last, reply_frame(xid, self._tree.zxid, ErrorCode.OK))
             return
         live = connection.live
         if live is None or not connection.owns_session or not self._backend.writable:
@@ -694,11 +608,6 @@ def _next_command(connection: ClientConnection, xid: int, op: int, record: bytes
     return encode_command(wall_ms(), *position, op, connection.identities_record, record)
 
 
-def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:
-    """Buffer a reply frame that was built in advance. `xid` is unused, but is part of the `Send` signature."""
-    connection.put(frame)
-
-
 def _note_last_request(connection: ClientConnection, data: bytes, requests: int) -> None:
     """Set the op and xid that `cons` shows, from the first `requests` frames of `data`.
 
@@ -712,16 +621,3 @@ def _note_last_request(connection: ClientConnection, data: bytes, requests: int)
             connection.last_op = op
             if xid >= 0:
                 connection.last_xid = xid
-
-
-def _send_last(connection: ClientConnection, xid: int, frame: bytes) -> None:
-    """Send a reply frame that was built in advance, and then close the connection."""
-    if error := REPLY.unpack_from(frame)[3]:
-        debug_log.refused(connection, xid, error)
-    connection.put(frame)
-    connection.finish()
-
-
-def _hang_up(connection: ClientConnection, xid: int, record: bytes) -> None:
-    """Close the connection without an answer."""
-    connection.finish()
