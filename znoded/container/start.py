@@ -32,7 +32,11 @@ def prepare_server(options: list[str]) -> list[str]:
     variables = Variables(os.environ)
     if _has_former_volume(variables):
         user.drop_root(user.FORMER)
-        warn(f"the volume at {os.path.dirname(volumes.FORMER_DATA_DIR)} is used, and the ZOO_ variables are not")
+        warn(
+            f"found a volume at {os.path.dirname(volumes.FORMER_DATA_DIR)}, where the image of znoded 0.3 kept its"
+            f" data: the data directory is {volumes.FORMER_DATA_DIR}, and ZOO_ variables are ignored."
+            " To configure this server, add options of `znoded serve` to the container's command"
+        )
         return [f"--data-dir={volumes.FORMER_DATA_DIR}", "--client=tcp:2181", *options]
     for name in variables.unknown():
         warn(f"{name} has no effect")

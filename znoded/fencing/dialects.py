@@ -297,8 +297,10 @@ class _MariaDB:
                 await self._advance_with_counter(name, token, highest, counter)
             elif snapshot_isolation is None and level == _REPEATABLE_READ:
                 raise ValueError(
-                    f"{self._table} admits no counter row, so this server could lose an update under REPEATABLE READ:"
-                    " set the session to READ COMMITTED, or make `object` a VARBINARY(255) without constraints"
+                    f"{self._table} cannot store the row that counts token checks, because of the type of its column"
+                    " `object`, a foreign key or a constraint. Without that row, this server cannot detect a stale"
+                    " snapshot under REPEATABLE READ, and an update could be lost."
+                    " Set the session to READ COMMITTED, or make `object` a VARBINARY(255) without constraints"
                 )
             else:
                 await self._advance_without_counter(name, token, highest, can_verify=snapshot_isolation is not None)

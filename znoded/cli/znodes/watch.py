@@ -282,7 +282,7 @@ class Watcher:
                 yield event
             if gap := watch.gap:
                 watch.gap, stale[EVERYTHING] = "", None
-                warn(f"changes may be missing: {gap}; what differs now follows")
+                warn(f"changes may be missing: {gap}; re-reading {self._root} and printing the differences")
         paths = sorted({self._root, *self._seen}) if EVERYTHING in stale else list(filter(None, stale))
         yield from (event for event in self._refresh(paths) if not (watch and watch.is_pending(event.path)))
 
