@@ -367,7 +367,7 @@ class Network:
             "znoded.cli.connection.admin_listener.wait": lambda streams, _timeout: streams,
             "znoded.cli.connection.discovery.in_background": at_once,
             "znoded.cli.connection.repeats.time": self.clock,
-            "znoded.cli.connection.zk_client.CLOSE_TIMEOUT_S": 3600,
+            "znoded.cli.connection.session_factory.CLOSE_TIMEOUT_S": 3600,
             "znoded.cli.retries.time": self.clock,
             "znoded.cli.znodes.older_than.time": self.clock,
             "znoded.net.reactor.interface.time": self.clock,

@@ -187,7 +187,7 @@ def test_zookeeper_is_another_cluster_unless_it_is_being_migrated():
 
 def test_a_login_that_needs_tls_goes_only_to_a_listener_that_has_it_or_was_given():
     def judged(connection, url, option=""):
-        found = connection._listener(url, option)
+        found = connection._listener_factory.listener(url, option)
         connection.cluster.add(url, Server("01"))  # a known listener is not asked
         connection._admin_discovery._drawbacks(found, Server("01"))
         return found

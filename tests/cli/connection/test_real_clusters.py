@@ -201,7 +201,8 @@ def test_several_logins_and_the_kerberos_service(znoded):
     both = "--auth", "sasl:bob:secret", "--add-auth", "digest:ann:pw"
     znoded.ok("create", "/both", "--acl", "auth::cdrwa", *both)
     assert sorted(entry[:8] for entry in znoded.json("acl", "/both", *both)) == ["digest:a", "sasl:bob"]
-    assert Connection(auth="kerberos", kerberos_service="zk")._auth_options()["sasl_options"]["service"] == "zk"
+    logins = Connection(auth="kerberos", kerberos_service="zk")._logins
+    assert logins.kazoo_options()["sasl_options"]["service"] == "zk"
     assert "--kerberos-service" in znoded.fails("ls", "--auth", "kerberos:zk")
 
 

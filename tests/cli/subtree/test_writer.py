@@ -8,8 +8,9 @@ from kazoo.exceptions import BadVersionError, ConnectionDropped, NoAuthError, No
 
 from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.scene import acl
+from znoded.cli.connection.kazoo_errors import RequestFailed
 from znoded.cli.connection.repeats import MAX_REPEATS
-from znoded.cli.connection.zk_client import Connection, RequestFailed
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree import writer as writer_module
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import ConcurrentChange, Writer

@@ -116,7 +116,7 @@ def test_after_an_outage_or_a_timeout_it_compares_again(scene, script):
 
 
 def test_it_ends_when_the_root_is_closed_or_kazoo_gives_up(scene, script, monkeypatch):
-    monkeypatch.setattr("znoded.cli.connection.zk_client.DIAGNOSIS_TIMEOUT_S", 0)
+    monkeypatch.setattr("znoded.cli.connection.session_factory.DIAGNOSIS_TIMEOUT_S", 0)
     script.do("/a=1")
     for step in lambda: scene.server.network.sessions[-1].disconnect(KeeperState.CLOSED), "/a=2 /a:bob":
         assert (script.events("/a", step), script.done.status) == ("exists /a=1", 1)

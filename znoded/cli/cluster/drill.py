@@ -26,8 +26,9 @@ from znoded.cli.cluster.status import why_unavailable
 from znoded.cli.cluster.transfer_leader import TRANSFER_TIMEOUT_S
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
+from znoded.cli.connection.kazoo_errors import ERRORS, errors_for
 from znoded.cli.connection.options import connection_options
-from znoded.cli.connection.zk_client import ERRORS, Connection, checked_path, errors_for
+from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds

@@ -14,7 +14,8 @@ import click
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
 
-from znoded.cli.connection.zk_client import Connection, errors_for
+from znoded.cli.connection.kazoo_errors import errors_for
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import print_json, print_line, time_text
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import interrupted_by_sigterm

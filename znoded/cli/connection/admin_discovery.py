@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
 from enum import Enum, auto
@@ -15,11 +15,12 @@ import click
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
+from znoded.cli.connection.listener_factory import ListenerFactory
 from znoded.cli.connection.old_releases import OpenSession, is_vouched_for, knows_session
 from znoded.cli.connection.servers import OtherCluster, Server, parse_server
-from znoded.cli.connection.trust import Origin, PlainHttp, Proof, Trust, trust
+from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.output import warn
-from znoded.common.addresses import Address
+from znoded.common.addresses import Address, is_loopback
 from znoded.process.threads import in_background
 
 
@@ -42,16 +43,14 @@ class AdminDiscovery:
         explicit: Sequence[Listener],
         named_by: NamedBy,
         token_member: int | None,
-        listener_at: Callable[[str], Listener],
-        plain_http: Callable[[Listener], PlainHttp | None],
+        factory: ListenerFactory,
         open_session: OpenSession,
     ) -> None:
         self._cluster = cluster
         self._explicit = explicit
         self._named_by = named_by
         self._token_member = token_member
-        self._listener_at = listener_at
-        self._plain_http = plain_http
+        self._factory = factory
         self._open_session = open_session
 
     def listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
@@ -104,7 +103,7 @@ class AdminDiscovery:
         servers = sorted([*sources, *self._cluster.members], key=lambda each: not each.has_leader)
         for url in dict.fromkeys(url for each in servers for url in each.admin_urls()):
             with suppress(click.BadParameter):
-                yield self._listener_at(url)
+                yield self._factory.listener(url)
 
     def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
         """Rank an admin listener by (cluster unproven, wrong token, no leader). Raise AdminError if it is unusable."""
@@ -122,7 +121,8 @@ class AdminDiscovery:
         is_vouched = not server.cluster_id and is_vouched_for(listener, cluster.servers, self._token_member is not None)
         origin = Origin.NAMED if names_cluster else Origin.GIVEN if listener.is_explicit else Origin.DISCOVERED
         proof = Proof.CERTAIN if is_proven else Proof.VOUCHED if is_vouched else Proof.NONE
-        verdict = trust(origin, proof, bool(cluster.pinned_id), self._plain_http(listener))
+        has_local_hosts = self._named_by is not NamedBy.ADMIN and all(is_loopback(at) for at, _ in cluster.hosts)
+        verdict = trust(origin, proof, bool(cluster.pinned_id), self._factory.plain_http(listener, has_local_hosts))
         if verdict is Trust.REFUSED:
             raise AdminError(f"{listener.url} cannot be shown to be of this cluster")
         if verdict is Trust.ANONYMOUS and listener.authorization:

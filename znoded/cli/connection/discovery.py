@@ -27,7 +27,7 @@ class Discovery:
     def __init__(
         self, hosts: Sequence[Address], tls: Callable[[], ssl.SSLContext | None], timeout_s: float, pinned_id: str
     ) -> None:
-        self._hosts = hosts
+        self.hosts = hosts
         self._tls = tls
         self._timeout_s = timeout_s
         self.pinned_id = pinned_id
@@ -47,7 +47,7 @@ class Discovery:
     @property
     def servers(self) -> dict[Address, Server]:
         """The identity of each configured host that has answered so far."""
-        return {each: self.sources[str(each)] for each in self._hosts if str(each) in self.sources}
+        return {each: self.sources[str(each)] for each in self.hosts if str(each) in self.sources}
 
     @property
     def members(self) -> list[Server]:
@@ -55,6 +55,15 @@ class Discovery:
         sources = self.sources.values()
         found = {each.member: each for source in sources for each in source.members}
         return [each for number, each in found.items() if all(number != s.member or not s.listeners for s in sources)]
+
+    def failover_addresses(self, kind: str) -> list[Address]:
+        """Return the other members' client ports of one `kind`; none behind a proxy, tunnel or load balancer."""
+        for address, server in self.servers.items():
+            if all(each.port != address.port for each in server.addresses(kind)):
+                return []
+        if any(server.is_proxy for server in self.sources.values()):
+            return []
+        return [address for member in self.members for address in member.addresses(kind)]
 
     def check(self, name: str, server: Server) -> None:
         """Raise OtherCluster if the cluster id of `server` conflicts with `--cluster-id` or with earlier servers."""
@@ -72,12 +81,12 @@ class Discovery:
         """Ask all hosts in parallel for their cluster id, unless any has answered before. Raises OtherCluster."""
         if not self.servers:
             if all(each.done() and each.exception() for each in self._queries.values()):
-                self._queries = {each: in_background(partial(self._query, each, self._tls())) for each in self._hosts}
+                self._queries = {each: in_background(partial(self._query, each, self._tls())) for each in self.hosts}
             answers = self._queries.values()
             with suppress(TimeoutError):
                 if any(not each.exception() for each in as_completed(answers, min(wait_s, self._timeout_s))):
                     wait(answers, STRAGGLER_WAIT_S)
-        for address, server in without_remnants(_successful_results(self._queries), len(self._hosts)).items():
+        for address, server in without_remnants(_successful_results(self._queries), len(self.hosts)).items():
             self.add(str(address), server)
         for address, server in self.servers.items():
             with suppress(OSError):
@@ -119,7 +128,7 @@ class Discovery:
             if not (found and found.cluster_id == server.cluster_id and (found.cluster_id or address in found.servers)):
                 raise ConnectionRefusedError(0, f"refused: {error.message}") from error
             self._successor = found
-        origin = Origin.NAMED if address in self._hosts else Origin.DISCOVERED
+        origin = Origin.NAMED if address in self.hosts else Origin.DISCOVERED
         proof = Proof.CERTAIN if server.cluster_id else Proof.NONE if self.members else Proof.VOUCHED
         if trust(origin, proof, bool(self.pinned_id)) is not Trust.LOGIN:
             raise ConnectionRefusedError(0, "refused: it shows no cluster id")

@@ -13,7 +13,9 @@ from typing import Any, TypeVar
 from kazoo import exceptions
 
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.zk_client import CONNECTION_LOST, STATE_POLL_S, WINDOW, Connection
+from znoded.cli.connection.kazoo_errors import CONNECTION_LOST
+from znoded.cli.connection.session_factory import STATE_POLL_S
+from znoded.cli.connection.zk_client import WINDOW, Connection
 from znoded.cli.retries import Retrier
 from znoded.common.kazoo_types import KazooLike
 

@@ -17,9 +17,10 @@ from kazoo.handlers.threading import KazooTimeoutError
 
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, RequestFailed, errors_for
 from znoded.cli.connection.options import connection_options, given_flags, path_argument
 from znoded.cli.connection.repeats import when_available
-from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, errors_for
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
 from znoded.cli.subtree.change import Change, sequence_steps_option

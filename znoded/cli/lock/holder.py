@@ -16,8 +16,9 @@ from dataclasses import dataclass
 
 import click
 
+from znoded.cli.connection.kazoo_errors import errors_for
 from znoded.cli.connection.options import prefer_hosts
-from znoded.cli.connection.zk_client import Connection, errors_for
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.lock import holder_process, watchdog
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes import (

@@ -9,7 +9,8 @@ from urllib.parse import urlencode
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_listener import MAX_RESPONSE_BYTES
-from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.connection.kazoo_errors import failure
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.tree_reader import ADMIN_REFUSALS
 

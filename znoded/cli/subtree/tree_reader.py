@@ -17,9 +17,11 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.kazoo_errors import ERRORS, RequestFailed, errors_for, failure
+from znoded.cli.connection.move_notices import explain_move
 from znoded.cli.connection.options import connection_options, prefer_hosts
 from znoded.cli.connection.repeats import repeated, repeated_result, when_available
-from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, errors_for, failure
+from znoded.cli.connection.zk_client import Command, Connection
 from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path
@@ -93,6 +95,10 @@ class LiveTree:
 
     def children(self, path: str) -> list[str]:
         return sorted(self.result(lambda: self.client.get_children_async(path)))
+
+    def explain_move(self, failed: RequestFailed) -> RequestFailed:
+        """Return a clearer error if a tenant move caused the failure, or else `failed`."""
+        return explain_move(self.client, failed, self.connection.chroot, self.connection.timeout_s)
 
     def result(self, send: Callable[[], Any]) -> Any:
         """Send a request that may be repeated after a lost connection, and return its result."""
@@ -315,7 +321,7 @@ class Walk:
 def report_denied(tree: TreeReader, paths: Sequence[str]) -> int:
     """Warn that each of `paths` is denied, and return the exit status: 1 if there are any."""
     for denied in (failure(path, NoAuthError()) for path in paths):
-        warn((tree.connection.explain_move(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
+        warn((tree.explain_move(denied) if isinstance(tree, LiveTree) else denied).message)
     return int(bool(paths))
 
 

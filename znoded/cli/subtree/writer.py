@@ -20,8 +20,8 @@ import click
 from kazoo import exceptions
 from kazoo.exceptions import EXCEPTIONS, BadVersionError, NoNodeError, NotEmptyError
 
+from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, ERRORS, errors_for, failure
 from znoded.cli.connection.repeats import BatchSize, wait_for_reconnect
-from znoded.cli.connection.zk_client import CONNECTION_LOST, ERRORS, errors_for, failure
 from znoded.cli.output import printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
@@ -184,7 +184,7 @@ class Writer:
         for path, error in failed.items():
             if not (isinstance(error, NotEmptyError) and path in parents):
                 hint = path_hint(tree, path) if isinstance(error, NoNodeError) and len(self.plan.writes) == 1 else ""
-                warn(tree.connection.explain_move(tree.client, failure(path, error)).message + hint)
+                warn(tree.explain_move(failure(path, error)).message + hint)
         return len(failed)
 
     def _batches(self, pace: BatchSize, in_one_multi: bool) -> Iterator[list[Write]]:

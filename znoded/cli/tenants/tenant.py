@@ -11,16 +11,10 @@ from typing import IO, Any
 import click
 from kazoo import exceptions
 
+from znoded.cli.connection.kazoo_errors import errors_for
+from znoded.cli.connection.move_notices import NOTICES_ROOT, is_notice, notice_text
 from znoded.cli.connection.options import session_options
-from znoded.cli.connection.zk_client import (
-    NOTICES_ROOT,
-    Command,
-    Connection,
-    errors_for,
-    is_notice,
-    notice_text,
-    pipelined,
-)
+from znoded.cli.connection.zk_client import Command, Connection, pipelined
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.subtree.tree_reader import LiveTree, is_missing, similar_path, typo_hints
 from znoded.cli.tenants.move import forget, move, name_argument

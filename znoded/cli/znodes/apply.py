@@ -10,8 +10,9 @@ from typing import Any, BinaryIO, TypeVar, cast
 
 import click
 
+from znoded.cli.connection.kazoo_errors import errors_for
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, checked_path, errors_for
+from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments

@@ -6,8 +6,9 @@ import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE
 
+from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.access_rights import is_open, without_hashes
 from znoded.cli.subtree.change import Change, sequence_steps_option, with_near_counters

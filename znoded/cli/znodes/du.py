@@ -5,8 +5,9 @@ from __future__ import annotations
 import click
 from kazoo.exceptions import NoAuthError
 
+from znoded.cli.connection.kazoo_errors import RequestFailed, failure
 from znoded.cli.connection.options import connection_options, path_argument, prefer_hosts
-from znoded.cli.connection.zk_client import Connection, RequestFailed, failure
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at

@@ -13,8 +13,8 @@ from typing import Any, TextIO
 import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+from znoded.cli.connection.kazoo_errors import RequestFailed
 from znoded.cli.connection.options import path_argument
-from znoded.cli.connection.zk_client import RequestFailed
 from znoded.cli.output import Name, json_option, print_json, print_table, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.acl_text import lacks_hash

@@ -13,8 +13,9 @@ import click
 from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError, QuotaExceededError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
+from znoded.cli.connection.kazoo_errors import errors_for, failure
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, errors_for, failure
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
 from znoded.cli.subtree.change import sequence_steps_option

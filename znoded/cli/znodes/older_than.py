@@ -17,7 +17,9 @@ import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.zk_client import ERRORS, NOTICES_ROOT, Connection
+from znoded.cli.connection.kazoo_errors import ERRORS
+from znoded.cli.connection.move_notices import NOTICES_ROOT
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.age import Age, Bounds, Witnesses
 from znoded.cli.subtree.paths import child_path, with_ancestors
 from znoded.cli.subtree.tree_reader import LiveTree, Znode

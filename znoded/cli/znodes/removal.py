@@ -10,9 +10,10 @@ import click
 from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
 
 from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS
-from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_table, warn
 from znoded.cli.subtree.access_rights import Rights, is_open
 from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, tree_order

@@ -8,8 +8,8 @@ from typing import Any
 
 from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError, QuotaExceededError, UnimplementedError
 
+from znoded.cli.connection.kazoo_errors import errors_for
 from znoded.cli.connection.repeats import BatchSize, repeated
-from znoded.cli.connection.zk_client import errors_for
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.cli.subtree.writer import FrameLimit

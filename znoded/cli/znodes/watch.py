@@ -20,9 +20,10 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState, KeeperState
 
 from znoded.cli.connection.admin_discovery import NamedBy
+from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, errors_for, failure
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
-from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, errors_for, failure, pipelined
+from znoded.cli.connection.zk_client import Connection, pipelined
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated

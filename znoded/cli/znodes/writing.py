@@ -13,9 +13,10 @@ from kazoo.exceptions import NodeExistsError, NoNodeError
 from kazoo.protocol.states import KazooState
 from kazoo.security import OPEN_ACL_UNSAFE
 
+from znoded.cli.connection.kazoo_errors import RequestFailed, errors_for
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS
-from znoded.cli.connection.zk_client import Connection, RequestFailed, checked_path, errors_for
+from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import json_option, print_json, print_line, printable, stacked, warn
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S
