@@ -8,7 +8,7 @@ FITNESS, METER, RANKING = (f"zab_raft/replica/fitness/{name}.py" for name in ("f
 BACKPRESSURE = "zab_raft/replica/loop/backpressure.py"
 HANDOVER = "zab_raft/replica/leadership/handover.py"
 NODE, RUNNING = "zab_raft/core/node.py", "zab_raft/replica/running.py"
-SHEDDING, UPSTREAM = "server/shedding.py", "proxy/upstream.py"
+SHEDDING, FAILOVER = "server/shedding.py", "proxy/failover.py"
 
 MUTANTS = [
     Mutant("waiting-for-a-commit-is-a-stall", METER, "applied < committed", "applied < node.last_index"),
@@ -36,7 +36,7 @@ SIMULATED = {
     ],
     "clients_do_not_notice_one_sick_member[far away-leader]": [
         Mutant("distant-leader-stays", RANKING, "min(self.grade, FAR)", "0"),
-        Mutant("proxy-stays-at-a-distant-member", UPSTREAM, "grade == FAR", "False"),
+        Mutant("proxy-stays-at-a-distant-member", FAILOVER, "grade == FAR", "False"),
     ],
     "clients_do_not_notice_one_sick_member[little memory-follower]": [
         Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "2 * larger <= len(capacities)", "True"),
@@ -79,8 +79,8 @@ SIMULATED = {
         Mutant("leadership-goes-round", HANDOVER, "Backoff(LASTING_S, MAX_PAUSE_S)", "Backoff(0, 0)"),
     ],
     "a_proxy_follows_the_member_of_its_zone_while_that_is_fit": [
-        Mutant("proxy-ignores-its-zone", UPSTREAM, 'self.config.zone not in ("", zone)', "False"),
-        Mutant("proxy-stays-at-an-unfit-member", UPSTREAM, "return grade >= UNFIT,", "return False,"),
+        Mutant("proxy-ignores-its-zone", FAILOVER, 'self._state.config.zone not in ("", zone)', "False"),
+        Mutant("proxy-stays-at-an-unfit-member", FAILOVER, "return grade >= UNFIT,", "return False,"),
     ],
     "power_cuts_at_a_member_that_is_ahead_of_its_disk_lose_nothing": [
         Mutant("checkpoint-passes-the-log", "zab_raft/storage/checkpointer.py", "increment.logged.", "succeed(True)."),

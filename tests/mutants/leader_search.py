@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-FEED, SEARCH, UPSTREAM = "feed/feed.py", "leader_search.py", "upstream.py"
+FEED, SEARCH, FAILOVER = "feed/feed.py", "leader_search.py", "failover.py"
 
 TESTS = ["tests/proxy/test_leader_search.py"]
 MUTANTS = [
@@ -13,6 +13,6 @@ MUTANTS = [
     Mutant("every-proxy-dials-the-leader", SEARCH, " and link.welcome.proxies < FEW_PROXIES", ""),
     Mutant("proxy-follows-each-election", SEARCH, "if is_stable and ", "if "),
     Mutant("proxy-returns-to-a-leader-that-failed", SEARCH, " or self._term == self._followed_term", ""),
-    Mutant("leader-goes-before-the-zone", UPSTREAM, "welcome.zone) <= self._drawbacks", "welcome.zone)"),
-    Mutant("proxy-leaves-a-leader-that-still-leads", UPSTREAM, " and link.welcome.term > self.term", ""),
+    Mutant("leader-goes-before-the-zone", FAILOVER, "welcome.zone) <= self._drawbacks", "welcome.zone)"),
+    Mutant("proxy-leaves-a-leader-that-still-leads", FAILOVER, " and link.welcome.term > self._state.tree.term", ""),
 ]

@@ -47,7 +47,7 @@ MUTANTS = [
     Mutant("late-confirmations-are-no-outage", LEASES, " and sent_ms >= self.timed_report_ms", ""),
     Mutant("forwarded-writes-show-no-outage", EXPIRY, "self._has_unapplied()", "backend.outstanding"),
     Mutant("keep-alive-ignores-a-pending-expiry", "api/backend.py", "lambda: not live.closing", "lambda: True"),
-    Mutant("old-copy-keeps-its-clients", "proxy/upstream.py", "is_open and not self._is_too_old:", "is_open:"),
+    Mutant("old-copy-keeps-its-clients", "proxy/upstream.py", "is_open and not self.liveness.is_too_old:", "is_open:"),
     Mutant("other-cluster-confirms-reports", REPORT_LINK, "welcome.cluster != self._cluster or ", ""),
     Mutant("stream-misses-lost-reports", "proxy/feed/feed.py", "if downstream.is_subscribed or ", "if "),
     Mutant("report-link-misses-lost-reports", "proxy/feed/feed.py", " or downstream.only_reports", ""),

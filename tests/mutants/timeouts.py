@@ -9,7 +9,7 @@ LANES = "zab_raft/peers/lanes.py"
 LIVENESS = "zab_raft/peers/liveness.py"
 HOST_NAMES = "zab_raft/peers/host_names.py"
 RAFT = "zab_raft/core/raft.py"
-UPSTREAM = "proxy/upstream.py"
+FAILOVER, UPSTREAM = "proxy/failover.py", "proxy/upstream.py"
 
 TESTS = [
     "tests/zab_raft/core/test_slow_disks.py",
@@ -27,10 +27,15 @@ MUTANTS = [
     Mutant("frame-behind-a-handshake-is-lost", "zab_raft/peers/connection.py", " if self._is_open else start + 1", ""),
     Mutant("addresses-are-forgotten", HOST_NAMES, "addresses or name.addresses", "addresses"),
     Mutant("hung-lookup-is-waited-for", HOST_NAMES, "KNOWN_TIMEOUT_S if name.addresses else ", ""),
-    Mutant("proxy-gives-up-an-arriving-frame", UPSTREAM, "self._frame_advanced(self._link)", "pass"),
-    Mutant("proxy-gives-up-a-leaving-frame", UPSTREAM, "self._frame_advanced(link)", "pass"),
-    Mutant("proxy-follows-one-below-it", UPSTREAM, "self.config.proxy.listen and not self._is_late", "False"),
-    Mutant("loading-proxy-is-silent", UPSTREAM, "link.send(wire.encode(Kind.TELL))", "pass"),
+    Mutant("proxy-gives-up-an-arriving-frame", FAILOVER, "self.frame_advanced(link)", "pass"),
+    Mutant("proxy-gives-up-a-leaving-frame", UPSTREAM, "self._failover.frame_advanced(link)", "pass"),
+    Mutant(
+        "proxy-follows-one-below-it",
+        FAILOVER,
+        "self._state.config.proxy.listen and not self._liveness.is_late",
+        "False",
+    ),
+    Mutant("loading-proxy-is-silent", FAILOVER, "link.send(wire.encode(Kind.TELL))", "pass"),
     Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
 ]
 #: The simulator has to notice these.

@@ -131,7 +131,7 @@ class Net:
         return succeed(self.pipes[-1].proxy_end)
 
     def pipe_of(self, site):
-        (pipe,) = (each for each in self.pipes if each.proxy_end is site.member.backend._link)
+        (pipe,) = (each for each in self.pipes if each.proxy_end is site.member.backend._subscription.link)
         return pipe
 
     def settle(self, commits=True):

@@ -11,7 +11,7 @@ from znoded.proxy.feed import wire
 from znoded.proxy.feed.downstream import Downstream
 from znoded.proxy.feed.wire import FEW_PROXIES
 from znoded.server.limiter import MIN_WINDOW_WRITES
-from znoded.zab_raft.replica.fitness.ranking import UNFIT, is_overloaded
+from znoded.zab_raft.replica.fitness.ranking import FIT, UNFIT, is_overloaded
 from znoded.zab_raft.replica.fitness.report import Report
 
 LEADER, FOLLOWER, OTHER = A, B, C
@@ -63,17 +63,17 @@ def test_a_move_is_an_outage_only_if_it_fails(net, monkeypatch, end):
     subscribe = Downstream._subscribe
     monkeypatch.setattr(Downstream, "_subscribe", lambda *arguments: subscriptions.append(arguments))
     assert upstream_after(net, 5.5, proxy) == LEADER
-    assert (backend.reaches_leader, backend.fault, backend.outage_count) == (True, "", 1)
+    assert (backend.reaches_leader, backend.fault, backend.liveness.outage_count) == (True, "", 1)
     if end == "answers":
         subscribe(*subscriptions[0])
     elif end == "closes":
         net.pipe_of(proxy).lose()
     net.wait(1 if end == "hangs" else 0.1)
     is_well = end == "answers"
-    assert (backend.reaches_leader, not backend.fault, backend.outage_count) == (is_well, is_well, 2 - is_well)
+    assert (backend.reaches_leader, not backend.fault, backend.liveness.outage_count) == (is_well, is_well, 2 - is_well)
     monkeypatch.undo()
     net.wait(3)
-    assert (backend.fault, backend.outages.count) == ("", 2 - is_well)
+    assert (backend.fault, backend.liveness.outages.count) == ("", 2 - is_well)
 
 
 def test_a_proxy_at_the_leader_dials_nobody(net):
@@ -170,7 +170,7 @@ def test_a_move_waits_until_an_obstacle_is_gone(net, monkeypatch, obstacle):
     leader = net.server(LEADER)
     middle = follower(net)
     proxy = net.proxy(FOLLOWER, LEADER)
-    monkeypatch.setattr(middle.member.backend, "_set_grade", lambda _grade: None)
+    monkeypatch.setattr(middle.member.backend._failover, "record_grade", lambda _grade: FIT)
     owner, name, value = {
         "overload": (leader.member.backend, "is_overloaded", True),
         "storm": (leader.member.availability, "has_storm", True),
@@ -181,7 +181,7 @@ def test_a_move_waits_until_an_obstacle_is_gone(net, monkeypatch, obstacle):
     }[obstacle]
     before = getattr(owner, name)
     if obstacle == "full disk":
-        monkeypatch.setattr(type(middle.member.backend), "_should_switch", False)
+        monkeypatch.setattr(type(middle.member.backend._failover), "_should_switch", False)
     net.wait(7, lambda: setattr(owner, name, value))
     assert proxy.member.backend.changes == 0
     setattr(owner, name, before)
@@ -193,7 +193,7 @@ def test_a_proxy_with_many_writes_in_flight_stays(net, monkeypatch, writes, addr
     net.server(LEADER)
     follower(net)
     proxy = net.proxy(FOLLOWER, LEADER)
-    monkeypatch.setattr(type(proxy.member.backend), "outstanding", writes)
+    monkeypatch.setattr(type(proxy.member.backend._proposals), "__len__", lambda _proposals: writes)
     assert upstream_after(net, 7, proxy) == address
 
 
@@ -237,7 +237,7 @@ def test_a_proxy_stays_near_its_follower_if_the_leader_is_far(net, monkeypatch, 
     follower(net)
     proxy = net.proxy(FOLLOWER, LEADER)
     of_link = property(lambda link: round_trip_s * (link.address == LEADER), lambda _link, _value: None)
-    monkeypatch.setattr(type(proxy.member.backend._link), "round_trip_s", of_link, raising=False)
+    monkeypatch.setattr(type(proxy.member.backend._subscription.link), "round_trip_s", of_link, raising=False)
     assert upstream_after(net, 7, proxy) == address
 
 

@@ -47,12 +47,12 @@ def hold_the_stream(net, proxy, seconds, client):
 
     def hold():
         for pipe in net.pipes:
-            pipe.is_held |= pipe.proxy_end is proxy.member.backend._link
+            pipe.is_held |= pipe.proxy_end is proxy.member.backend._subscription.link
         if not client.is_closed:
             client.send(ping())
 
     hold()
-    proxy.member.backend._grace_until_s = net.clock.seconds() + seconds
+    proxy.member.backend._failover._grace_until_s = net.clock.seconds() + seconds
     net.wait(seconds, hold)
 
 
@@ -149,7 +149,7 @@ def test_it_does_not_stay_at_a_former_upstream_which_may_come_to_follow_this_pro
     assert upstream._reports.is_open
     if not is_kept:
         del net.listening[former]
-    next(pipe for pipe in net.pipes if pipe.proxy_end is upstream._link).lose()
+    next(pipe for pipe in net.pipes if pipe.proxy_end is upstream._subscription.link).lose()
     net.wait(1)
     assert (upstream.changes, upstream.address == former, upstream._reports._link is reports) == (1, is_kept, is_kept)
 

@@ -38,9 +38,9 @@ def test_a_proxy_that_loses_its_upstream_while_it_looks_for_its_zone_follows_non
     net.proxy(B if other == "below" else A, at=C)
     net.wait(0.5)
     backend = proxy.member.backend
-    assert C in [each.address for each in backend._search.candidates]
+    assert C in [each.address for each in backend._failover.search.candidates]
     server = net.listening.pop(A)
-    for link in *backend._search.candidates, backend._link:
+    for link in *backend._failover.search.candidates, backend._subscription.link:
         if link.address == A:
             next(pipe for pipe in net.pipes if pipe.proxy_end is link).lose()
     net.wait(0.25)

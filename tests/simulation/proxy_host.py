@@ -173,11 +173,11 @@ class ProxyHost:
 
     def _look(self) -> None:
         upstream = self.member.backend
-        link = upstream._link if upstream._is_started else None
+        link = upstream._subscription.link if upstream._subscription.is_started else None
         if (self.pipe.near.protocol if self.pipe else None) is not link:
             self.pipe = link and self.pipe_of(link)
             self.follows_since_s = self.world.now_s
-            if link and link._events is upstream._leader_search._search:
+            if link and link._events is upstream._failover._leader_search._search:
                 self.simulation.reached["move to the leader"] += 1
             self.world.note(f"proxy {self.number} follows {self.pipe.upstream if self.pipe else 'nobody'}")
         if upstream._copy.has_diverged and upstream.latest_digest != self.misjudged:

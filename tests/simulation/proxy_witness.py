@@ -68,12 +68,12 @@ class ProxyWitness:
         if before != cluster or not host.tree.zxid or misjudged:
             return
         self._simulation.reached["proxy snapshot"] += 1
-        server = self._proxies.server(host.pipe_of(host.member.backend._link).upstream)
+        server = self._proxies.server(host.pipe_of(host.member.backend._subscription.link).upstream)
         could_resume = (
             self._proxies.keeps_all
             and server.parts.feed.backlog._loaded.log_index <= host.member.backend._copy.position.log_index
         )
-        is_same_process = server.process is host.pipe_of(host.member.backend._link).far.process
+        is_same_process = server.process is host.pipe_of(host.member.backend._subscription.link).far.process
         text = f"proxy {host.number} loads a snapshot, and {server.number} has all after zxid {host.tree.zxid}"
         require(not (could_resume and is_same_process), "no needless snapshot", text)
 

@@ -147,7 +147,7 @@ class UpstreamStatus:
         `laxer` names the settings in which this proxy is less strict than its upstream.
         """
         name, address, connections = self._identity.name, self._identity.address, len(self._state.clients.connections())
-        lag_ms, warning = self._upstream.lag_ms, self._upstream.addresses.warning
+        lag_ms, warning = self._upstream.liveness.lag_ms, self._upstream.addresses.warning
         own = ProxyStatus(name, address, __version__, connections, lag_ms, "", laxer, warning)
         return [own, *(each._replace(via=each.via or name) for each in self._feed.proxies())]
 
@@ -157,7 +157,7 @@ class UpstreamStatus:
         yield info("proxy_upstream", upstream.address)
         is_connected = int(upstream.reaches_leader)
         yield gauge("proxy_upstream_connected", is_connected, "", "1 while an upstream confirms reads", PARENT)
-        yield gauge("proxy_lag_seconds", upstream.lag_ms / 1000, "seconds", "Lag behind the cluster", PARENT)
+        yield gauge("proxy_lag_seconds", upstream.liveness.lag_ms / 1000, "seconds", "Lag behind the cluster", PARENT)
         yield counter("proxy_upstream_changes", upstream.changes, "changes", "Upstreams after the first one", PARENT)
         yield counter("proxy_snapshots", upstream.snapshots, "snapshots", "Snapshots loaded", PARENT)
         yield from digest_metrics(*upstream.latest_digest)
@@ -166,10 +166,10 @@ class UpstreamStatus:
 
     def _observer_metrics(self) -> Iterator[Metric]:
         """Yield the metrics that ZooKeeper's tools expect. A period without an upstream counts as an election."""
-        upstream = self._upstream
+        liveness = self._upstream.liveness
         yield counter("commit_count", index_of(self._state.tree), "entries", "Log entries applied", PARENT)
-        yield counter("looking_count", upstream.outage_count, "times", "No upstream confirmed reads", PARENT)
-        yield durations("election_duration_seconds", upstream.outages, "Without an upstream", PARENT, "election_time")
+        yield counter("looking_count", liveness.outage_count, "times", "No upstream confirmed reads", PARENT)
+        yield durations("election_duration_seconds", liveness.outages, "Without an upstream", PARENT, "election_time")
         yield durations("fsync_duration_seconds", Histogram(), "A proxy has no disk", PARENT, "fsynctime")
         yield durations("checkpoint_duration_seconds", Histogram(), "A proxy has no disk", PARENT, "snapshottime")
 
@@ -181,7 +181,7 @@ class UpstreamStatus:
                 "upstream": upstream.address,
                 "upstreams": upstream.addresses.all,
                 "warning": upstream.addresses.warning,
-                "lag_ms": upstream.lag_ms,
+                "lag_ms": upstream.liveness.lag_ms,
                 "changes": upstream.changes,
                 "fault": self._health.fault,
                 **({"cell": self._state.cell_name, "cells": cells} if cells else {}),
@@ -199,7 +199,7 @@ class UpstreamStatus:
             "cluster": upstream.cluster_id,
             "fault": self._health.fault,
             "upstream": upstream.address,
-            "lag_ms": upstream.lag_ms,
+            "lag_ms": upstream.liveness.lag_ms,
             "tenants": len(tree.tenants.by_name) if tree.tenants else 0,
             "znodes": len(tree.nodes),
             "connections": len(self._state.clients.connections()),

@@ -12,8 +12,8 @@ BUGS = by_name(
     Mutant(
         "a-proxy-reads-without-confirmation",
         UPSTREAM,
-        "self._reads.collected.append(then)\n        self._schedule_flush()",
-        "self._call_soon(lambda: then(True))",
+        "self._reads.collected.append(then)\n        self._subscription.schedule_flush()",
+        "self._subscription._call_soon(lambda: then(True))",
     ),
     Mutant(
         "a-proxy-does-not-report-again",
@@ -46,8 +46,8 @@ BUGS = by_name(
     Mutant(
         "a-proxy-closes-connections-at-a-change",
         UPSTREAM,
-        "self._probe()\n        self._send(wire.encode_statuses(self._listener.statuses()))",
-        "self._probe()\n        self._send(wire.encode_statuses(self._listener.statuses()))\n"
+        "self._subscription.probe()\n        self._subscription.send(wire.encode_statuses(self._listener.statuses()))",
+        "self._subscription.probe()\n        self._subscription.send(wire.encode_statuses(self._listener.statuses()))\n"
         "        self._state.admission.abort(lambda _connection: True)",
     ),
 )

@@ -43,7 +43,7 @@ class Cell:
     @property
     def age_s(self) -> float:
         """How stale the proxy's copy of this cluster's tree may be: it has all commits older than this many seconds."""
-        return self.upstream.leader_silent_ms / 1000
+        return self.upstream.liveness.leader_silent_ms / 1000
 
     def locate(self, tenant: bytes) -> TenantStatus:
         """Return the tenant's last known state in this cluster; ABSENT if the proxy is not serving this cluster."""
