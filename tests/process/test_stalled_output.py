@@ -25,15 +25,14 @@ SMALL_QUEUE = "from znoded.process import output_queue; output_queue.MAX_QUEUED_
 #: Keeps the test's messages out of the machine's syslog.
 SYSLOG_TO_STDOUT = "import os, syslog; syslog.syslog = lambda *given: os.write(1, given[-1].encode() + b'\\n')"
 OWN_LOGGER = """
-import sys
-from twisted.logger import textFileLogObserver
-def observer(): return textFileLogObserver(sys.stdout)
+import threading
+from twisted.logger import formatEvent
+def observer(): return lambda event: print(threading.current_thread().name, formatEvent(event), flush=True)
 """
 DESTINATIONS = {
     "stdout": [],
     "file": ["--logfile=pipe"],
     "syslog": ["--syslog"],
-    "logger": ["--logger=__main__.observer"],
 }
 AUDIT_FILE = 'audit.file = "pipe"'
 
@@ -116,6 +115,12 @@ def test_the_reader_that_is_back_learns_how_many_lines_it_missed(tmp_path, pipe,
         kept = created(text)
         assert kept == list(range(len(kept)))
         assert int(found[1]) >= 50 - len(kept) > 0
+
+
+def test_an_observer_of_the_user_is_called_in_the_reactor_s_thread(tmp_path):
+    with server(tmp_path, ["--logger=__main__.observer"], output="out"):
+        lines = (tmp_path / "out").read_text().splitlines()
+    assert created("".join(line for line in lines if line.startswith("MainThread"))) == list(range(50))
 
 
 def test_fifos_without_a_reader_do_not_hold_up_the_start(tmp_path):

@@ -42,18 +42,12 @@ class LogOutput:
     `log_more_follows` is handed over together with the next one.
     """
 
-    def __init__(
-        self,
-        render: Callable[[LogEvent], tuple[Work, int]],
-        write: Write | None = None,
-        allows: Callable[[LogEvent], bool] = threshold.allows,
-    ) -> None:
+    def __init__(self, render: Callable[[LogEvent], tuple[Work, int]], write: Write | None = None) -> None:
         self._render = render
-        self._allows = allows
         self.queue = OutputQueue(SERVER_LOG, write, lambda count: render(_dropped_event(count))[0])
 
     def __call__(self, event: LogEvent) -> None:
-        if self._allows(event):
+        if threshold.allows(event):
             self.queue.put(*self._render(event))
             if not event.get("log_more_follows"):
                 self.queue.hand_over()
@@ -80,16 +74,11 @@ def syslog_output(prefix: str, log_format: str) -> LogOutput:
         if log_format == "json":
             line = json_line(event)
             return partial(syslog.syslog, priority, line), EVENT_BYTES + len(line)
-        formatted = {"log_format": "{log_message}", "log_message": formatEvent(event)}  # its values may change later
-        return _later(send_text, {**event, **formatted, "syslogPriority": priority})
+        message = formatEvent(event)  # now, since its values may change
+        formatted = {**event, "log_format": "{log_message}", "log_message": message, "syslogPriority": priority}
+        return partial(send_text, formatted), EVENT_BYTES + len(message)
 
     return LogOutput(render)
-
-
-def custom_output(observer: Any) -> LogOutput:
-    """Return an observer that passes all events to the one of twistd's --logger, which may be a legacy observer."""
-    observe = observer if ILogObserver.providedBy(observer) else LegacyLogObserverWrapper(observer)
-    return LogOutput(partial(_later, observe), allows=lambda _event: True)
 
 
 def parent_output() -> ILogObserver:
@@ -98,10 +87,6 @@ def parent_output() -> ILogObserver:
     It needs no queue. The parent never blocks on its own log, and a full pipe slows a worker instead of losing lines.
     """
     return FileLogObserver(sys.stdout, lambda event: json_line(event) + "\n" if threshold.allows(event) else None)
-
-
-def _later(observe: Callable[[LogEvent], None], event: LogEvent) -> tuple[Work, int]:
-    return partial(observe, dict(event)), EVENT_BYTES + len(formatEvent(event))
 
 
 def _dropped_event(count: int) -> LogEvent:

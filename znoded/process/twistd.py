@@ -14,8 +14,6 @@ from twisted.application.service import MultiService
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.process import reapProcessHandlers
 from twisted.logger import ILogObserver, Logger
-from twisted.python.reflect import namedAny
-from twisted.python.usage import UsageError
 
 from znoded.config import Config, ConfigError
 from znoded.config.schema import LoggingConfig
@@ -25,31 +23,24 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.process.journal import exit_message_as_error
 from znoded.process.log_file import LogFile
-from znoded.process.log_output import LogOutput, custom_output, file_output, syslog_output
+from znoded.process.log_output import LogOutput, file_output, syslog_output
 from znoded.process.output_queue import finish_output
 from znoded.process.threads import briefly
 
 DEFAULT_PID_FILE = "twistd.pid"
 DEFAULT_LOG_FILE = "twistd.log"
 REAP_INTERVAL_S = 2.0
-#: The key in twistd's options to which the factory of --logger is moved, so that twistd does not call it.
-_LOGGER_FACTORY = "znoded-logger"
 
 log = Logger()
 
 
 def prepare_process(twistd_options: MutableMapping[str, Any]) -> None:
-    """Check the pid file, take over --logger and, as PID 1, install a SIGTERM handler. Raises SystemExit or UsageError.
+    """Check the pid file and, as PID 1, install a SIGTERM handler. May raise SystemExit.
 
     Call this while the command line is parsed, before twistd checks and writes its pid file.
     """
     if os.getpid() == 1:  # the kernel drops signals for which PID 1 has no handler; the reactor installs its own later
         signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
-    if isinstance(name := twistd_options.get("logger"), str):
-        try:
-            twistd_options[_LOGGER_FACTORY], twistd_options["logger"] = namedAny(name), None
-        except Exception as error:
-            raise UsageError(f"Logger '{name}' could not be imported: {error}") from error
     path = twistd_options.get("pidfile")
     if not path:
         return
@@ -105,9 +96,7 @@ class ProcessService(MultiService):
             signal.signal(number, lambda number, _frame: self._reactor.callFromThread(self._on_signal, number))
 
     def _observer(self, options: MutableMapping[str, Any]) -> LogOutput | None:
-        """Return the log observer, or None to use twistd's default."""
-        if factory := options.get(_LOGGER_FACTORY):
-            return custom_output(factory())
+        """Return the log observer, or None to use twistd's default. twistd's --logger option overrides either."""
         if options.get("syslog"):
             return syslog_output(options["prefix"], self._logging.format)
         return file_output(self._log_file, self._logging.format) if self._log_file or options["nodaemon"] else None
@@ -181,7 +170,7 @@ def _renew(file: LogFile, received: signal.Signals) -> None:
 
 def _log_path(options: MutableMapping[str, Any]) -> str | None:
     """The file that twistd would log to, if any."""
-    if options.get("logger") or options.get(_LOGGER_FACTORY) or options.get("syslog") or options["logfile"] == "-":
+    if options.get("logger") or options.get("syslog") or options["logfile"] == "-":
         return None
     return options["logfile"] or (None if options["nodaemon"] else DEFAULT_LOG_FILE)
 
