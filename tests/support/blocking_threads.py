@@ -16,9 +16,6 @@ class Reactor(MemoryReactorClock):
         self.from_threads = SimpleQueue()
         self.callFromThread = self.from_threads.put
 
-    def installNameResolver(self, resolver):
-        self.nameResolver = resolver
-
 
 @contextmanager
 def blocking_threads(monkeypatch):

@@ -20,7 +20,7 @@ from znoded.config.memory import fit_to_memory, process_count
 from znoded.config.values import bind_address
 from znoded.daemon.features import Feature, drain_features, start_features, stop_features
 from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
-from znoded.net.blocking import use_threads
+from znoded.net.blocking import resolve_in_own_threads, use_threads
 from znoded.net.reactor.choice import set_up_reactor
 from znoded.net.reactor.interface import Reactor
 from znoded.process.exit import (
@@ -50,7 +50,9 @@ def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], 
     reactor = set_up_reactor()
     reactor.callWhenRunning(exit_on_fatal_errors)
     reactor.callWhenRunning(use_threads, reactor)
-    reactor.callWhenRunning(limit_thread_pool_stop, reactor)
+    if options.parent is not None:  # otherwise the resolver and the thread pool belong to another program
+        reactor.callWhenRunning(resolve_in_own_threads, reactor)
+        reactor.callWhenRunning(limit_thread_pool_stop, reactor)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     for note in options.notes:
         log.warn("{note}", note=note)

@@ -29,7 +29,7 @@ from znoded.daemon.cells import assemble_cells
 from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.proxy import Proxy, assemble_proxy
 from znoded.daemon.server import Hosting
-from znoded.net.blocking import use_threads
+from znoded.net.blocking import resolve_in_own_threads, use_threads
 from znoded.net.log_level import threshold
 from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
@@ -87,6 +87,7 @@ def run() -> None:
     reactor = set_up_reactor()
     exit_on_fatal_errors()
     use_threads(reactor)
+    resolve_in_own_threads(reactor)
     process = _Process(reactor)
     signal.signal(signal.SIGTERM, lambda *_: reactor.callFromThread(process.stop, with_drain=True))
     reactor.run(installSignalHandlers=False)

@@ -145,7 +145,7 @@ class BlockingCall(Generic[T]):
 
 
 class _Threads:
-    """The thread pools of a server process, and the timer that polls calls and reports those that hang."""
+    """The thread pool of a server process, and the timer that polls calls and reports those that hang."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -156,8 +156,6 @@ class _Threads:
         self._is_stopping = False
         self._tick_count = 0
         self._waited_s, self._period_end_s = 0.0, 0.0
-        names = _daemon_pool("names")
-        reactor.installNameResolver(GAIResolver(reactor, lambda: names))
         reactor.addSystemEventTrigger("before", "shutdown", self._stopping)
         Periodic(reactor, self._tick).start(POLL_S, now=False)
 
@@ -218,9 +216,15 @@ _polled_lock = threading.Lock()
 
 
 def use_threads(reactor: Reactor) -> None:
-    """Run all blocking calls of this process, and the reactor's DNS lookups, in threads. Call this after any fork."""
+    """Run all blocking calls of this process in threads. Call this after any fork."""
     global _threads
     _threads = _threads or _Threads(reactor)
+
+
+def resolve_in_own_threads(reactor: Reactor) -> None:
+    """Give the reactor's DNS lookups a pool of their own, so that those that hang hold up no other work and no stop."""
+    names = _daemon_pool("names")
+    reactor.installNameResolver(GAIResolver(reactor, lambda: names))
 
 
 def uses_threads() -> bool:
