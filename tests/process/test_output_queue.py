@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import signal
 import threading
@@ -12,7 +13,14 @@ from twisted.logger import capturedLogs
 
 from tests.support.waiting import wait_until
 from znoded.process import output_queue
-from znoded.process.output_queue import AUDIT_LOG, OutputQueue, finish_output, output_metrics, write_lines
+from znoded.process.output_queue import (
+    AUDIT_LOG,
+    OutputQueue,
+    finish_output,
+    output_metrics,
+    write_lines,
+    write_to_stream,
+)
 
 
 class Reader:
@@ -126,6 +134,11 @@ def test_a_signal_handler_may_log_while_the_queue_is_locked(reader):
     finally:
         signal.signal(signal.SIGUSR2, before)
     wait_until(lambda: reader.text == "a\n")
+
+
+def test_a_stream_in_memory_gets_its_lines():
+    write_to_stream(stream := io.StringIO(), "a\n", lambda: None)
+    assert stream.getvalue() == "a\n"
 
 
 @pytest.mark.parametrize("is_blocking", [True, False])

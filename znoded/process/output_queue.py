@@ -6,6 +6,7 @@ Each destination has a bounded queue. What does not fit is dropped and counted, 
 from __future__ import annotations
 
 import atexit
+import io
 import math
 import os
 import select
@@ -249,7 +250,12 @@ def write_lines(descriptor: int, data: bytes, on_progress: Callable[[], None]) -
 
 def write_to_stream(stream: TextIO, text: str, on_progress: Callable[[], None]) -> None:
     """Write to a stream's descriptor. Its buffer is bypassed, because Python would wait for that at the exit."""
-    write_lines(stream.fileno(), text.encode(stream.encoding, "backslashreplace"), on_progress)
+    try:
+        descriptor = stream.fileno()
+    except io.UnsupportedOperation:  # a program that calls `main` has redirected the stream to memory
+        stream.write(text)
+    else:
+        write_lines(descriptor, text.encode(stream.encoding, "backslashreplace"), on_progress)
 
 
 @atexit.register

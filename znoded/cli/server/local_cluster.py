@@ -11,7 +11,6 @@ import time
 import tomllib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from functools import partial
 from pathlib import Path
 from typing import Any, TextIO
 
@@ -48,30 +47,45 @@ def run_cluster(count: int, config: Config, directory: Path) -> None:
         peers = _stored_peer_ports(directory, count) or _unused_ports(count, [*clients, *admins, *apis])
         _check_free({**listeners, "": peers})
         ports = [Ports(clients[n], admins[n], peers[n], apis[n] if apis else None) for n in range(count)]
-        say = _printer(sys.stdout)
-        say(f"Starting {counted(count, 'member')}...")
+        output, errors = _Console(sys.stdout), _Console(sys.stderr)
+        output.print(f"Starting {counted(count, 'member')}...")
         try:
             with (
                 LocalCluster.on_ports(directory, ports, _common_settings(config)) as cluster,
                 suppress(KeyboardInterrupt),
             ):
-                _describe(cluster, apis, directory, say)
-                _watch(cluster, _printer(sys.stderr))
+                output.print(*_description(cluster, apis, directory))
+                _watch(cluster, output, errors)
         except RuntimeError as error:
             reason, *log = str(error).splitlines()
             raise click.ClickException(printable("\n".join([reason, *log[-LOG_LINES:]]), keep="\n")) from error
 
 
-def _printer(stream: TextIO) -> Callable[[str], None]:
-    """Return a function that prints a line. Unlike `print`, it cannot hold up a stop."""
-    queue = OutputQueue("console", partial(write_to_stream, stream))
-    queue.start()
+class _Console:
+    """Prints to a stream from a thread, so that a stalled reader cannot hold up a stop."""
 
-    def say(line: str) -> None:
-        queue.put(printable(line) + "\n")
-        queue.hand_over()
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+        self._error: OSError | None = None
+        self._queue = OutputQueue("console", self._write)
+        self._queue.start()
 
-    return say
+    def print(self, *lines: str) -> None:
+        """Print the lines in one write, since a reader may leave after any of them. Raises OSError."""
+        self._queue.put("".join(printable(line) + "\n" for line in lines))
+        self._queue.hand_over()
+        self.raise_if_failed()
+
+    def raise_if_failed(self) -> None:
+        """Raise the OSError of a write that has failed, as when the reader has exited."""
+        if self._error:
+            raise self._error
+
+    def _write(self, text: str, on_progress: Callable[[], None]) -> None:
+        try:
+            write_to_stream(self._stream, text, on_progress)
+        except OSError as error:
+            self._error = error
 
 
 def _common_settings(config: Config) -> dict[str, Any]:
@@ -182,23 +196,25 @@ def _check_free(ports_by_option: dict[str, list[int]]) -> None:
                     raise click.ClickException(f"cannot listen on {HOST}:{port}: {why}; {advice}") from error
 
 
-def _describe(cluster: LocalCluster[Process], apis: Sequence[int], directory: Path, say: Callable[[str], None]) -> None:
+def _description(cluster: LocalCluster[Process], apis: Sequence[int], directory: Path) -> Iterator[str]:
     for number, member in enumerate(cluster, 1):
         api = f", API http://{HOST}:{apis[number - 1]}/" if apis else ""
-        say(f"member {number}: pid {member.pid}, clients {member.address}, page {member.admin_url}/{api}")
-    say(f"Data and logs are in {directory}")
-    say(f"Clients connect to {cluster.hosts}")
-    say(f"The web page is at {cluster[0].admin_url}/")
-    say("Ctrl-C stops the cluster.")
+        yield f"member {number}: pid {member.pid}, clients {member.address}, page {member.admin_url}/{api}"
+    yield f"Data and logs are in {directory}"
+    yield f"Clients connect to {cluster.hosts}"
+    yield f"The web page is at {cluster[0].admin_url}/"
+    yield "Ctrl-C stops the cluster."
 
 
-def _watch(cluster: LocalCluster[Process], warn: Callable[[str], None]) -> None:
+def _watch(cluster: LocalCluster[Process], output: _Console, errors: _Console) -> None:
     """Report each member that exits, until all have. Members are not restarted, so that users can try a failover."""
     running = dict(enumerate(cluster, 1))
     while running:
         time.sleep(SIGNAL_CHECK_S)
         raise_if_terminated()
+        output.raise_if_failed()
+        errors.raise_if_failed()
         for number in [number for number, member in running.items() if not member.running]:
-            log_path = running.pop(number).log_path
-            warn(f"member {number} has exited, and stays down until this command is run again; its log is {log_path}")
+            exited = f"member {number} has exited, and stays down until this command is run again"
+            errors.print(f"{exited}; its log is {running.pop(number).log_path}")
     raise click.ClickException("all members have exited")
