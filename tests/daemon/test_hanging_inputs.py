@@ -126,6 +126,7 @@ def test_changes_take_effect_once_the_mount_answers_again(tmp_path):
         assert server.certificate_for("ann")
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, the read of a pipe is not interrupted")
 def test_pipes_without_a_writer_change_nothing_until_files_replace_them(tmp_path):
     with Server(tmp_path) as server:
         before = server.certificate_for("ann")
@@ -133,7 +134,7 @@ def test_pipes_without_a_writer_change_nothing_until_files_replace_them(tmp_path
         contents = {path: path.read_bytes() for path in paths}
         for path in paths:
             replace_by(path, os.mkfifo)
-        wait_until(lambda: server.log().count("a named pipe that nobody writes to") >= 3, server.log)
+        wait_until(lambda: server.log().count("or a pipe with no writer") >= 3, server.log)
         server.use_everything()
         for path, content in (contents | {server.mount / "token": b"another-long-token"}).items():
             replace_by(path, lambda new, content=content: new.write_bytes(content))

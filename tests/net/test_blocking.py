@@ -1,7 +1,9 @@
 """Calls that may hang take one thread each, and the reactor goes on with their last result."""
 
 import os
+import sys
 import threading
+from unittest.mock import Mock
 
 import pytest
 from twisted.internet.defer import CancelledError
@@ -9,7 +11,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.support.blocking_threads import blocking_threads
 from tests.support.waiting import wait_until
-from znoded.common.input_files import read_bytes
+from znoded.common import input_files
 from znoded.net import blocking
 from znoded.net.blocking import POLL_S, BlockingCall, wait_at_start
 
@@ -96,13 +98,16 @@ def test_only_a_stop_cancels_the_deferred_of_a_call_that_hangs(reactor, counter,
     assert outcomes == [1, CancelledError]
 
 
-def test_a_pipe_is_read_if_it_has_a_writer_and_holds_no_thread_if_not(reactor, tmp_path):
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, the read of a pipe is not interrupted")
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_pipe_holds_its_thread_until_it_is_written_or_replaced(reactor, tmp_path, monkeypatch, is_replaced):
+    monkeypatch.setattr(input_files, "PIPE_CHECK_MS", 1)
+    monkeypatch.setattr(input_files, "_is_replaced", checks := Mock(wraps=input_files._is_replaced))
     os.mkfifo(pipe := tmp_path / "pipe")
-    call = BlockingCall("the pipe", lambda: read_bytes(str(pipe), 100))
-    with pytest.raises(TimeoutError, match="nobody writes"):
-        call.start(pipe_s=0).result()
-    run = call.start(pipe_s=600)
-    pipe.write_bytes(b"secret")
+    run = BlockingCall("the pipe", lambda: input_files.read_bytes(str(pipe), 100)).start()
+    wait_until(lambda: checks.call_count > 3)
+    (written := tmp_path / "new" if is_replaced else pipe).write_bytes(b"secret")
+    written.rename(pipe)
     assert run.result() == b"secret"
 
 

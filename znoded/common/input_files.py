@@ -7,21 +7,19 @@ from __future__ import annotations
 
 import codecs
 import errno
-import io
 import os
 import re
 import select
 import stat
+import sys
 import tomllib
 import unicodedata
-from contextvars import ContextVar
 
 MAX_TEXT_BYTES = 1 << 20
 #: The size limit for keys, certificates and key stores.
 MAX_STORE_BYTES = 16 << 20
-
-#: How long this thread waits for data from a named pipe. None is no limit, as at a start.
-pipe_timeout_s: ContextVar[float | None] = ContextVar("pipe_timeout_s", default=None)
+#: While a named pipe has no data, its path is checked at this interval.
+PIPE_CHECK_MS = 500
 
 #: Detects UTF-16 and UTF-32 from a file's first bytes: a byte order mark, or two ASCII characters.
 _WIDE_ENCODINGS = {
@@ -43,20 +41,29 @@ def read_bytes(path: str, max_bytes: int) -> bytes:
 
 
 def read_head(path: str, size_bytes: int) -> bytes:
-    """Read up to `size_bytes` from the start of a file. Raises OSError, or TimeoutError after `pipe_timeout_s`."""
-    if (timeout_s := pipe_timeout_s.get()) is None:
-        with open(path, "rb") as file:
-            return file.read(size_bytes)
-    with io.FileIO(path, opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as raw:
-        content, is_pipe, poller = b"", stat.S_ISFIFO(os.fstat(raw.fileno()).st_mode), select.poll()
-        poller.register(raw, select.POLLIN)
-        while len(content) < size_bytes:
-            if is_pipe and not poller.poll(timeout_s * 1000):
-                raise TimeoutError(errno.ETIMEDOUT, "it is a named pipe that nobody writes to", path)
-            if not (piece := raw.read(min(size_bytes - len(content), MAX_TEXT_BYTES))):
-                break
-            content += piece
-        return content
+    """Read up to `size_bytes` from the start of a file. Raises OSError."""
+    with open(path, "rb", opener=_open_when_written) as file:
+        return file.read(size_bytes)
+
+
+def _open_when_written(path: str, flags: int) -> int:
+    """Open a file. On Linux, the wait for the writer of a named pipe moves on to a file that replaces the pipe."""
+    while sys.platform == "linux" and stat.S_ISFIFO(os.stat(path).st_mode):
+        with open(os.open(path, flags | os.O_NONBLOCK), "rb") as pipe:
+            poller = select.poll()
+            poller.register(pipe, select.POLLIN)
+            while not _is_replaced(path, pipe.fileno()):
+                if poller.poll(PIPE_CHECK_MS):
+                    os.set_blocking(pipe.fileno(), True)
+                    return os.dup(pipe.fileno())
+    return os.open(path, flags)
+
+
+def _is_replaced(path: str, descriptor: int) -> bool:
+    try:
+        return not os.path.samestat(os.stat(path), os.fstat(descriptor))
+    except FileNotFoundError:  # a writer may remove its pipe before it writes
+        return False
 
 
 def read_text(path: str, *, fallback: str = "utf-8", max_bytes: int = MAX_TEXT_BYTES) -> str:

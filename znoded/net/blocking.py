@@ -21,7 +21,6 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
-from znoded.common.input_files import pipe_timeout_s
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 
@@ -34,8 +33,6 @@ SLOW_S = 0.1
 WARN_AFTER_S, WARN_INTERVAL_S = 2.0, 60.0
 #: During a stop, the Deferred of a call is cancelled once it has waited this long.
 STOP_GRACE_S = 1.0
-#: How long a running server waits for the writer of a named pipe, which would otherwise hold the thread forever.
-PIPE_TIMEOUT_S = 0.5
 #: The size limit of each pool. A thread is started only while all others are busy.
 MAX_THREADS = 128
 _SLICE_S = 0.05
@@ -70,13 +67,13 @@ class BlockingCall(Generic[T]):
         asked_s = self._asked_s
         return asked_s is not None and time.monotonic() - asked_s > WAIT_S
 
-    def start(self, *arguments: object, pipe_s: float | None = PIPE_TIMEOUT_S) -> Future[T]:
-        """Start a run, unless there is one already. `pipe_s` bounds its wait for the writer of a named pipe."""
+    def start(self, *arguments: object) -> Future[T]:
+        """Start a run, unless there is one already."""
         if self._run is None or self._run.done():
             self._run = Future()
             self._asked_s = self._asked_s or time.monotonic()
-            if not (_threads and _threads.submit(self, partial(self._execute, self._run, arguments, pipe_s))):
-                self._execute(self._run, arguments, pipe_timeout_s.get())
+            if not (_threads and _threads.submit(self, partial(self._execute, self._run, arguments))):
+                self._execute(self._run, arguments)
         return self._run
 
     def poll(self, interval_s: float = POLL_S) -> None:
@@ -125,8 +122,8 @@ class BlockingCall(Generic[T]):
             log.warn(text + effect, subject=self._subject, seconds=now_s - asked_s)
         return is_running
 
-    def _execute(self, run: Future[T], arguments: tuple[object, ...], pipe_s: float | None) -> None:
-        began_s, outcome, before = time.monotonic(), Future[T](), pipe_timeout_s.set(pipe_s)
+    def _execute(self, run: Future[T], arguments: tuple[object, ...]) -> None:
+        began_s, outcome = time.monotonic(), Future[T]()
         try:
             outcome.set_result(self._work(*arguments))
         except BaseException as error:
@@ -134,7 +131,6 @@ class BlockingCall(Generic[T]):
             if self in _polled and not isinstance(error, OSError):
                 log.failure("internal error while reading {subject}", failure, subject=self._subject)
             outcome.set_exception(error)
-        pipe_timeout_s.reset(before)
         self._was_slow = time.monotonic() - began_s > SLOW_S
         if not isinstance(raised := outcome.exception(), TimeoutError):
             self._last, self._asked_s = outcome, None
@@ -234,7 +230,7 @@ def uses_threads() -> bool:
 def wait_at_start(subject: str, work: Callable[[], T]) -> T:
     """Return `work()`, for which the start of a server waits without a limit. Raises CancelledError after SIGTERM."""
     call = BlockingCall(subject, work)
-    run = call.start(pipe_s=None)
+    run = call.start()
     while _threads and not wait([run], _SLICE_S).done:
         if _threads.has_stop_signal and call.is_overdue:
             raise CancelledError
