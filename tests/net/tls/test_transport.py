@@ -287,6 +287,21 @@ def test_a_second_hello_waits_for_time_too(tmp_path: Path) -> None:
     assert connection.records() == [b"imok"]
 
 
+def test_a_long_hello_waits_in_the_queue_and_is_answered(tmp_path: Path) -> None:
+    factory = factory_in(tmp_path)
+    factory.scheduler.left_s = 0
+    connection = Connection(factory)
+    connection.client.set_alpn_protos([b"x" * 250] * 240)
+    hello = first_flight(connection)
+    connection.server.dataReceived(hello[:1000])
+    connection.server.dataReceived(hello[1000:])
+    assert not connection.socket.writes
+    factory.reactor.advance(0)
+    connection.shake_hands()
+    connection.server.write(b"imok")
+    assert connection.records() == [b"imok"]
+
+
 def test_a_client_cannot_jump_the_queue_by_sending_more(tmp_path: Path) -> None:
     factory = factory_in(tmp_path)
     factory.scheduler.left_s = 0

@@ -29,8 +29,8 @@ from znoded.net.tls.records import Records, UnwantedRequestError
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 
-#: The maximum input buffered for a queued handshake.
-MAX_HELLO_BYTES = 32 * 1024
+#: The maximum input buffered for a queued handshake. It fits the longest ClientHello and early data that OpenSSL takes.
+MAX_HELLO_BYTES = 160 * 1024
 #: The first byte of every TLS connection. No frame, four-letter word or HTTP request begins with it.
 HANDSHAKE_RECORD = 0x16
 #: The start of the "random" of a HelloRetryRequest (RFC 8446, 4.1.3), and where it is in the server's first record.
