@@ -124,7 +124,7 @@ class ZooKeeperDirectory:
         if is_in_doubt and not (loaded.transactions and loaded.is_digest_verified):
             loaded.notes.append(f"nothing shows that {self._log} is of the snapshot's cluster; check that it is")
         loaded.is_partial |= accept_partial and self._is_lone_snapshot(trailer)
-        self._repair_if_partial(loaded, trailer)
+        self._repair_if_partial(loaded, trailer, accept_partial)
         if orphans := state.remove_orphans():
             loaded.notes.append(f"{orphans} ephemeral znodes of ended sessions were dropped, as ZooKeeper would")
         loaded.rank = max(state.zxid, self._current_epoch() << EPOCH_SHIFT)
@@ -148,14 +148,22 @@ class ZooKeeperDirectory:
                 )
         self._check_end(loaded, trailer)
 
-    def _repair_if_partial(self, loaded: Loaded, trailer: Trailer) -> None:
-        """Make a partial state consistent. Without a digest, only znodes that are ahead of the logs may reveal one."""
+    def _repair_if_partial(self, loaded: Loaded, trailer: Trailer, accept_partial: bool) -> None:
+        """Make a partial state consistent if `accept_partial`, and otherwise warn of it.
+
+        Without a digest, only znodes that are ahead of the logs may reveal such a state.
+        """
         if loaded.is_digest_verified and not loaded.is_partial:
             return
         state, end_zxid = loaded.state, highest_zxid(loaded.state)
-        if loaded.is_partial or end_zxid > state.zxid:
+        if accept_partial and (loaded.is_partial or end_zxid > state.zxid):
             loaded.is_partial = True
             loaded.notes += make_consistent(state, max(end_zxid, state.zxid, trailer.end_zxid, self.snapshot_zxid))
+        elif end_zxid > state.zxid:
+            loaded.notes.append(
+                f"some znodes were written at zxids up to {end_zxid:#x}, but the files are complete only up to "
+                f"{state.zxid:#x}, so those writes may be partial; `znoded import --accept-partial` repairs such a tree"
+            )
 
     def last_zxid(self) -> int:
         """Return the zxid of the last write in the files, ignoring elections. Reads only the newest non-empty log."""
