@@ -101,6 +101,7 @@ VALUES = {
     **each_of(
         "cluster.secret_file proxy.secret_file proxy.cells.N.secret_file", paths(["secret"], ["gone", "zk.keytab"])
     ),
+    "audit.when_slow": values(["wait", "queue", "drop"], ["", "block"]),
     "backup.destination": values(["s3://a.b", "s3://a/b/c"], ["", "s3://", "gs://a"], {"a": Path("a")}),
     "backup.s3_endpoint": values(["http://a", "https://a:9000/"], ["a", "ftp://a", "https://a/b"]),
     "backup.age_recipients": lists(values([f"age1{'q' * 58}"], [f"age1{'q' * 57}", f"age1{'q' * 59}"])),

@@ -72,6 +72,18 @@ def test_what_does_not_fit_is_counted_and_reported_at_its_place(reader):
     wait_until(lambda: reader.text == "first\na\nb\n3 dropped\nf\n")
 
 
+@pytest.mark.parametrize("wait", ["for room", "for the write"])
+def test_a_caller_that_waits_loses_no_line(reader, monkeypatch, wait):
+    monkeypatch.setattr(output_queue, "has_stop_signal", reader.reads.set)  # the reader is back once the caller waits
+    reader.stall()
+    for text in ("a\n", "b\n", "c\n"):
+        reader.queue.put(text, waits=wait == "for room")
+        if wait == "for the write":
+            reader.queue.hand_over(waits=True)
+            assert reader.text.endswith(text)
+    wait_until(lambda: reader.text == "first\na\nb\nc\n")
+
+
 def test_failed_writes_are_reported_when_one_succeeds(reader):
     reader.is_gone = True
     reader.reads.set()

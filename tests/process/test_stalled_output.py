@@ -12,9 +12,11 @@ import tempfile
 from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
+from kazoo.client import KazooClient
 
 from tests.process.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback
 from tests.support.server_process import free_port
+from tests.support.waiting import wait_until
 from znoded.command import INTERRUPTED
 
 SHORT_WAITS = """
@@ -22,12 +24,18 @@ from znoded.process import output_queue, threads
 output_queue.STALLED_S = threads.STEP_TIMEOUT_S = 0.2
 """
 SMALL_QUEUE = "from znoded.process import output_queue; output_queue.MAX_QUEUED_BYTES = 2000"
+#: Creates the file `waits` once the server waits for its audit log.
+NOTE_WAITS = """
+has_stop_signal = output_queue.has_stop_signal
+output_queue.has_stop_signal = lambda: open("waits", "w").close() or has_stop_signal()
+"""
 #: Keeps the test's messages out of the machine's syslog.
 SYSLOG_TO_STDOUT = "import os, syslog; syslog.syslog = lambda *given: os.write(1, given[-1].encode() + b'\\n')"
 OWN_LOGGER = """
-import threading
+import sys, threading
 from twisted.logger import formatEvent
-def observer(): return lambda event: print(threading.current_thread().name, formatEvent(event), flush=True)
+def observe(event): print(threading.current_thread().name, formatEvent(event), file=sys.__stdout__, flush=True)
+def observer(): return observe
 """
 DESTINATIONS = {
     "stdout": [],
@@ -62,13 +70,20 @@ def started(folder, argv, output="pipe", **environment):
 
 
 @contextmanager
-def server(folder, options=(), prelude="", toml="", output="pipe", **environment):
-    """A server with auditing, after it has taken 50 writes."""
+def auditing(folder, options, prelude, toml, output, **environment):
+    """A server with auditing that has just been started, and its port."""
     port = free_port()
     (folder / "z.toml").write_text(f"audit.enabled = true\n{toml}")
     arguments = [*FOREGROUND, *options, "znoded", "--config=z.toml", "--admin=", f"--client={loopback(port)}"]
     argv = command(*arguments, prelude="\n".join((SYSLOG_TO_STDOUT, OWN_LOGGER, prelude)))
     with started(folder, argv, output, **environment) as process:
+        yield process, port
+
+
+@contextmanager
+def server(folder, options=(), prelude="", toml="", output="pipe", **environment):
+    """A server with auditing, after it has taken 50 writes."""
+    with auditing(folder, options, prelude, toml, output, **environment) as (process, port):
         with client(port) as zk:
             for number in range(50):
                 zk.create(f"/n{number}")
@@ -107,7 +122,7 @@ def test_a_late_reader_gets_every_line_up_to_the_last(tmp_path, pipe, options):
     ids=["log", "audit"],
 )
 def test_the_reader_that_is_back_learns_how_many_lines_it_missed(tmp_path, pipe, toml, output, notice):
-    with server(tmp_path, [], SMALL_QUEUE, toml, output):
+    with server(tmp_path, [], SMALL_QUEUE, f'audit.when_slow = "drop"\n{toml}', output):
         text = ""
         while not (found := re.search(notice, line := pipe.readline().decode())):
             assert line
@@ -115,6 +130,22 @@ def test_the_reader_that_is_back_learns_how_many_lines_it_missed(tmp_path, pipe,
         kept = created(text)
         assert kept == list(range(len(kept)))
         assert int(found[1]) >= 50 - len(kept) > 0
+
+
+@pytest.mark.parametrize(("toml", "output"), [("", "pipe"), (AUDIT_FILE, "out")], ids=["log", "audit"])
+@pytest.mark.parametrize("setting", ["", 'audit.when_slow = "wait"'], ids=["queue", "wait"])
+@pytest.mark.usefixtures("pipe")
+def test_sigterm_ends_a_server_that_waits_for_its_audit_log(tmp_path, toml, output, setting):
+    prelude = SHORT_WAITS + NOTE_WAITS + ("" if setting else SMALL_QUEUE)
+    with auditing(tmp_path, [], prelude, f"{toml}\n{setting}", output) as (process, port):
+        writer = KazooClient(f"127.0.0.1:{port}", timeout=30, connection_retry={"max_tries": -1, "max_delay": 0.2})
+        writer.start_async()
+        try:
+            wait_until(lambda: writer.create_async("/n", sequence=True) and (tmp_path / "waits").exists())
+            assert_sigterm_ends(process)
+        finally:
+            writer.stop()
+            writer.close()
 
 
 def test_an_observer_of_the_user_is_called_in_the_reactor_s_thread(tmp_path):

@@ -87,6 +87,7 @@ class AuditLog:
     def __init__(self, config: AuditConfig) -> None:
         """Open the audit file, if one is configured. Raises OSError."""
         self._file = _file_queue(config.file) if config.file else None
+        self._when_slow = config.when_slow
         self._lines: list[tuple[str, bool]] = []
         self._own_user = str(os.getuid())
         with suppress(KeyError, OSError):  # a container's user often has no name
@@ -125,14 +126,14 @@ class AuditLog:
         self._lines.append((_fields(**fields), fields["result"] == "failure"))
 
     def flush(self) -> None:
-        """Write the buffered lines. If their destination is slow or stalled, they stay in its queue."""
+        """Write the buffered lines. If their destination is slow or stalled, this may wait: see `audit.when_slow`."""
         lines, self._lines = self._lines, []
         if self._file is None:
             for number, (line, _) in enumerate(lines, 1):
                 log.info("{line}", line=line, log_more_follows=number < len(lines))
         elif lines:
-            self._file.put(_file_text(lines))
-            self._file.hand_over()
+            self._file.put(_file_text(lines), waits=self._when_slow != "drop")
+            self._file.hand_over(waits=self._when_slow == "wait")
 
 
 @cache

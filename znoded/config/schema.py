@@ -89,6 +89,8 @@ class AuditConfig:
     enabled: bool = key(values.boolean, False, proxy=OnProxy.INHERITED)
     #: The path of the audit log. None sends the lines to the member's log.
     file: str | None = key(values.file_path, None)
+    #: While the log is slow, the server waits for each line, waits only when its queue is full, or drops lines then.
+    when_slow: str = key(values.choice("wait", "queue", "drop"), "queue")
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,7 +57,7 @@ def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], 
     for note in options.notes:
         log.warn("{note}", note=note)
     reread = None if options["log-level"] else options.reread
-    service = ProcessService(options.parent, reactor, options.config.logging, reread)
+    service = ProcessService(options.parent, reactor, options.config, reread)
     make(reactor, Supervisor(options.parent)).setServiceParent(service)
     return service
 

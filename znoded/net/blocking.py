@@ -157,7 +157,6 @@ class _Threads:
 
     @property
     def has_stop_signal(self) -> bool:
-        """Whether SIGTERM or SIGINT has arrived, even if the reactor has not acted on it yet."""
         return cast(Any, self._reactor)._exitSignal is not None
 
     def submit(self, call: BlockingCall[Any], run: Callable[[], None]) -> bool:
@@ -227,12 +226,17 @@ def uses_threads() -> bool:
     return _threads is not None
 
 
+def has_stop_signal() -> bool:
+    """Return whether a server process has got SIGTERM or SIGINT, even if its reactor has not acted on it yet."""
+    return _threads is not None and _threads.has_stop_signal
+
+
 def wait_at_start(subject: str, work: Callable[[], T]) -> T:
     """Return `work()`, for which the start of a server waits without a limit. Raises CancelledError after SIGTERM."""
     call = BlockingCall(subject, work)
     run = call.start()
     while _threads and not wait([run], _SLICE_S).done:
-        if _threads.has_stop_signal and call.is_overdue:
+        if has_stop_signal() and call.is_overdue:
             raise CancelledError
         call.warn_if_stuck()
     return run.result()

@@ -44,13 +44,16 @@ class LogOutput:
 
     def __init__(self, render: Callable[[LogEvent], tuple[Work, int]], write: Write | None = None) -> None:
         self._render = render
+        #: The setting `audit.when_slow`, for the audit lines among the events.
+        self.audit_when_slow = "drop"
         self.queue = OutputQueue(SERVER_LOG, write, lambda count: render(_dropped_event(count))[0])
 
     def __call__(self, event: LogEvent) -> None:
         if threshold.allows(event):
-            self.queue.put(*self._render(event))
+            when_slow = self.audit_when_slow if event.get("log_namespace") == "audit" else "drop"
+            self.queue.put(*self._render(event), waits=when_slow != "drop")
             if not event.get("log_more_follows"):
-                self.queue.hand_over()
+                self.queue.hand_over(waits=when_slow == "wait")
 
 
 def file_output(file: LogFile | None, log_format: str) -> LogOutput:

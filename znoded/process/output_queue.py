@@ -1,6 +1,7 @@
 """Writes to something outside the process from a thread, so that a stalled reader or a hung mount freezes nothing.
 
 Each destination has a bounded queue. What does not fit is dropped and counted, and a notice later marks the gap.
+Only a caller whose lines must not be lost, which is the audit log, waits for room instead.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from typing import TextIO
 from twisted.logger import Logger
 
 from znoded.metrics.metric import SUM, Metric, counter, gauge
+from znoded.net.blocking import has_stop_signal
 
 #: A queue takes entries until it holds this much. Each counts as its text and `ENTRY_BYTES`.
 MAX_QUEUED_BYTES = 16 << 20
@@ -36,6 +38,8 @@ STALLED_S = 3.0
 MAX_FINISH_S = 20.0
 #: An idle thread ends after this time. That of the server's log stays: a fatal error may leave no room for a new one.
 IDLE_S = 1.0
+#: The interval at which a wait without a limit looks for room in the queue, and for a stop signal.
+CHECK_S = 0.02
 #: The names of the queues that have metrics.
 SERVER_LOG, AUDIT_LOG = "log", "audit"
 
@@ -98,12 +102,17 @@ class OutputQueue:
             except RuntimeError:  # there are no more threads; the next entry tries again
                 self._thread = None
 
-    def put(self, work: Work, size_bytes: int = 0) -> None:
-        """Queue `work`, or drop it if the queue is full. A call counts as one line, and keeps `size_bytes` alive."""
+    def put(self, work: Work, size_bytes: int = 0, *, waits: bool = False) -> None:
+        """Queue `work`. If the queue is full, drop it, or wait for room if `waits`.
+
+        A call counts as one line, and keeps `size_bytes` alive.
+        """
         if sys.is_finalizing():  # the thread is frozen, perhaps with the lock
             return
         lines, size_bytes = (work.count("\n"), len(work)) if isinstance(work, str) else (1, size_bytes)
         with self._changed:
+            if waits:
+                self._wait_until(lambda: self._queued_bytes < MAX_QUEUED_BYTES)
             if self._is_idle:
                 self._is_idle = False
                 self._note_progress()
@@ -118,11 +127,11 @@ class OutputQueue:
                 self._entries[-1].lines += lines
             self._wake_thread()
 
-    def hand_over(self) -> None:
+    def hand_over(self, *, waits: bool = False) -> None:
         """Give the thread a moment to write what is queued, so that a crash or SIGKILL right afterwards loses nothing.
 
-        A destination that misses the moment is not waited for again until it has caught up. After `finish`, this waits
-        as `finish` does, because twistd logs a last line and then kills its own process.
+        A destination that misses the moment is not waited for again until it has caught up, unless `waits` lifts the
+        limit. After `finish`, this waits as `finish` does, because twistd logs a last line and then kills its process.
         """
         if not self._can_wait():
             return
@@ -130,7 +139,9 @@ class OutputQueue:
             self._wait_while_it_advances()
             return
         with self._changed:
-            if not self._is_behind:
+            if waits:
+                self._wait_until(lambda: self._is_idle)
+            elif not self._is_behind:
                 now_s = time.monotonic()
                 credit_s = min(self._credit_s + (now_s - self._credited_s) * HAND_OVER_SHARE, MAX_HAND_OVER_S)
                 self._is_behind = not self._changed.wait_for(lambda: self._is_idle, credit_s)
@@ -153,6 +164,13 @@ class OutputQueue:
 
     def _can_wait(self) -> bool:
         return not sys.is_finalizing() and self._thread not in (None, threading.current_thread())
+
+    def _wait_until(self, is_ready: Callable[[], bool]) -> None:
+        """Wait without a limit, holding `_changed`. After a stop signal, a stalled destination is given up."""
+        while not is_ready() and self._can_wait():
+            if has_stop_signal() and time.monotonic() - self._progress_s > STALLED_S:
+                return
+            self._changed.wait(CHECK_S)
 
     def _wait_while_it_advances(self) -> None:
         with self._changed:

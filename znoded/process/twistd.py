@@ -16,7 +16,6 @@ from twisted.internet.process import reapProcessHandlers
 from twisted.logger import ILogObserver, Logger
 
 from znoded.config import Config, ConfigError
-from znoded.config.schema import LoggingConfig
 from znoded.net.blocking import BlockingCall
 from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor
@@ -62,14 +61,14 @@ class ProcessService(MultiService):
         self,
         twistd_options: MutableMapping[str, Any] | None,
         reactor: Reactor,
-        logging: LoggingConfig,
+        config: Config,
         reread: Callable[[], Config] | None,
     ) -> None:
         """Create the service. On SIGHUP, `reread` (if given) reloads the configuration file to get a new log level."""
         super().__init__()  # type: ignore[no-untyped-call]
         self._options = twistd_options
         self._reactor = reactor
-        self._logging = logging
+        self._logging, self._audit = config.logging, config.audit
         self._reread = reread and BlockingCall("the configuration file", reread)
         self._log_file: LogFile | None = None
         self._output: LogOutput | None = None
@@ -88,6 +87,7 @@ class ProcessService(MultiService):
                 sys.exit(f"cannot open the log file {os.path.abspath(path)}: {error.strerror}; see --logfile")
         self._output = self._observer(self._options)
         if self._output:
+            self._output.audit_when_slow = self._audit.when_slow
             parent.setComponent(ILogObserver, self._output)
             if self._options["nodaemon"]:
                 self._output.queue.start()
