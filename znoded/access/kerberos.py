@@ -29,8 +29,9 @@ NO_LAYER = 1
 OFFER = bytes((NO_LAYER, 0, 0, 0))
 #: Microsoft's OID for Kerberos, which Windows offers first.
 WINDOWS_KERBEROS = "1.2.840.48018.1.2.2"
-#: The longest wait for the library.
-LIBRARY_TIMEOUT_S = 0.5
+#: The longest wait for the library. It is just less than the silence after which a client with the shortest default
+#: session timeout leaves, so a slow login fails only where it would have cost other clients their connections.
+LIBRARY_TIMEOUT_S = 2.5
 
 T = TypeVar("T")
 
