@@ -7,6 +7,7 @@ from http import HTTPStatus
 
 from twisted.internet.defer import Deferred
 
+from znoded.common.word_traits import LIST_QUERIES
 from znoded.http.errors import not_found
 from znoded.http.route import Call, Reply, json_reply
 from znoded.status.commands import BY_NAME
@@ -60,7 +61,7 @@ class Status:
             message = f"{name} shows znode paths, and is served only if words.allow lists {command.word}"
             raise not_found(message, command=name)
         await refresh_word(self._words, command.word.encode())
-        is_list = command.shows_paths or command.word in ("cons", "stat")
+        is_list = command.traits.worker_query in LIST_QUERIES
         return json_reply({"command": name, **command.run(self._words)}, indent=None if is_list else 2)
 
 

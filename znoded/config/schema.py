@@ -12,6 +12,7 @@ from dataclasses import dataclass, fields
 
 from znoded.common.addresses import Address, endpoint_at, is_ip_address
 from znoded.common.login_schemes import REQUIRABLE
+from znoded.common.word_traits import WORDS
 from znoded.config import values
 from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
 from znoded.config.fields import OnProxy, key, name_in_files, section, section_reader
@@ -19,7 +20,7 @@ from znoded.config.kerberos import KerberosConfig
 from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
 from znoded.config.values import Problem, shown, wrong
 
-HARMLESS_WORDS = ("ruok", "srvr", "stat", "mntr", "conf", "envi", "isro", "cons", "wchs", "dirs")
+HARMLESS_WORDS = tuple(name for name, word in WORDS.items() if word.is_default)
 ADMIN_SCHEMES = ("digest", "sasl", "kerberos", "x509", "token")
 
 MIB = 1 << 20

@@ -23,11 +23,9 @@ from znoded.common.addresses import HOST, MAX_PORT, endpoint_at, is_ip_address, 
 from znoded.common.input_files import read_bytes, read_pem_or_der
 from znoded.common.login_schemes import VERIFIED, forms_of
 from znoded.common.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
+from znoded.common.word_traits import WORDS
 
-FOUR_LETTER_WORDS = (
-    "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "mntr",
-    "ruok", "srst", "srvr", "stat", "stmk", "wchc", "wchp", "wchs",
-)  # fmt: skip
+FOUR_LETTER_WORDS = tuple(sorted(WORDS))
 EVERY_WORD = "*"
 ENDPOINT = "HOST:PORT or a Twisted endpoint string, such as 127.0.0.1:2181, [::1]:2181 or tcp:2181"
 HOST_FORM = "the host a name of letters, digits and hyphens between dots, or an IPv6 address in brackets"

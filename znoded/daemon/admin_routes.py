@@ -49,7 +49,7 @@ from znoded.tenants.routes import Moves
 
 PROBE, STATUS, CLIENT, OPERATOR = Access.PROBE, Access.STATUS, Access.CLIENT, Access.OPERATOR
 ALL, SERVER, CLUSTER_MEMBER, PROXY = RunsOn.ALL, RunsOn.SERVER, RunsOn.CLUSTER_MEMBER, RunsOn.PROXY
-_PATH_COMMANDS = [name for name, command in BY_NAME.items() if command.shows_paths]
+_PATH_COMMANDS = [name for name, command in BY_NAME.items() if command.traits.shows_paths]
 
 ROUTES = (
     Route("GET", "/healthz", Status.health, PROBE, ALL),

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from znoded.common.addresses import Address
+from znoded.common.word_traits import WORDS, Word
 from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports
@@ -24,19 +25,23 @@ class Command:
     """One admin command, served at `/commands/NAME` under each of `names`. The first is its primary name.
 
     `word` is the equivalent four-letter word, and `has_lines` adds that word's output to the response. A command that
-    `shows_paths` of znodes ignores ACLs, so it is served only if the configuration allows `word`.
+    shows znode paths ignores ACLs, so it is served only if the configuration allows `word`.
     """
 
     names: tuple[str, ...]
     answer: Callable[[Words], Answer]
     word: str = ""
     needs_server: bool = True
-    shows_paths: bool = False
     has_lines: bool = False
+
+    @property
+    def traits(self) -> Word:
+        """The traits of the equivalent four-letter word; none are set if there is no such word."""
+        return WORDS[self.word] if self.word else Word()
 
     def is_allowed(self, words: Words) -> bool:
         """Return True, unless the command reveals znode paths and its equivalent four-letter word is disabled."""
-        return not self.shows_paths or words.is_allowed(self.word.encode())
+        return not self.traits.shows_paths or words.is_allowed(self.word.encode())
 
     def run(self, words: Words) -> Answer:
         """Return the JSON response. If the command needs a quorum and has none, it has `error` and any known data."""
@@ -290,7 +295,7 @@ COMMANDS = (
     Command(("configuration", "conf", "config"), _configuration, "conf"),
     Command(("connections", "cons"), _detailed_connections, "cons", has_lines=True),
     Command(("dirs",), lambda words: dict(reports.directory_sizes(words.server)), "dirs"),
-    Command(("dump",), _dump, "dump", shows_paths=True),
+    Command(("dump",), _dump, "dump"),
     Command(("environment", "env", "envi"), lambda _words: dict(environment()), needs_server=False),
     Command(("get_trace_mask", "gtmk"), lambda words: {"tracemask": words.trace_mask}, needs_server=False),
     Command(("hash",), lambda _words: {"digests": []}),
@@ -317,8 +322,8 @@ COMMANDS = (
     Command(("system_properties", "sysp"), lambda _words: dict(environment()), needs_server=False),
     Command(("voting_view",), _voting_view),
     Command(("watch_summary", "wchs"), _watch_summary, "wchs", has_lines=True),
-    Command(("watches", "wchc"), _watches, "wchc", shows_paths=True),
-    Command(("watches_by_path", "wchp"), _watches_by_path, "wchp", shows_paths=True),
+    Command(("watches", "wchc"), _watches, "wchc"),
+    Command(("watches_by_path", "wchp"), _watches_by_path, "wchp"),
     Command(("zabstate",), _zab_state, needs_server=False),
 )
 BY_NAME = {name: command for command in COMMANDS for name in command.names}

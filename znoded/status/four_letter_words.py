@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 
 from znoded.common.addresses import Address
 from znoded.common.word_client import IDENTITY_REQUEST, MEMBERS_REQUEST
+from znoded.common.word_traits import WORDS
 from znoded.config.values import EVERY_WORD
 from znoded.jute.op_traits import OPS
 from znoded.metrics.metric import monitor_values
@@ -28,10 +29,8 @@ MAX_ARGUMENT_BYTES = 32
 TELNET_CLOSE = b"\xff\xf4\xff\xfd"
 #: ZooKeeper's default. The mask has no effect here; it is kept for tools that set it and read it back.
 DEFAULT_TRACE_MASK = 306
-#: Words that work without a quorum, since operators need them then. The other words fail, which alerts monitoring.
-WITHOUT_QUORUM = frozenset(
-    (b"conf", b"cons", b"crst", b"dirs", b"dump", b"isro", b"ruok", b"srst", b"wchc", b"wchp", b"wchs")
-)
+ALWAYS_ANSWERED = frozenset((TELNET_CLOSE, *(name.encode() for name, word in WORDS.items() if word.always_answers)))
+WITHOUT_QUORUM = frozenset(name.encode() for name, word in WORDS.items() if word.without_quorum)
 
 #: The name of each op in the output of `cons`.
 OP_NAMES: Mapping[int, str] = {op: name for op, (name, _) in OPS.items() if name}
@@ -55,14 +54,12 @@ class Words:
         self.refresh = refresh
         self.directory: Directory | None = None
         self.allow(allow)
-        self._always: dict[bytes, Callable[[], str]] = {
+        self._output_of: dict[bytes, Callable[[], str]] = {
             b"ruok": lambda: "imok",
             b"isro": self._isro,
             b"envi": self._envi,
             b"gtmk": self._gtmk,
             TELNET_CLOSE: lambda: "",
-        }
-        self._serving: dict[bytes, Callable[[], str]] = {
             b"conf": self._conf,
             b"cons": self._cons,
             b"crst": self._crst,
@@ -77,7 +74,7 @@ class Words:
             b"wchp": self._wchp,
             b"wchs": self._wchs,
         }
-        self._known = {*self._always, *self._serving, b"stmk"}
+        self._known = {TELNET_CLOSE, *map(str.encode, WORDS)}
 
     def allow(self, words: Collection[str]) -> None:
         """Replace the set of allowed words. `srvr` is always included."""
@@ -113,12 +110,10 @@ class Words:
 
     def render(self, word: bytes, argument: bytes = b"") -> bytes:
         """Return the output of a known word, without checking that the word is allowed."""
-        if word in self._always:
-            text = self._always[word]()
-        elif word == b"stmk":
-            text = self._stmk(argument)
+        if word in ALWAYS_ANSWERED or self.has_answer(word):
+            text = self._stmk(argument) if word == b"stmk" else self._output_of[word]()
         else:
-            text = self._serving[word]() if self.has_answer(word) else f"{reports.NOT_SERVING}\n"
+            text = f"{reports.NOT_SERVING}\n"
         return text.encode(errors="surrogateescape")
 
     # ---- the server

@@ -4,18 +4,14 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from znoded.common.word_traits import WORDS
 from znoded.metrics.metric import Metric
 from znoded.net.tls.deadlines import Deadline
 from znoded.status.load.namespaces import Usage
 from znoded.status.stats import RequestStats
 
-#: The query sent to the workers for each four-letter word about clients. Words with the same query share a round.
-QUERIES = {
-    **dict.fromkeys((b"mntr", b"srvr"), "mntr"),
-    **dict.fromkeys((b"cons", b"stat", b"dump"), "cons"),
-    **dict.fromkeys((b"wchc", b"wchp"), "wchc"),
-    **{word.encode(): word for word in ("wchs", "srst", "crst")},
-}
+#: The query sent to the workers for each four-letter word about clients.
+QUERIES = {name.encode(): word.worker_query for name, word in WORDS.items() if word.worker_query}
 #: The most watched paths that a worker sends for deduplication, which bounds the cost of the unauthenticated `wchs`. If
 #: a worker has more, a path that another process also watches is counted twice.
 MAX_COMPARED_PATHS = 10_000

@@ -73,7 +73,9 @@ def test_answers_of_any_size_are_whole_and_fresh_without_a_pause_and_are_not_kep
 
 
 def test_a_flood_of_all_words_shares_rounds_one_at_a_time_and_none_is_refused(parent):
-    parent.ask(*list(QUERIES) * 100)
+    words = [b"mntr", b"srvr", b"cons", b"stat", b"dump", b"wchc", b"wchp", b"wchs", b"srst", b"crst"]
+    assert set(words) == QUERIES.keys()
+    parent.ask(*words * 100)
     questions = []
     while parent.one.requests:
         assert len(parent.one.requests) == 1

@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.common.backoff import Backoff
+from znoded.common.word_traits import LIST_QUERIES
 from znoded.config import Config
 from znoded.config.inherited import settings_of
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
@@ -331,7 +332,7 @@ class Pool:
             clients.lists = []
 
         if query := QUERIES.get(word):
-            timeout_ms = LISTS_TIMEOUT_MS if query in ("cons", "wchc") else COUNTS_TIMEOUT_MS
+            timeout_ms = LISTS_TIMEOUT_MS if query in LIST_QUERIES else COUNTS_TIMEOUT_MS
             Deferred.fromCoroutine(self._cells[cell].survey.ask("words", query, timeout_ms)).addCallback(answer)
         else:
             then()
