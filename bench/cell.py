@@ -1,4 +1,4 @@
-"""Clusters of several servers on the loopback interface: znoded's, and a ZooKeeper ensemble to measure beside."""
+"""Clusters of several servers on the loopback interface: znoded's, and ZooKeeper's or etcd's to measure beside."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from bench.driver import Relay
+from bench.etcd import EtcdMember
 from bench.server import LOOPBACK, Server, ServerError
 from bench.znoded import Znoded, peer_tls_table
 from bench.zookeeper import HEAP_MB, TLS_STORES, ZooKeeper
@@ -146,5 +147,19 @@ def zookeeper_cell(
     members = [
         ZooKeeperMember(jars, directory / str(number), number, port, servers(number), heap_mb)
         for number, port in enumerate(client_ports, 1)
+    ]
+    return Cluster(members, Relay(routes) if relayed else None)
+
+
+def etcd_cell(directory: Path, ports: Iterator[int], relayed: bool = False) -> Cluster:
+    """A cluster that takes two ports for each member, below this directory.
+
+    `relayed` takes a third. The members then advertise only the relay's ports, so none can bypass it.
+    """
+    client_ports, peer_ports = ([next(ports) for _ in range(MEMBERS)] for _ in range(2))
+    routes = {next(ports) if relayed else port: port for port in peer_ports}
+    members = [
+        EtcdMember(directory / str(number), number, client_port, peer_port, list(routes))
+        for number, (client_port, peer_port) in enumerate(zip(client_ports, peer_ports, strict=True), 1)
     ]
     return Cluster(members, Relay(routes) if relayed else None)

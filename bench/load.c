@@ -25,6 +25,9 @@
  *
  * With --serializable 1 every session asks znoded, by its own means, for reads that its member answers without asking the others.
  *
+ * With --etcd 1 the servers are etcd's, and get the same keys and values over gRPC (grpc.h): fill and set are Put, and get is Range.
+ * That takes --depth 1. A call that fails, or finds no key, counts as error -1.
+ *
  * Each connection keeps --depth requests in flight: it sends a new one for each reply. A duration runs from the moment a request is
  * handed to send() to the moment recv() has its reply, and counts if that moment lies in the measured time, which follows the warm-up.
  * A thread owns its connections, its epoll and its counts; threads share nothing while they measure.
@@ -33,6 +36,7 @@
  * server and not the other way round. The null server beside this file shows the same from the other side: the driver's own ceiling. */
 #define _GNU_SOURCE
 #include "command_line.h"
+#include "grpc.h"
 #include "histogram.h"
 #include "requests.h"
 #include "transport.h"
@@ -53,6 +57,7 @@ enum {
     MAX_CYCLE_REQUESTS = 3,
     MULTI_CREATES = 8,
     MAX_PATH_BYTES = MAX_PREFIX_BYTES + 100,
+    ERROR_OF_ETCD = -1,
     PATH_AT = 16, /* in a request frame: behind its length, xid, op and the path's length */
 };
 
@@ -63,7 +68,7 @@ static const char *const MODE_NAMES[MODES] = {"fill", "get", "set", "mixed", "cr
 static struct {
     struct servers servers;
     enum mode mode;
-    double connections, depth, size, keys, seconds, warm_up, threads, reads, session_timeout_ms, serializable, login;
+    double connections, depth, size, keys, seconds, warm_up, threads, reads, session_timeout_ms, serializable, login, etcd;
     const char *prefix, *certificate;
 } options = {.connections = 100, .depth = 1, .size = 100, .keys = 1000, .seconds = 5, .warm_up = 1, .threads = 1, .reads = 0.9,
              .session_timeout_ms = 30000, .prefix = "/bench"};
@@ -82,6 +87,7 @@ struct connection {
     struct buffer cycle[MAX_CYCLE_REQUESTS]; /* the requests that it repeats, in the modes that have such */
     int cycle_length, cycle_at;
     uint32_t created; /* znodes that create made and that are still there */
+    struct grpc grpc;
     struct buffer rest, out; /* the start of a frame whose end has not come; what the socket did not take */
 };
 
@@ -142,10 +148,10 @@ static void make_frames(void) {
     make_create(&frames.create_listed, node, "", PERSISTENT);
 }
 
-static void put_keyed_operation(struct buffer *b, int32_t op, uint32_t key) {
-    char path[MAX_PATH_BYTES];
+static const char *key_path(uint32_t key) {
+    static _Thread_local char path[MAX_PATH_BYTES];
     snprintf(path, sizeof path, "%s/d%04u/k%07u", options.prefix, key / KEYS_PER_DIRECTORY, key);
-    put_operation(b, op, path);
+    return path;
 }
 
 static void make_multis(struct connection *c) {
@@ -162,7 +168,7 @@ static void make_multis(struct connection *c) {
         put_operation(removing, OP_DELETE, path);
         put_int(removing, ANY_VERSION);
     }
-    put_keyed_operation(adding, OP_SET_DATA, (uint32_t)c->number % (uint32_t)options.keys);
+    put_operation(adding, OP_SET_DATA, key_path((uint32_t)c->number % (uint32_t)options.keys));
     put_text(adding, value);
     put_int(adding, ANY_VERSION);
     end_multi(adding);
@@ -173,7 +179,7 @@ static void make_multi_read(struct connection *c) {
     struct buffer *reading = &c->cycle[c->cycle_length++];
     begin_request(reading, OP_MULTI_READ);
     for (uint32_t key = 0; key < options.keys; key++) {
-        put_keyed_operation(reading, OP_GET_DATA, key);
+        put_operation(reading, OP_GET_DATA, key_path(key));
         put_boolean(reading, false);
     }
     end_multi(reading);
@@ -203,7 +209,8 @@ static uint8_t *append_in_directory(struct connection *c, const struct buffer *f
 }
 
 static void append_keyed(struct connection *c, const struct buffer *frame, uint32_t key) {
-    store_digits(append_in_directory(c, frame, key) + 8, 7, key);
+    if (options.etcd) grpc_call(&c->grpc, &c->out, key_path(key), value, options.serializable);
+    else store_digits(append_in_directory(c, frame, key) + 8, 7, key);
 }
 
 static uint8_t *append_in_parent(struct connection *c, const struct buffer *frame) {
@@ -255,7 +262,8 @@ static void start_session(struct worker *w, struct connection *c) {
     struct sockaddr_in *server = &options.servers.addresses[c->number % options.servers.count];
     if (connect(c->fd, (struct sockaddr *)server, sizeof *server) && errno != EINPROGRESS) die_errno("load: connect");
     c->transport = transport_open(c->fd);
-    put_connect(&c->out, 0, (int32_t)options.session_timeout_ms, 0, no_password);
+    if (options.etcd) grpc_open(&c->grpc, &c->out, options.mode != GET);
+    else put_connect(&c->out, 0, (int32_t)options.session_timeout_ms, 0, no_password);
     w->opening++;
     flush(w, c);
 }
@@ -302,17 +310,21 @@ static int32_t error_in_results(const uint8_t *results, size_t count) {
     die("load: the results of a multi have no end");
 }
 
-static void on_reply(struct worker *w, struct connection *c, const uint8_t *payload, size_t payload_bytes, uint64_t now) {
-    int32_t xid = load_int(payload), error = load_int(payload + 12);
-    if (!error && !c->closing && (options.mode == MULTI || options.mode == MULTI_READ))
-        error = error_in_results(payload + REPLY_HEADER_BYTES, payload_bytes - REPLY_HEADER_BYTES);
-    if (xid != c->xid - c->in_flight + 1) die("load: a reply came out of order");
+static void end_request(struct worker *w, struct connection *c, int32_t error, uint64_t now) {
     if (options.mode != FANOUT) record(w, c->sent_ns[c->oldest], now);
     c->oldest = (c->oldest + 1) % (int)options.depth;
     c->in_flight--;
     w->in_flight--;
     if (error == 0 || error == w->tolerated_error) return;
     if (!w->failed++) w->first_error = error;
+}
+
+static void on_reply(struct worker *w, struct connection *c, const uint8_t *payload, size_t payload_bytes, uint64_t now) {
+    int32_t xid = load_int(payload), error = load_int(payload + 12);
+    if (!error && !c->closing && (options.mode == MULTI || options.mode == MULTI_READ))
+        error = error_in_results(payload + REPLY_HEADER_BYTES, payload_bytes - REPLY_HEADER_BYTES);
+    if (xid != c->xid - c->in_flight + 1) die("load: a reply came out of order");
+    end_request(w, c, error, now);
 }
 
 static void on_frame(struct worker *w, struct connection *c, const uint8_t *payload, size_t payload_bytes, uint64_t now) {
@@ -330,6 +342,13 @@ static void on_frame(struct worker *w, struct connection *c, const uint8_t *payl
     } else if (xid != PING_XID) {
         on_reply(w, c, payload, payload_bytes, now);
     }
+}
+
+/* The connection is open with the server's first frame, which has its settings. */
+static void on_etcd_frame(struct worker *w, struct connection *c, const uint8_t *frame, uint64_t now) {
+    if (!c->has_session) c->has_session = true, on_open(w, c, now);
+    enum grpc_outcome outcome = grpc_on_frame(&c->grpc, &c->out, frame);
+    if (outcome != GRPC_PENDING && c->in_flight) end_request(w, c, outcome == GRPC_FAILED ? ERROR_OF_ETCD : 0, now);
 }
 
 static void on_closed(struct worker *w, struct connection *c) {
@@ -353,11 +372,13 @@ static void on_readable(struct worker *w, struct connection *c) {
     uint64_t now = now_ns();
     size_t at = 0;
     while (have - at >= 4) {
-        size_t payload_bytes = (uint32_t)load_int(w->scratch + at);
-        if (payload_bytes > sizeof w->scratch - 4) die("load: a frame that is too long");
-        if (have - at - 4 < payload_bytes) break;
-        on_frame(w, c, w->scratch + at + 4, payload_bytes, now);
-        at += 4 + payload_bytes;
+        const uint8_t *frame = w->scratch + at;
+        size_t frame_bytes = options.etcd ? h2_frame_bytes(frame) : 4 + (size_t)(uint32_t)load_int(frame);
+        if (frame_bytes > sizeof w->scratch) die("load: a frame that is too long");
+        if (have - at < frame_bytes) break;
+        if (options.etcd) on_etcd_frame(w, c, frame, now);
+        else on_frame(w, c, frame + 4, frame_bytes - 4, now);
+        at += frame_bytes;
     }
     if (have > at) memcpy(extend(&c->rest, have - at), w->scratch + at, have - at);
     send_more(w, c, now);
@@ -574,9 +595,11 @@ static void run_cycles(struct worker *w, void (*make_cycle)(struct connection *)
 
 static void run_fill(struct worker *w, source *parents, source *children) {
     w->tolerated_error = ERROR_NODE_EXISTS;
-    run_phase(w, prefix_request, UINT64_MAX);
-    w->next_key = 0;
-    run_phase(w, parents, UINT64_MAX);
+    if (!options.etcd) { /* its keys have no parents */
+        run_phase(w, prefix_request, UINT64_MAX);
+        w->next_key = 0;
+        run_phase(w, parents, UINT64_MAX);
+    }
     pthread_barrier_wait(&all_workers);
     w->next_key = (uint32_t)w->index;
     begin_measure(w, 0, 0);
@@ -665,7 +688,7 @@ static void *run_worker(void *argument) {
     case HOLD: run_hold(w); break;
     case SESSIONS: case MODES: break;
     }
-    run_phase(w, close_session, UINT64_MAX);
+    if (!options.etcd) run_phase(w, close_session, UINT64_MAX);
     return NULL;
 }
 
@@ -722,7 +745,7 @@ _Noreturn static void usage(const char *why) {
             "    fill|get|set|mixed|create|multi|multi-read|fill-list|list|register|fanout|sessions|hold\n"
             "    [--connections 100] [--depth 1] [--size 100]\n"
             "    [--keys 1000] [--seconds 5] [--warm-up 1] [--threads 1] [--reads 0.9] [--session-timeout-ms 30000] [--prefix /bench]\n"
-            "    [--serializable 0] [--login 0] [--certificate FILE]\n",
+            "    [--serializable 0] [--login 0] [--etcd 0] [--certificate FILE]\n",
             why);
     exit(2);
 }
@@ -735,6 +758,7 @@ static void parse_options(int argc, char **argv) {
         {"--threads", &options.threads, 1, 64},              {"--reads", &options.reads, 0, 1},
         {"--session-timeout-ms", &options.session_timeout_ms, 1, INT32_MAX},
         {"--serializable", &options.serializable, 0, 1},     {"--login", &options.login, 0, 1},
+        {"--etcd", &options.etcd, 0, 1},
     };
     if (argc < 3 || argc % 2 == 0) usage("an address, a mode and pairs of option and value");
     parse_addresses(argv[1], &options.servers);
@@ -744,6 +768,8 @@ static void parse_options(int argc, char **argv) {
     if (options.threads > options.connections) usage("more threads than connections");
     if ((options.mode == FANOUT || options.mode == HOLD) && options.threads > 1) usage("fanout and hold take one thread");
     if (options.mode == FANOUT && options.connections < 2) usage("fanout takes two connections at least");
+    if (options.etcd && (options.mode > SET || options.depth > 1 || options.size > GRPC_MAX_VALUE_BYTES || options.login))
+        usage("--etcd takes fill, get or set, --depth 1, a --size of up to 16000 and no --login");
 }
 
 int main(int argc, char **argv) {

@@ -4,6 +4,7 @@
     python -m bench --cell       the same for a cell of three members beside an ensemble of three servers
     python -m bench --traffic    what applications send: ACLs, lists, multis, large values, mutual TLS
     python -m bench --distant    linearizable reads of members that are 1 ms and 10 ms apart
+    python -m bench --etcd       three members beside three of etcd instead: idle, on loopback, 1 ms and 10 ms apart
     python -m bench --memory     memory: a million znodes, a restart, pauses beside checkpoints, idle sessions
 
 Both servers run on this machine and on one disk, and only one is under load at a time. Rounds that do not count
@@ -29,7 +30,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, TypeVar
 
-from bench.cell import Cluster, znoded_cell, zookeeper_cell
+from bench.cell import Cluster, etcd_cell, znoded_cell, zookeeper_cell
 from bench.driver import (
     CACHE,
     EXIT_VOID,
@@ -42,13 +43,16 @@ from bench.driver import (
     load,
     void_reason,
 )
+from bench.etcd import EtcdMember, etcd_version
 from bench.fetch_zookeeper import fetch, find_jars
 from bench.lock import handovers
 from bench.memory import measure_memory, memory_table
 from bench.open_loop import CELL_OPEN_LOOPS, OPEN_LOOPS, SETTINGS, OpenLoop, open_loop_table
 from bench.server import Server, ServerError, Tls
 from bench.table import table
+from bench.tier import cpu_shares
 from bench.workloads import (
+    BESIDE_ETCD,
     CELL_WORKLOADS,
     CLOSED_LOOPS,
     DISTANT_READS,
@@ -78,7 +82,7 @@ MIN_RUN_S = 0.1
 
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(arguments)
-    jars = find_jars(options.zookeeper_jars) or (fetch() if options.fetch else None)
+    jars = None if options.etcd else find_jars(options.zookeeper_jars) or (fetch() if options.fetch else None)
     options.directory.mkdir(parents=True, exist_ok=True)
     report: dict[str, Any] = {"machine": machine(), "servers": ["znoded", *(["ZooKeeper"] if jars else [])]}
     try:
@@ -87,12 +91,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
                 znodes, sessions = options.znodes or MEMORY_ZNODES, options.sessions or MEMORY_SESSIONS
                 report["memory"] = measure_memory(servers, znodes, sessions, say)
             print(memory_table(report["memory"]))
+        elif options.etcd:
+            measure_beside_etcd(options, report)
         else:
             measure_workloads(jars, options, report)
     except (DriverError, ServerError) as error:
         print(error, file=sys.stderr)
         return exit_status(error)
-    if jars is None:
+    if jars is None and not options.etcd:
         say("ZooKeeper was not measured: there is no folder with its jars. Give --zookeeper-jars DIR, or --fetch.")
     options.json.parent.mkdir(parents=True, exist_ok=True)
     options.json.write_text(json.dumps(report, indent=1) + "\n")
@@ -113,12 +119,13 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     what.add_argument("--cell", action="store_true", help="measure the speed of cells of three instead of one server")
     what.add_argument("--traffic", action="store_true", help="measure ACLs, lists, multis, large values and mutual TLS")
     what.add_argument("--distant", action="store_true", help="measure linearizable reads between distant members")
+    what.add_argument("--etcd", action="store_true", help="measure a cell of three beside the `etcd` on the PATH")
     parser.add_argument("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
     parser.add_argument("--fetch", action="store_true", help="fetch the jars (about 450 MB, once) when there are none")
     parser.add_argument(
         "--only",
         action="append",
-        choices=[w.name for w in CLOSED_LOOPS] + [w.name for w in (*OPEN_LOOPS, *CELL_OPEN_LOOPS)],
+        choices=dict.fromkeys(each.name for each in (*CLOSED_LOOPS, *BESIDE_ETCD, *OPEN_LOOPS, *CELL_OPEN_LOOPS)),
         help="measure this workload only; may be repeated",
     )
     parser.add_argument("--closed-loop", action="store_true", help="leave out the open-loop workloads")
@@ -141,10 +148,16 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     parser.add_argument("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
     parser.add_argument("--json", type=Path, default=CACHE / "results.json", help="file for every figure")
-    return parser.parse_args(arguments)
+    options = parser.parse_args(arguments)
+    known = BESIDE_ETCD if options.etcd else (*CLOSED_LOOPS, *OPEN_LOOPS, *CELL_OPEN_LOOPS)
+    if others := set(options.only or ()) - {each.name for each in known}:
+        parser.error(f"{', '.join(sorted(others))}: measured only {'without' if options.etcd else 'with'} --etcd")
+    return options
 
 
 def chosen_workloads(options: argparse.Namespace) -> tuple[Sequence[Workload], Sequence[OpenLoop]]:
+    if options.etcd:
+        return [each for each in BESIDE_ETCD if not options.only or each.name in options.only], ()
     if options.only:
         closed = [each for each in CLOSED_LOOPS if each.name in options.only]
         return closed, [each for each in (*OPEN_LOOPS, *CELL_OPEN_LOOPS) if each.name in options.only]
@@ -161,11 +174,13 @@ def make_servers(directory: Path, ports: Iterator[int], jars: Path | None, heap_
 
 
 def make_cells(
-    directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int, relayed: bool = False
+    directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int, relayed: bool = False, etcd: bool = False
 ) -> list[Cluster]:
     cells = [znoded_cell(directory / "znoded", ports, relayed)]
     if jars is not None:
         cells.append(zookeeper_cell(jars, directory / "zookeeper", ports, heap_mb, relayed))
+    if etcd:
+        cells.append(etcd_cell(directory / "etcd", ports, relayed))
     return cells
 
 
@@ -213,6 +228,24 @@ def machine() -> dict[str, Any]:
     }
 
 
+def measure_beside_etcd(options: argparse.Namespace, report: dict[str, Any]) -> None:
+    """Print etcd's version, the CPU time of both clusters without clients, and the workloads."""
+    report |= {"servers": ["znoded", EtcdMember.name], "etcd_version": etcd_version()}
+    print(f"etcd {report['etcd_version']}\n", flush=True)
+    with scratch_servers(partial(make_cells, etcd=True), None, options) as (cells, _):
+        for cell in cells:
+            cell.start()
+        time.sleep(options.seconds)  # the work of the start does not count
+
+        def run(cell: Measured) -> Result:
+            return {"cpu_share": sum(cpu_shares([member.pid for member in members_of(cell)], options.seconds))}
+
+        report["idle"] = idle = measure_rounds(cells, "idle", run, options)
+    shares = medians(list(idle.values()), "cpu_share", "{:.1%}")
+    print(table([["three servers", *idle], ["CPU when idle, share of a core", *shares]]), end="\n\n", flush=True)
+    measure_workloads(None, options, report)
+
+
 def measure_workloads(jars: Path | None, options: argparse.Namespace, report: dict[str, Any]) -> None:
     """Measure and print the closed-loop workloads, then the open-loop ones.
 
@@ -224,7 +257,7 @@ def measure_workloads(jars: Path | None, options: argparse.Namespace, report: di
     for (is_cell, tls, relayed), workloads in groups:
         if tls and not options.only and not tls_driver_builds():
             continue
-        make = partial(make_cells, relayed=relayed) if is_cell else make_servers
+        make = partial(make_cells, relayed=relayed, etcd=options.etcd) if is_cell else make_servers
         with scratch_servers(make, jars, options, tls=tls) as (servers, null_port):
             report.setdefault("speed", []).extend(measure_speed(servers, list(workloads), null_port, options))
     if "speed" in report:
@@ -250,7 +283,7 @@ def tls_driver_builds() -> bool:
 
 
 def measure_rounds(
-    servers: Sequence[Measured], title: str, run: Callable[[Measured], Result], options: argparse.Namespace
+    servers: Sequence[M], title: str, run: Callable[[M], Result], options: argparse.Namespace
 ) -> dict[str, list[Result]]:
     """The rounds of each server by name. They take turns."""
     runs: dict[str, list[Result]] = {server.name: [] for server in servers}
@@ -298,8 +331,8 @@ def measure_speed(
     measured = []
     for workload in workloads:
         run = partial(run_on, workload, options)
-        for jvm in jvms:
-            run(jvm)
+        for peer in servers[1:]:  # an uncounted round
+            run(peer)
         measured.append(
             {
                 "workload": workload.name,
@@ -322,7 +355,8 @@ def jvm_warm_up(workloads: Sequence[Workload]) -> Sequence[Workload]:
 def fill(server: Measured, data: Data | None, options: argparse.Namespace) -> None:
     mode, login = (data.mode, data.is_private) if data else ("fill", False)
     tls = members_of(server)[0].tls
-    load(server.ports, mode, tls is not None, connections=10, depth=16, login=int(login), **where(data, tls, options))
+    protocol = {"etcd": 1} if server.name == EtcdMember.name else {"depth": 16, "login": int(login)}
+    load(server.ports, mode, tls is not None, connections=10, **protocol, **where(data, tls, options))
 
 
 def where(data: Data | None, tls: Tls | None, options: argparse.Namespace) -> dict[str, float | str]:
@@ -336,8 +370,8 @@ def where(data: Data | None, tls: Tls | None, options: argparse.Namespace) -> di
 
 
 def measure_ceiling(workload: Workload, port: int, options: argparse.Namespace) -> Result | None:
-    """A run against the null server, which knows no application traffic, no locks and no other members."""
-    if workload.data or workload.mode == "lock" or workload.round_trip_ms:
+    """A run against the null server, which knows no application traffic, no locks, no other members and no gRPC."""
+    if workload.data or workload.mode == "lock" or workload.round_trip_ms or options.etcd:
         return None
     with NullServer(port, value_bytes(options)):
         return run_workload([port], workload, lasting(CEILING_S, options))
@@ -359,8 +393,10 @@ def run_on(workload: Workload, options: argparse.Namespace, server: Measured) ->
         if workload.at:
             ports = server.leader().ports if workload.at == "leader" else [server.follower_port()]
     serializable = workload.serializable and server.knows_serializable
-    result = run_workload(ports, workload, options, serializable, members_of(server)[0].tls)
-    if workload.mode == "set" and result["requests"] and result["p50_ms"] < workload.round_trip_ms:
+    is_etcd = server.name == EtcdMember.name
+    result = run_workload(ports, workload, options, serializable, members_of(server)[0].tls, is_etcd)
+    needs_quorum = workload.mode == "set" or (server.knows_serializable and not serializable)
+    if needs_quorum and result["requests"] and result["p50_ms"] < workload.round_trip_ms:
         raise ServerError(f"{server.name} bypasses the relay: {workload.title} took {result['p50_ms']} ms")
     return result
 
@@ -371,6 +407,7 @@ def run_workload(
     options: argparse.Namespace,
     serializable: bool = False,
     tls: Tls | None = None,
+    is_etcd: bool = False,
 ) -> Result:
     timing = {"seconds": options.seconds, "warm_up": options.warm_up} if workload.timed else {}
     if workload.mode == "lock":
@@ -385,6 +422,7 @@ def run_workload(
         threads=threads,
         serializable=int(serializable),
         login=int(workload.data is not None),
+        etcd=int(is_etcd),
         **where(workload.data, tls, options),
         **timing,
     )
@@ -393,19 +431,20 @@ def run_workload(
 def speed_table(measured: Sequence[dict[str, Any]]) -> str:
     """Medians over the rounds, in the form of docs/reference/performance.md. A column that is empty is left out.
 
-    The ratio is of znoded's rate to ZooKeeper's, and the range is of the rounds' ratios.
+    The ratio is of znoded's rate to the other server's, and the range is of the rounds' ratios.
     """
-    figures = ["p50, ms", "p99, ms", "znoded", "ZooKeeper", "ratio", "range", "goal"]
+    names = ["znoded", EtcdMember.name if EtcdMember.name in measured[0]["runs"] else ZooKeeper.name]
+    figures = ["p50, ms", "p99, ms", *names, "ratio", "range", "goal"]
     rows = [["workload", *figures, "driver's CPU", "driver's ceiling"]]
     for is_cell, group in groupby(measured, lambda one: needs_cell(one["workload"])):
         rows.append(["**Three servers**" if is_cell else "**One server**", *[""] * (len(rows[0]) - 1)])
-        rows += map(speed_row, group)
+        rows += (speed_row(one, names) for one in group)
     columns = [column for column in zip(*rows, strict=True) if any(column[1:])]
     return table(list(zip(*columns, strict=True)))
 
 
-def speed_row(one: dict[str, Any]) -> list[str]:
-    both = [one["runs"].get(name, []) for name in ("znoded", "ZooKeeper")]
+def speed_row(one: dict[str, Any], names: Sequence[str]) -> list[str]:
+    both = [one["runs"].get(name, []) for name in names]
     return [
         one["title"],
         *(" / ".join(filter(None, medians(both, figure, "{:.2f}"))) for figure in ("p50_ms", "p99_ms")),

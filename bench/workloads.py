@@ -77,11 +77,22 @@ ONE_CLIENT = (
 )
 
 LINEARIZABLE_READS = Workload("cell-reads-1", "linearizable reads, one at a time", "get", 99, 1, 1.0)
-DISTANT = tuple(
-    replace(each, name=f"{each.name}-{ms}ms", title=f"{ms} ms apart: {each.title}", goal=None, round_trip_ms=ms)
-    for ms in (1, 10)
-    for each in (*ONE_CLIENT, LINEARIZABLE_READS)
+SERIALIZABLE_READS = Workload(
+    "cell-serializable-1", "serializable reads, one at a time", "get", 99, 1, 1.5, serializable=True
 )
+WRITES = Workload("cell-writes-1", "writes, one at a time", "set", 99, 1, 1.5)
+
+
+def distant(*workloads: Workload) -> tuple[Workload, ...]:
+    """Return these workloads for members that are 1 ms apart, and then for 10 ms."""
+    return tuple(
+        replace(each, name=f"{each.name}-{ms}ms", title=f"{ms} ms apart: {each.title}", goal=None, round_trip_ms=ms)
+        for ms in (1, 10)
+        for each in workloads
+    )
+
+
+DISTANT = distant(*ONE_CLIENT, LINEARIZABLE_READS)
 DISTANT_READS = tuple(each for each in DISTANT if each.mode == "get")
 
 #: The connections are spread over three members.
@@ -89,13 +100,17 @@ CELL_WORKLOADS = (
     *ONE_CLIENT,
     Workload("cell-locks", "lock handovers", "lock", 3, 1, 1.0),
     LINEARIZABLE_READS,
-    Workload("cell-serializable-1", "serializable reads, one at a time", "get", 99, 1, 1.5, serializable=True),
+    SERIALIZABLE_READS,
     Workload("cell-reads-16", "linearizable reads, 16 in flight", "get", 99, 16, 2.0),
-    Workload("cell-writes-1", "writes, one at a time", "set", 99, 1, 1.5),
+    WRITES,
     Workload("cell-writes-16", "writes, 16 in flight", "set", 99, 16, 2.0),
     Workload("cell-mixed", "90 % reads", "mixed", 99, 1, 1.3),
     *DISTANT,
 )
+
+_IN_COMMON = [replace(each, goal=None) for each in (*ONE_CLIENT, WRITES, LINEARIZABLE_READS, SERIALIZABLE_READS)]
+#: What is measured beside etcd. The goals are for ZooKeeper, so these have none.
+BESIDE_ETCD = (*_IN_COMMON, *distant(*_IN_COMMON))
 
 _OPEN, _PRIVATE, _LARGE = Data(50), Data(50, is_private=True), Data(8, size_bytes=100_000)
 #: What applications send.
