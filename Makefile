@@ -210,12 +210,14 @@ explore: $(VENV)/installed-test ## model-check the Raft core: try every order of
 model: ## model-check the rules for who may vote; needs spin and gcc
 	$(PYTHON) -m tests.model
 
-bench: $(VENV)/installed-test ## benchmark against ZooKeeper, and measure scale and costs; see docs/reference/performance.md
+bench: $(VENV)/installed-test ## benchmark against ZooKeeper and etcd, and measure scale and costs; see docs/reference/performance.md
 	$(BIN)/python -m bench
 	$(BIN)/python -m bench --traffic
 	$(BIN)/python -m bench.deployment
 	$(BIN)/python -m bench.scale
+	$(BIN)/python -m bench.failover
 	$(BIN)/python -m bench.costs
+	if command -v etcd >/dev/null; then $(BIN)/python -m bench --etcd; else echo 'etcd is not measured: install etcd-server'; fi
 
 docs: $(VENV)/installed-docs ## build the manual in build/site; fails on a dead link or anchor
 	$(BIN)/mkdocs build --strict

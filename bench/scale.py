@@ -92,8 +92,8 @@ class Deployment:
         self._proxies = self._start_proxies(run.proxies)
         self._ports = [server.port for server in self._proxies or self._cell.members]
         load(self._ports, "fill", depth=16)
-        if run.zookeeper and options.jvm_warm_up:
-            steady(self._ports, reads=10_000, writes=1_000, hot_interval=0.2, seconds=options.jvm_warm_up)
+        if run.zookeeper:
+            warm_up_jvms(self._ports, options.jvm_warm_up)
 
     def _start_proxies(self, number: int) -> list[Server]:
         proxies: list[Server] = [Proxy(self._directory, next(self._free_ports), self._members) for _ in range(number)]
@@ -167,6 +167,12 @@ class Deployment:
         """In cores, of all voters and of all proxies that have clients."""
         proxies = shares[MEMBERS : MEMBERS + len(self._proxies)]
         return {"voters_cpu": sum(shares[:MEMBERS]), **({"proxies_cpu": sum(proxies)} if proxies else {})}
+
+
+def warm_up_jvms(ports: Sequence[int], seconds: float) -> None:
+    """Send ZooKeeper reads, writes and watches for so long, so that its JVMs compile their code."""
+    if seconds:
+        steady(ports, reads=10_000, writes=1_000, hot_interval=0.2, seconds=seconds)
 
 
 def _kill_and_launch(server: Server) -> None:

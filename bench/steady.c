@@ -13,6 +13,9 @@
  * Sessions ping, and give up a connection that is silent for two thirds of their timeout. With --reconnect 1 they then resume at
  * another address after up to a second, with setWatches, as ZooKeeper's Java client does.
  *
+ * `write_gap_ms` is the longest part of the measured time in which no session had a write acknowledged. `all_resumed_ms` runs from the
+ * first lost connection to the last resumed session.
+ *
  * Compiled with -DTLS, it speaks TLS on every connection, and shows the --certificate if there is one.
  *
  * A worker process holds up to --sessions-per-process sessions, and reaches loopback servers from a loopback address of its own. The
@@ -224,6 +227,7 @@ static void run_load(void) {
     shared->load_from_ns = now_ns() + 2 * TICK_MS * MS; /* when every worker has noticed */
     shared->measure_from_ns = shared->load_from_ns + (uint64_t)(options.warm_up * SECOND);
     shared->load_until_ns = shared->measure_from_ns + (uint64_t)(options.seconds * SECOND);
+    shared->written_ns = shared->measure_from_ns;
     shared->phase = LOADING;
     uint64_t hot_ns = options.hot_interval ? shared->measure_from_ns : UINT64_MAX;
     for (uint64_t now; (now = now_ns()) < shared->load_until_ns; parent_tick()) {
@@ -251,11 +255,16 @@ static void drain(void) {
 static int report(void) {
     static struct tally all;
     int seconds = (int)ceil(options.seconds), status = 0;
+    all.write_gap_ns = shared->load_until_ns - shared->written_ns; /* the gap that no write has ended */
+    all.first_lost_ns = UINT64_MAX;
     for (const struct tally *one = shared->tallies + 1; one <= shared->tallies + workers; one++) {
         for (int i = 0; i < LATENCIES; i++) histogram_merge(&all.latencies[i], &one->latencies[i]);
         for (int i = 0; i < COUNTS; i++) all.counts[i] += one->counts[i];
         for (int i = 0; i < seconds; i++)
             if (one->worst_write_ns[i] > all.worst_write_ns[i]) all.worst_write_ns[i] = one->worst_write_ns[i];
+        if (one->write_gap_ns > all.write_gap_ns) all.write_gap_ns = one->write_gap_ns;
+        if (one->first_lost_ns && one->first_lost_ns < all.first_lost_ns) all.first_lost_ns = one->first_lost_ns;
+        if (one->last_resumed_ns > all.last_resumed_ns) all.last_resumed_ns = one->last_resumed_ns;
         if (!all.first_error) all.first_error = one->first_error;
     }
     printf("{\"sessions\": %d, \"processes\": %d, \"hot_changes\": %d", (int)options.sessions, workers, shared->hot_changes);
@@ -269,6 +278,8 @@ static int report(void) {
         printf(", \"%s\": %llu", COUNT_NAMES[i], (unsigned long long)all.counts[i]);
         if (i < FAULTS && all.counts[i]) status = 1, fprintf(stderr, "steady: %s: %llu\n", COUNT_NAMES[i], (unsigned long long)all.counts[i]);
     }
+    printf(", \"write_gap_ms\": %.1f, \"all_resumed_ms\": %.1f", ms(all.write_gap_ns),
+           all.last_resumed_ns ? ms(all.last_resumed_ns - all.first_lost_ns) : 0);
     struct lag lag = driver_lag(workers);
     printf(", \"driver_cores\": %.3f, \"driver_cpu_share\": %.3f, \"driver_wait_share\": %.3f, \"driver_late_ms\": %.1f, \"void\": \"%s\"",
            lag.cores, lag.cpu_share, lag.wait_share, lag.late_ms, lag.void_reason);

@@ -47,11 +47,13 @@ enum count {
     UNEXPECTED_EVENTS, /* for no watch, or no change */
     FAULTS,
     LOST_CONNECTIONS = FAULTS,
+    DISCONNECTED_SESSIONS, /* lost a connection once or more */
     INTERRUPTED, /* reads and writes whose connection was lost, or that were due while their session had none */
     COUNTS,
 };
 static const char *const COUNT_NAMES[COUNTS] = {"failed",        "unanswered",        "expired_sessions", "lost_sessions",
-                                                "missed_events", "unexpected_events", "lost_connections", "interrupted"};
+                                                "missed_events", "unexpected_events", "lost_connections", "disconnected_sessions",
+                                                "interrupted"};
 
 static struct {
     struct servers servers;
@@ -86,6 +88,8 @@ struct session {
 struct tally {
     struct histogram latencies[LATENCIES];
     uint64_t counts[COUNTS], worst_write_ns[MAX_SECONDS + 1];
+    uint64_t write_gap_ns;                   /* the longest before a write that this process saw acknowledged */
+    uint64_t first_lost_ns, last_resumed_ns; /* 0: never */
     uint64_t late_ns, usage_ns[USAGES][MAX_SECONDS + 1]; /* see steady_lag.h */
     atomic_int ready_sessions, first_error;
     atomic_bool is_drained;
@@ -94,6 +98,7 @@ struct tally {
 static struct {
     _Atomic enum phase phase;
     uint64_t load_from_ns, measure_from_ns, load_until_ns, drain_until_ns;
+    _Atomic uint64_t written_ns; /* when any session last had a write acknowledged in the measured time */
     atomic_int hot_changes;
     struct { _Atomic uint64_t sent_ns; _Atomic int64_t zxid; } hot[MAX_HOT_CHANGES + 2]; /* by the version that a change makes */
     struct tally tallies[];
@@ -182,6 +187,8 @@ static void on_lost(struct session *s, uint64_t now) {
     }
     if (s->state == CONNECTED) {
         tally->counts[LOST_CONNECTIONS]++;
+        tally->counts[DISCONNECTED_SESSIONS] += !s->lost_ns;
+        if (!tally->first_lost_ns) tally->first_lost_ns = now;
         s->lost_ns = now;
     }
     if (!options.reconnect && !s->is_ready) die("steady: a server refused or closed a new connection");
@@ -245,7 +252,7 @@ static void on_session(struct session *s, const uint8_t *payload, size_t payload
         disconnect(s, ENDED);
         return;
     }
-    if (s->id) histogram_add(&tally->latencies[OF_RECONNECTS], now - s->lost_ns);
+    if (s->id) histogram_add(&tally->latencies[OF_RECONNECTS], now - s->lost_ns), tally->last_resumed_ns = now;
     s->state = CONNECTED;
     s->timeout_ms = load_int(payload + 4);
     s->id = load_long(payload + 8);
@@ -292,6 +299,14 @@ static void check_order(struct session *s, int64_t zxid) {
     tally->counts[MISSED_EVENTS]++;
 }
 
+/* Ends a time in which no session of any process had a write acknowledged. Only its part within the measured time counts. */
+static void end_write_gap(uint64_t now) {
+    if (now < shared->measure_from_ns) return;
+    if (now > shared->load_until_ns) now = shared->load_until_ns;
+    uint64_t since_ns = atomic_exchange(&shared->written_ns, now);
+    if (now > since_ns + tally->write_gap_ns) tally->write_gap_ns = now - since_ns;
+}
+
 static void record(const struct request *request, uint64_t now) {
     if (request->due_ns < shared->measure_from_ns) return;
     uint64_t took_ns = now - request->due_ns, *worst_ns = &tally->worst_write_ns[(request->due_ns - shared->measure_from_ns) / SECOND];
@@ -331,6 +346,7 @@ static void on_reply(struct session *s, const uint8_t *payload, size_t payload_b
     } else if (request.kind <= WRITE) {
         count_error(error);
         if (!error) record(&request, now);
+        if (!error && request.kind == WRITE) end_write_gap(now);
     } else {
         bool was_made_before = s->lost_ns && (error == ERROR_BAD_VERSION || error == ERROR_NODE_EXISTS);
         if (error && !was_made_before) die("steady: a watched znode cannot be written: run `load fill` first");

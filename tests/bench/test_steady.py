@@ -112,7 +112,8 @@ def test_requests_and_events_are_counted_over_several_processes(relay: Relay) ->
     assert (result["processes"], result["hot_changes"], result["events"]) == (3, 1, 12)
     assert 140 < result["reads"] < 340
     assert 15 < result["writes"] < 120
-    assert not any(result[name] for name in (*FAULTS, "lost_connections", "interrupted"))
+    assert not any(result[name] for name in (*FAULTS, "lost_connections", "interrupted", "all_resumed_ms"))
+    assert 0 < result["write_gap_ms"] < 1000 * SHORT["seconds"]
 
 
 def test_a_run_is_void_if_a_process_of_the_driver_gets_no_core(port: int) -> None:
@@ -140,6 +141,7 @@ def test_a_stall_counts_for_every_request_that_was_due_during_it(relay: Relay) -
     assert status == 0
     assert result["reads"] > 140
     assert result["read_max_ms"] >= result["read_p50_ms"] > 100
+    assert 100 < result["write_gap_ms"] <= 1000 * SHORT["seconds"]
 
 
 def test_events_that_never_come_are_missed(relay: Relay) -> None:
@@ -156,6 +158,8 @@ def test_a_lost_connection_is_a_lost_session(relay: Relay) -> None:
 def test_sessions_resume_at_the_next_address_with_their_watches(relay: Relay, port: int) -> None:
     status, result = disturbed([relay.port, port], relay.cut, reconnect=1, hot_interval=0.1)
     assert (status, result["lost_connections"], result["reconnects"]) == (0, 6, 6)
+    assert result["disconnected_sessions"] == 6
+    assert result["all_resumed_ms"] >= result["reconnect_max_ms"] - 0.1 > 0
     assert not any(result[name] for name in FAULTS)
 
 
