@@ -60,12 +60,14 @@ HISTORIES = {
     "check commit begin write check": "refused",
     "check read commit write check": "refused",
     "check commit write ping check": "refused",
+    "check write commit failure rollback write ping check": "refused",
     "check read in-place": "refused",
     "read": "missed",
     "read write": "missed",
     "check commit read check write check": "missed",
     "check write insert commit write read check": "missed",
     "check commit read check": "missed",
+    "check write commit failure rollback read check": "missed",
     "check snapshot": "missed",
     "check commit snapshot write": "missed",
 }
@@ -171,6 +173,10 @@ def assert_verdicts(rival, late, key, snapshot_isolation, token, rule, is_mysql=
             elif step == "in-place":
                 rival_writes(2)
                 assert late.check("fencing_tokens", "in_place", 2, 7) == "ok"
+            elif step == "failure":
+                late.run(STEPS["read"])
+                commit(rival, 2, 7)
+                assert late.check("fencing_tokens", "default", 2, 8) == "refused"
             elif step == "stale":
                 assert late.check("fencing_tokens", "default", 2, 1) == "stale"
             else:

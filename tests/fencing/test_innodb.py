@@ -25,6 +25,7 @@ from tests.fencing.stand_ins.engine import DatabaseError
 from tests.fencing.stand_ins.innodb import MariaDB, MariaDB13, MySQL
 from znoded.fencing import FencingGuard, OutsideTransaction, StaleSnapshot
 from znoded.fencing.errors import SNAPSHOT_ADVICE
+from znoded.fencing.transaction_state import Note
 
 READ = "SELECT * FROM account"
 both_servers = pytest.mark.parametrize("server_type", [MariaDB, MySQL])
@@ -232,13 +233,16 @@ def test_a_new_connection_reads_first_only_if_it_surely_read_a_table(first, late
 
 
 @both_servers
-def test_the_statements_of_a_refused_check_hide_no_select_without_a_table(first, late):
+@pytest.mark.parametrize("leaves_note", [False, True])
+def test_the_statements_of_a_refused_check_hide_no_select_without_a_table(first, late, monkeypatch, leaves_note):
+    if not leaves_note:
+        monkeypatch.setattr(Note, "past", lambda note, _counts: note)
     commit(late, "a", 7)
     execute(late, READ)
     commit(first, "a", 7)
+    late.status["Table_open_cache_hits"] += 20  # as for MySQL's catalog
     with pytest.raises(StaleSnapshot):
         guard.check(late, "a", 8)
-    late.status["Table_open_cache_hits"] += 20  # as for MySQL's catalog
     for statement in "ROLLBACK", "UPDATE account SET balance = 3", "SELECT 1":
         execute(late, statement)
     guard.check(late, "a", 7)
@@ -286,28 +290,48 @@ def test_mariadb_is_asked_for_its_counters_no_more_than_needed_and_for_no_rollba
 
 @both_servers
 @pytest.mark.parametrize("level", ["READ COMMITTED", "READ UNCOMMITTED"])
-def test_read_committed_needs_no_statement_counters_and_still_counts_its_checks(stand_in, late, monkeypatch, level):
+def test_read_committed_counts_its_checks_too(stand_in, late, level):
     commit(writer := stand_in.connect(isolation=level), "a", 5)
     execute(late, READ)
-    statements = recorded(writer, monkeypatch)
-    guard.check(writer, "a", 5)
-    assert [each for each in statements if each.startswith(("SHOW SESSION", "SET", "ROLLBACK"))] == []
-    assert len(statements) == 12
-    writer.commit()
+    commit(writer, "a", 5)
     with pytest.raises(StaleSnapshot):
         guard.check(late, "a", 6)
 
 
 @both_servers
-@pytest.mark.parametrize(("token", "in_place"), list(product([7, 8], [False, True])))
-def test_a_snapshot_is_noticed_although_the_session_says_read_committed(stand_in, first, token, in_place):
+@pytest.mark.parametrize(("token", "options"), list(product([7, 8], [{}, {"in_place": True}, {"strict": True}])))
+def test_a_snapshot_is_noticed_although_the_session_says_read_committed(stand_in, first, token, options):
     commit(first, "a", 7)
     late = stand_in.connect(isolation="READ COMMITTED")
     late.isolation = "REPEATABLE READ"  # as by SET TRANSACTION
     execute(late, READ)
     commit(first, "a", 7)
-    with nullcontext() if in_place and token == 7 else pytest.raises(StaleSnapshot):
-        FencingGuard(in_place=in_place).check(late, "a", token)
+    with pytest.raises(StaleSnapshot) if token == 8 or "strict" in options else nullcontext():
+        FencingGuard(**options).check(late, "a", token)
+
+
+@both_servers
+def test_checks_take_no_snapshot_although_the_session_says_read_committed(stand_in, first):
+    late = stand_in.connect(isolation="READ COMMITTED")
+    late.isolation = "REPEATABLE READ"  # as by SET TRANSACTION
+    guard.check(late, "a", 7)
+    execute(first, "UPDATE account SET balance = 3")
+    commit(first, "b", 7)
+    guard.check(late, "b", 7)
+    assert execute(late, READ) == [(3,)]
+
+
+def test_a_check_on_a_lost_connection_raises_the_first_error(late, monkeypatch):
+    errors, run = iter([DatabaseError(2013, "Lost connection"), DatabaseError(2006, "Gone away")]), late.run
+
+    def run_until_lost(statement):
+        if statement.startswith("SHOW"):
+            raise next(errors)
+        return run(statement)
+
+    monkeypatch.setattr(late, "run", run_until_lost)
+    with pytest.raises(DatabaseError, match="Lost connection"):
+        guard.check(late, "a", 7)
 
 
 @both_servers

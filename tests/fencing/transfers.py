@@ -43,7 +43,7 @@ class Setup(NamedTuple):
     def styles(self):
         """The orders of statements that the manual allows. Under READ COMMITTED it allows any."""
         rows_without_read = ["asks for the id first"] + ([] if MYSQLD else ["deletes first"])
-        return STYLES + rows_without_read * (self.kind == "mariadb") + ["reads first"] * (LEVELS[0] in self.setting)
+        return STYLES + rows_without_read * (self.kind == "mariadb") + ["reads first"] * (not self.has_snapshots)
 
 
 def setups():
@@ -116,6 +116,9 @@ def assert_every_committed_transfer_arrives(database, setup, seed, programs):
     def work(thread, program):
         chance, moved, tokens = random.Random(f"{seed} {thread}"), Counter(), dict(holders)
         program.run(setup.setting)
+        if setup.kind == "mariadb" and not MYSQLD:
+            # The guard may miss a SELECT without a table, as the manual says, if the server opens tables by itself.
+            program.run("SET use_stat_tables = NEVER")
         program.commit()
         for _ in range(TRANSFERS):
             source, *targets = sorted(chance.sample(ACCOUNTS, chance.randint(2, 4)))

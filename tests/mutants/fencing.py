@@ -31,8 +31,8 @@ SNAPSHOTS = [
     Mutant(
         "read-committed-is-believed",
         "dialects.py",
-        "self._must_see_own_writes = not self._is_in_place",
-        "self._may_have_snapshot = False",
+        "await self._examine_transaction(at_start)",
+        "await self._examine_transaction(at_start); self._may_have_snapshot &= level == _REPEATABLE_READ",
     ),
     Mutant("snapshot-of-a-trigger-goes-unnoticed", "dialects.py", "counts.nested != at_start.nested", "False"),
 ]

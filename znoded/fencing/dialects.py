@@ -44,7 +44,6 @@ _ISOLATION_SETTINGS = (
     "SHOW VARIABLES WHERE Variable_name IN ('transaction_isolation', 'tx_isolation', 'innodb_snapshot_isolation')"
 )
 _REPEATABLE_READ = "REPEATABLE-READ"
-_LEVELS_WITHOUT_SNAPSHOT = ("READ-UNCOMMITTED", "READ-COMMITTED")
 #: The usual and the minimum length of a counter row's key. It is cut to fit its column, but shorter keys could collide.
 _COUNTER_KEY_WIDTH, _MIN_COUNTER_KEY_WIDTH = 10, 8
 _NO_KEY, _NUMERIC_KEY = 0, -1
@@ -219,8 +218,8 @@ class _MariaDB:
     row's latest version.
 
     `own_writes` says whether a transaction must also see what earlier transactions wrote with the same token. If it has
-    no snapshot yet, the check avoids taking one, so that the transaction sees those writes without a retry. Under READ
-    COMMITTED no snapshot outlasts a statement, so none of that is needed.
+    no snapshot yet, the check avoids taking one, so that the transaction sees those writes without a retry. It does so
+    under READ COMMITTED too, since SET TRANSACTION gives a transaction another level that no variable shows.
     """
 
     def __init__(
@@ -260,19 +259,22 @@ class _MariaDB:
             )
 
     async def advance(self, name: str, token: int) -> int | None:
+        try:
+            return await self._advance(name, token)
+        except Exception:
+            with suppress(Exception):  # the connection may be lost
+                await self._note.past(await self._count()).store(self._sql)
+            raise
+
+    async def _advance(self, name: str, token: int) -> int | None:
         settings = {text_of(key): text_of(value) for key, value in await self._sql.rows(_ISOLATION_SETTINGS)}
         level = settings.get("transaction_isolation") or settings.get("tx_isolation")
         snapshot_isolation = settings.get("innodb_snapshot_isolation")
         if snapshot_isolation == "ON" and level == _REPEATABLE_READ:
             self._lenient = "SET STATEMENT innodb_snapshot_isolation = OFF FOR "
-        at_start = layout = None
+        at_start = await self._count()
         try:
-            if level in _LEVELS_WITHOUT_SNAPSHOT:
-                # The snapshot is still verified: SET TRANSACTION gives a transaction a level that no variable shows.
-                self._must_see_own_writes = not self._is_in_place
-            else:
-                at_start = await self._count()
-                layout = await self._examine_transaction(at_start)
+            layout = await self._examine_transaction(at_start)
             await _use_savepoint(self._sql, self._table, name)
         except Exception as error:
             if not _is_about_savepoint(error):
@@ -291,7 +293,7 @@ class _MariaDB:
         counts = None
         if highest is not None and highest <= token:
             counter = await self._lock_counter(name, layout)
-            if at_start and not self._may_have_snapshot:
+            if not self._may_have_snapshot:
                 counts = await self._detect_triggers(at_start)
             if counter:
                 await self._advance_with_counter(name, token, highest, counter)
@@ -307,8 +309,7 @@ class _MariaDB:
             if highest < token:
                 # Count again, so that the next check does not mistake this read for the application's.
                 highest, counts = await self._read_latest(name), None
-        if at_start:
-            await self._leave_note(counts or await self._detect_triggers(at_start), layout)
+        await self._leave_note(counts or await self._detect_triggers(at_start), layout)
         return highest
 
     async def _count(self) -> Counts:

@@ -113,6 +113,10 @@ class Note(NamedTuple):
         numbers = " ".join(f"{number:d}" for number in self[1:])
         await sql.run(f"SET {NOTE_VARIABLE} = '{self.table} {numbers}'")
 
+    def past(self, failed_check: Counts) -> Note:
+        """Return the note for after a check that failed, so that its statements cause no doubt in `doubts_read`."""
+        return self._replace(returning=failed_check.returning, tableless=failed_check.tableless)
+
     def is_of_this_transaction(self, now: Counts) -> bool:
         return now.boundaries == self.boundaries
 
@@ -128,6 +132,6 @@ class Note(NamedTuple):
         """Return whether a statement since the previous check may have returned rows without taking a snapshot.
 
         Examples are INSERT ... RETURNING and SELECT LAST_INSERT_ID(). The counters do not show whether it came last.
-        A check that failed counts too, since its many tables would hide such a SELECT.
+        A failed check that left no note counts too, since its many tables would hide such a SELECT.
         """
         return now.returning > self.returning + _OWN or now.tableless > self.tableless + _OWN
