@@ -21,8 +21,8 @@ MUTANTS = [
     Mutant(
         "lock-retries-below-a-missing-chroot",
         "attempt.py",
-        "except (ConnectionClosedError, PathUnavailable):",
-        "except ConnectionClosedError:",
+        "if self._ends_s is None and retry.failures >= MAX_FAILURES:",
+        "if False:",
     ),
     Mutant("guarded-write-ignores-the-lock", "guarded.py", "check(node, HELD_VERSION)", 'check("/", -1)'),
     Mutant("failed-guarded-block-commits", "guarded.py", "if failed is None:", "if True:"),

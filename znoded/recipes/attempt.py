@@ -41,8 +41,6 @@ CLEANUP_TIMEOUT_S = 1.0
 MAX_RETRY_PAUSE_S, MAX_WATCH_PAUSE_S = 2.0, 0.25
 #: A listing of the queue is recent for this long.
 RECENT_S = 0.1
-#: With up to so many bytes of path and identifier, a create fits into the smallest frame that a server may allow.
-SMALL_BYTES = 200
 
 log = logging.getLogger("znoded.recipes")
 
@@ -89,6 +87,8 @@ class Attempt:
         self._create: Reply | None = None
         self._znodes: list[Contender] = []
         self._needs_handover = False
+        #: Why this contender has not joined the queue, while it waits for its chroot.
+        self._unavailable: PathUnavailable | None = None
 
     def cancel(self) -> None:
         """Make `run` raise AcquireCancelled, unless the lock is already acquired."""
@@ -111,42 +111,37 @@ class Attempt:
                 self._spec.clock.wait(is_gone, CLEANUP_TIMEOUT_S if self._client.connected else 0.0)
 
     def _contend(self) -> Lease | None:
-        retry, failed_creates = Retry(max_s=MAX_RETRY_PAUSE_S), 0
+        retry = Retry(max_s=MAX_RETRY_PAUSE_S)
         while True:
-            earlier_id = self._own_id
             try:
                 return self._acquire_in_session()
-            except (ConnectionClosedError, PathUnavailable):  # subclasses of errors below, but no retry cures these
+            except ConnectionClosedError:  # a subclass of SessionExpiredError, but no new session will follow
                 raise
             except (*UNANSWERED, SessionExpiredError, NoNodeError, _ContenderLost) as error:
-                if self._znodes:
-                    failed_creates = 0
-                elif self._own_id != earlier_id:  # not the search for an earlier create's znodes
-                    failed_creates += 1
-                    if failed_creates >= MAX_FAILURES:
-                        self._raise_if_hopeless(error)
+                pause_s = retry.pause_s()
+                if isinstance(error, PathUnavailable):  # a deployment may be about to create the chroot
+                    self._unavailable = error
+                    if self._ends_s is None and retry.failures >= MAX_FAILURES:
+                        raise
+                if retry.failures == MAX_FAILURES:
+                    log.warning("%s: still trying to acquire the lock: %s", self._spec.path, self._cause_of(error))
                 if not isinstance(error, UNANSWERED):  # else the retry finds our znodes by the id in their names
                     self._leave()
-                pause_s = retry.pause_s()
-                if retry.failures == MAX_FAILURES:
-                    log.warning("%s: still trying to acquire the lock, which fails with %r", self._spec.path, error)
             self._await(self._dispatcher.after(pause_s))
 
-    def _raise_if_hopeless(self, error: Exception) -> None:
-        """Raise the cause of the failures to join the queue, unless it may be an outage, which an acquire outlasts."""
-        path = self._spec.path
+    def _cause_of(self, error: Exception) -> str:
+        """Describe a failure that repeats. It may still pass, so the acquire goes on."""
         if isinstance(error, NoNodeError):
-            raise PathUnavailable(f"{path} or its parent is deleted each time that it is created") from error
-        size_bytes = len(f"{self._client.chroot}{path}".encode()) + len(self._spec.identifier)
-        if isinstance(error, ConnectionLoss) and size_bytes > SMALL_BYTES:
-            raise ConnectionLoss(
-                f"the server drops the connection at each try to queue for {path}: "
-                f"the path and the identifier, of {size_bytes} bytes, may be too large for its frame limit"
-            ) from error
+            return str(error) or "its znode or a parent is deleted each time"
+        if isinstance(error, ConnectionLoss) and not self._znodes:
+            size_bytes = len(f"{self._client.chroot}{self._spec.path}".encode()) + len(self._spec.identifier)
+            return f"{error!r}; the path and the identifier, of {size_bytes} bytes, may be too large for the server"
+        return repr(error)
 
     def _acquire_in_session(self) -> Lease | None:
         spec = self._spec
         session = self._join_queue()
+        self._unavailable = None
         if not self._client.connected:  # the timeout query would fail at once, but a listing waits for a connection
             self._await(per_client(self._client, Listings).fetch(spec.path))
         self._await(per_client(self._client, SessionTimeout).fetch())  # to fail before a long wait, not after it
@@ -336,6 +331,9 @@ class Attempt:
         if self._is_cancelled:
             raise AcquireCancelled(f"waiting for {self._spec.path} was cancelled")
         if remaining_s is not None and remaining_s <= 0:
-            raise AcquireTimeout(f"timed out after {self._timeout_s} s waiting for {self._spec.path}")
+            message = f"timed out after {self._timeout_s} s waiting for {self._spec.path}"
+            if self._unavailable:
+                raise AcquireTimeout(f"{message}: {self._unavailable}") from self._unavailable
+            raise AcquireTimeout(message)
         clock.wait(self._wake, min((each for each in (remaining_s, max_s) if each is not None), default=None))
         self._wakeups.woke(self._wake)

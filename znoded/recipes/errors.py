@@ -14,7 +14,7 @@ class AcquireCancelled(Exception):
 
 
 class PathUnavailable(NoNodeError):  # type: ignore[misc]
-    """The lock's znode cannot be created: its chroot is missing, or it is deleted again each time."""
+    """The lock's znode cannot be created, since the parent of its chroot is missing."""
 
 
 class ChrootDenied(NoAuthError):  # type: ignore[misc]

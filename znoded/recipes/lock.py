@@ -93,10 +93,10 @@ class FencedLock:
         """Block until the lock is acquired, and return its lease. The caller must release the lease.
 
         Raises AcquireTimeout after `timeout_s`, AcquireCancelled after `cancel`, SessionTimeoutUnknown if the server
-        does not report the session timeout, and KazooException if the client is closed, lacks permission or has a
-        chroot without a parent. No failure leaves a znode in the queue. Lost connections and sessions are retried, with
-        backoff. With "HOST:PORT", raises ConnectionError if there is no first connection within 15 s. A client from
-        before a fork raises ForkError.
+        does not report the session timeout, and KazooException if the client is closed or lacks permission, or,
+        without `timeout_s`, if its chroot still has no parent after ten tries. No failure leaves a znode in the queue.
+        Lost connections and sessions are retried, with backoff. With "HOST:PORT", raises ConnectionError if there is no
+        first connection within 15 s. A client from before a fork raises ForkError.
         """
         lease = self._run(timeout_s, waits=True)
         assert lease is not None, "an attempt that waits has the lock or raises"

@@ -58,6 +58,10 @@ class TestLock(LockCommand):
         status, output, errors = finish(start(["echo", "ran"], hosts=f"{hosts}/company/billing"))
         assert (status, output, "chroot /company/billing " in errors) == (1, "", True)
 
+    def test_a_wait_for_a_chroot_times_out_and_names_it(self, start, hosts):
+        status, _, errors = finish(start(["true"], "--wait=5", timeout_s=5, hosts=f"{hosts}/company/billing"))
+        assert (status, "chroot /company/billing " in errors) == (75, True)
+
     def test_a_command_that_cannot_run_is_reported_as_by_a_shell(self, start, tmp_path):
         (tmp_path / "plain").write_text("exit 3\n")
         assert finish(start(["no-such-command"])) == (127, "", "no-such-command: command not found\n")

@@ -45,7 +45,7 @@ class Obstacles:
                 (self._denied, NoAuthError),
                 (self._denied, NoAuthError),
                 (self._over_quota, QuotaExceededError),
-                (self._reaped, NoNodeError),
+                (self._reaped, ()),  # an acquire outlasts it
                 (self._read_only, NotReadOnlyCallError),
             )
         )

@@ -91,11 +91,29 @@ def test_a_handover_has_no_pause_and_no_further_request(sim, app, client, other)
 @pytest.mark.parametrize("path", ["/", "/nightly", "/jobs/nightly"])
 def test_a_chroot_without_a_parent_is_named(sim, other, sent_s, chroot, path):
     lock = FencedLock(f"a{chroot}", path)
-    with sim.takes(0), pytest.raises(NoNodeError, match=f"chroot {chroot} "):
+    with sim.takes(4.5, 0.1), pytest.raises(NoNodeError, match=f"chroot {chroot} "):
         lock.acquire()
     other.ensure_path(chroot.rpartition("/")[0])
     with sim.takes(0, 0.1), lock:
         assert len(sim.children((chroot + path).rstrip("/"))) == 2
+
+
+def test_an_acquire_with_a_timeout_waits_for_its_chroot(sim, other, sent_s):
+    lock = FencedLock("a/company/billing", "/x")
+    with sim.takes(30, 0.1), pytest.raises(AcquireTimeout, match="chroot /company/billing "):
+        lock.acquire(30)
+    assert ["chroot /company/billing " in each for each in sim.logged("WARNING")] == [True]
+    waiter = sim.start(lock.acquire, 30)
+    sim.sleep(20)
+    other.create("/company/billing/x/ahead__lock__", sequence=True, makepath=True)
+    assert "chroot" not in str(pytest.raises(AcquireTimeout, waiter.result).value)
+
+
+def test_an_acquire_without_a_timeout_gets_a_chroot_that_is_created_soon(sim, other, sent_s):
+    waiter = sim.start(FencedLock("a/company/billing", "/x").acquire)
+    sim.sleep(4)
+    other.create("/company")
+    assert waiter.result().standing is Standing.SAFE
 
 
 def test_a_chroot_that_may_not_be_created_is_named(other, sent_s):
@@ -141,29 +159,30 @@ def test_an_ephemeral_parent_is_raised(client, other, sent_s):
 
 @pytest.mark.parametrize("is_cured", [False, True])
 @pytest.mark.parametrize("reaped", [LOCK, "/locks"])
-def test_a_path_that_is_deleted_again_and_again_is_raised_in_the_end(sim, client, other, sent_s, reaped, is_cured):
+def test_a_path_that_is_deleted_again_and_again_is_logged_and_outlasted(sim, client, other, sent_s, reaped, is_cured):
     other.delete("/locks", recursive=True)
     reap(sim, other, reaped)
-    thread = sim.start(FencedLock(client, LOCK).acquire)
+    thread = sim.start(FencedLock(client, LOCK).acquire, 30)
+    sim.sleep(20)
+    assert [LOCK in each and "deleted" in each for each in sim.logged("WARNING")] == [True]
     if is_cured:
-        sim.sleep(3)
         sim.server.on_commit = lambda: None
         assert thread.result().standing is Standing.SAFE
     else:
-        with sim.takes(4.5, 0.1), pytest.raises(NoNodeError, match=f"{LOCK} .*deleted"):
-            thread.result()
-        assert len(sent_s[Op.MULTI]) == 20
+        pytest.raises(AcquireTimeout, thread.result)
+        assert gaps_s(sent_s[Op.MULTI][::2])[-3:] == pytest.approx([2] * 3, abs=0.01)
 
 
-def test_a_waiter_that_has_to_queue_anew_has_all_its_tries(sim, client, other, sent_s):
+def test_a_waiter_that_has_to_queue_anew_outlasts_the_deletions_too(sim, client, other, sent_s):
     other.create(f"{LOCK}/x__lock__", sequence=True)
     waiter = sim.start(FencedLock(client, LOCK).acquire)
     reap(sim, other, LOCK)
     with other.transaction() as transaction:
         for path in (*sim.children(LOCK), LOCK):
             transaction.delete(path)
-    pytest.raises(NoNodeError, waiter.result)
-    assert len(sent_s[Op.CREATE]) == 10
+    sim.sleep(20)
+    sim.server.on_commit = lambda: None
+    assert waiter.result().standing is Standing.SAFE
 
 
 def test_a_contender_that_is_deleted_each_time_backs_off_and_warns_once(sim, client, other, sent_s):
@@ -176,11 +195,13 @@ def test_a_contender_that_is_deleted_each_time_backs_off_and_warns_once(sim, cli
 
 
 @pytest.mark.parametrize("path", [LOCK, "/missing"])
-def test_a_create_that_is_too_large_is_raised(sim, app, client, other, sent_s, path):
-    drop_connection_at(app, Op.MULTI)
-    with pytest.raises(ConnectionLoss, match=rf"{path}.* 201 bytes.*too large"):
-        FencedLock(client, path, "x" * (201 - len(path))).acquire()
-    assert len(sent_s[Op.MULTI]) == 10
+def test_a_create_that_may_be_too_large_is_logged_and_outlasted(sim, app, client, other, sent_s, path):
+    dropped = drop_connection_at(app, Op.MULTI)
+    thread = sim.start(FencedLock(client, path, "x" * (900 - len(path))).acquire)
+    sim.sleep(20)
+    assert [path in each and "900 bytes, may be too large" in each for each in sim.logged("WARNING")] == [True]
+    dropped.clear()
+    assert thread.result().standing is Standing.SAFE
 
 
 @pytest.mark.parametrize(("size", "ops"), [(200, [Op.MULTI]), (900, [Op.MULTI, Op.SYNC]), (900, [Op.GET_CHILDREN])])

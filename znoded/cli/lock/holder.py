@@ -253,8 +253,9 @@ class LockHolder:
                     lease.release()
         except AcquireCancelled:
             return Outcome(watchdog.SIGNALLED + leased.early_signal)
-        except AcquireTimeout:
-            cause = "" if client.connected else ": no connection to the cluster"
+        except AcquireTimeout as error:
+            cause = f": {error.__cause__}" if error.__cause__ else ""
+            cause = cause if client.connected else ": no connection to the cluster"
             return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
         except (SessionTimeoutUnknown, PathUnavailable, ChrootDenied) as error:
             raise click.ClickException(f"{self.path}: {error}") from error
