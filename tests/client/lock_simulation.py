@@ -54,7 +54,7 @@ FAULTS_S, MAX_FAULT_S, RECOVERY_S = 25, 10, 120
 RESOLUTION_S = 0.002
 REFUSALS = (refusal("not_leader"), refusal("busy", 429), refusal("disk_full", 507), (502, b"<html>"))
 EXPECTED_ERRORS = {"lock_timeout", "lock_lost", "session_expired", "outcome_unknown", "disk_full"}
-EXPECTED_ERRORS |= {"no_auth", "quota_exceeded", "superseded"}
+EXPECTED_ERRORS |= {"no_auth", "quota_exceeded"}
 CLEANUPS = {"lock/release", "session/close"}
 REPEATABLE = {"lock/acquire", "session/keepalive", "session/keepalives", *CLEANUPS}
 #: A process has a dozen tasks or more, and the backoff allows each six connections and requests in its first second.

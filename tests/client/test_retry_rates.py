@@ -110,15 +110,16 @@ def test_a_stream_that_lasted_is_reopened_soon(world):
         assert len(world.requests("watch")) == count
 
 
-def test_an_acquire_that_is_always_displaced_ends_some_time_after_its_timeout(world):
+@pytest.mark.parametrize("timeout_s", [0, 5])
+def test_an_acquire_that_is_always_displaced_backs_off_and_says_why(world, caplog, timeout_s):
     session = world.session(40_000)
-    for timeout_s in 0, 10:
-        world.log.clear()
-        world.answer("lock/acquire", refusal("superseded", 409))
-        began_s = world.now_s
-        assert world.refused(world.client.lock(session, "/lock", timeout_s=timeout_s), 22) == "superseded"
-        assert 10 <= world.now_s - began_s - timeout_s < 11.1
-        assert len(world.requests("lock/acquire")) <= MAX_IN_20_S
+    world.answer("lock/acquire", refusal("superseded", 409))
+    task = world.start(world.client.lock(session, "/lock", timeout_s=timeout_s))
+    world.run(20)
+    assert len(world.requests("lock/acquire")) <= MAX_IN_20_S
+    assert ["acquire of /lock" in each for each in notices(caplog)] == [True]
+    world.answer("lock/acquire", lambda _request: None)
+    assert world.result(task, 1.1).lock == "/lock"
 
 
 def test_an_acquire_without_patience_backs_off_in_an_outage(world):

@@ -30,8 +30,6 @@ MAY_HAVE_EXPIRED = {
     "action": "Create a new session.",
 }
 KEY_DELETED = {"code": "lock_lost", "message": "the contender's key was deleted", "action": "Acquire again."}
-#: How long a displaced acquire is still resent, beyond the time that it may wait for the lock.
-SUPERSEDED_S = 10.0
 
 log = logging.getLogger("znoded.client")
 OnStanding = Callable[["Held", Standing], object]
@@ -189,13 +187,14 @@ async def _request_lock(
     If an earlier, interrupted attempt reaches the server late, it displaces this one, which fails with `superseded` and
     is resent. An HTTP proxy that repeats requests can cause that again and again.
     """
-    retrier = Retrier(client.io, max(deadline_s - client.io.now_s(), 0) + SUPERSEDED_S)
+    retrier = Retrier(client.io, name=f"the acquire of {fields['lock']}")
     while True:
         try:
             return await client.call("lock/acquire", fields, wait_until_s=deadline_s, sent=sent)
         except ApiError as error:
-            if error.code != "superseded" or not await retrier.pause(error):
+            if error.code != "superseded":
                 raise
+            await retrier.pause(error)
         except Unavailable as error:
             if not session.survive_outage or session.is_lost or client.io.now_s() >= deadline_s:
                 raise
