@@ -89,7 +89,9 @@ def test_the_live_view_sorts_by_a_key_and_shows_an_outage_until_it_ends(scripted
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr(top, "full_screen", lambda: nullcontext(screen))
     monkeypatch.setattr(top, "threading", threading)
+    monkeypatch.setattr(scripted.clock, "sleep", sleep := Mock(wraps=scripted.clock.sleep))
     scripted.znoded.ok("top", terminal=True)
+    assert {each.args for each in sleep.call_args_list} == {(1,)}
     assert ["<refused>" in str(each) for each in shown] == [False, False, True, False]
     assert scripted.requests[-1][2]["sort"] == "writes"
 

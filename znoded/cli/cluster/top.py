@@ -60,7 +60,7 @@ class _Source:
         self.connection, self.report, self.error = connection, report, ""
 
     def poll_forever(self) -> None:
-        retrier = Retrier(first_s=1, max_s=2)
+        retrier = Retrier(first_s=1, max_s=1)
         while True:
             try:
                 self.fetch(self.connection)
