@@ -71,7 +71,7 @@ public final class FencedMutex extends InterProcessMutex {
         } catch (Incurable wrapper) {
             throw (Exception) wrapper.getCause();
         } finally {
-            driver.backoff.remove();
+            driver.pauseMs.remove();
         }
     }
 
@@ -120,8 +120,8 @@ public final class FencedMutex extends InterProcessMutex {
         private static final Pattern SEQUENCE = Pattern.compile("((?<=[_-])-[0-9]{9,10}|[0-9]{10})\\z");
 
         final ThreadLocal<Lease> lease = new ThreadLocal<>();
-        /** Set from the first try of an acquire to its end. */
-        final ThreadLocal<Lease.Backoff> backoff = new ThreadLocal<>();
+        /** The pause before an acquire's next try. It doubles up to a limit. */
+        final ThreadLocal<Long> pauseMs = ThreadLocal.withInitial(() -> 0L);
         final String namespace;
         final String path;
 
@@ -133,11 +133,8 @@ public final class FencedMutex extends InterProcessMutex {
         /** Joins the queue. Curator calls this again after each NoNodeException, so all but the first call pause. */
         @Override
         public String createsTheLock(CuratorFramework client, String prefix, byte[] data) throws Exception {
-            if (backoff.get() == null) {
-                backoff.set(new Lease.Backoff(FIRST_PAUSE_MS, MAX_PAUSE_MS));
-            } else {
-                backoff.get().pause();
-            }
+            TimeUnit.MILLISECONDS.sleep(pauseMs.get());
+            pauseMs.set(Math.min(Math.max(2 * pauseMs.get(), FIRST_PAUSE_MS), MAX_PAUSE_MS));
             try {
                 return super.createsTheLock(client, prefix, data);
             } catch (KeeperException.NoNodeException missing) {
