@@ -54,6 +54,7 @@ def test_a_report_has_no_secret_and_is_read_back_whole(paths):
     [
         *((each, (2281,)) for each in (":2281", "zk:2281", "[2001:db8::1]:2281", "tcp:2281", "tcp:port=2281")),
         (r"tcp6:2281:interface=2001\:db8\:\:1", (2281,)),
+        ("tcp:interface=127.0.0.1:2281", (2281,)),
         ("unix:/run/znoded:1", ()),
         ("2281", ()),
     ],

@@ -28,7 +28,7 @@ def ports_of(listen: str | list[str]) -> tuple[int, ...]:
 
 def _port_of(endpoint: str) -> str:
     match endpoint.split(":"):
-        case ["tcp" | "tcp6", port, *_]:
+        case ["tcp" | "tcp6", port, *_] if port.removeprefix("port=").isdecimal():
             return port.removeprefix("port=")
         case [host, *_, port] if host != "unix":
             return port
