@@ -49,7 +49,7 @@
       {{ run.installers[item] | quote }} --run={{ run.id }} --peek {{ '--dry-run' if ansible_check_mode else '' }}
       --waited={{ now().timestamp() - asked_at | float }}
     executable: sh
-  loop: "{{ outside | default([]) }}"
+  loop: "{{ outside | default([]) if ansible_play_hosts_all | select('match', 'member-') | list else [] }}"
   delegate_to: "{{ item }}"
   run_once: true
   timeout: 90
@@ -75,6 +75,7 @@
       has_identity: "{{ identity is defined }}"
       bootstrap: "{{ bootstrap | default(false) | bool }}"
       force: "{{ force | default(false) | bool }}"
+      require_quorum: "{{ require_quorum | default(false) | bool }}"
       claims_outside: "{{ outside is defined }}"
       peeks: "{{ peeked.results | default([]) | map(attribute='stdout', default='') }}"
   delegate_to: localhost

@@ -69,6 +69,7 @@ def limit_run(operator: Operator) -> None:
     names = list(operator.directory.generated())
     operator.flags.without = operator.random.sample(names, operator.random.randrange(len(names)))
     operator.flags.no_access = operator.random.choice([(), (), operator.flags.without])
+    operator.flags.require_quorum = True
 
 
 def overlap_runs(operator: Operator) -> None:
@@ -212,7 +213,8 @@ def two_operators(operator: Operator, old_playbooks: int | None = None) -> None:
     for number, limit in enumerate([names[:cut], names[cut:]]):
         without = [name for name in directory.lines if name not in limit]
         no_access = [name for name in without if lacks_access and random.random() < 0.5]
-        flags = Flags(without=without, no_access=no_access, is_old_playbook=number < old_playbooks)
+        is_old = number < old_playbooks
+        flags = Flags(without=without, no_access=no_access, require_quorum=lacks_access, is_old_playbook=is_old)
         last_actions[operator.steps(directory.copy(), flags)] = None
     while last_actions:
         run = random.choice(list(last_actions))

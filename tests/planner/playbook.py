@@ -27,6 +27,7 @@ class Flags:
     restore: bool = False
     bootstrap: bool = False
     force: bool = False
+    require_quorum: bool = False
     #: The servers that --limit leaves out.
     without: Collection[str] = ()
     #: Those of them that the operator cannot log in to.
@@ -101,6 +102,7 @@ class Run:
             restore=flags.restore,
             bootstrap=flags.bootstrap,
             force=flags.force,
+            require_quorum=flags.require_quorum,
             peeks=None if flags.is_old_playbook else tuple(self._peeks(servers)),
         )
 

@@ -12,7 +12,7 @@ from tests.planner import advice, edits, histories, installer
 from tests.planner.directory import CRASHES, SERVES_NOBODY, number_of
 from tests.planner.invariants import footprint
 from tests.planner.operator import Operator
-from tests.planner.playbook import Run
+from tests.planner.playbook import Flags, Run
 from tests.planner.world import EMPTY, RESTORED, StepFailed, World
 from znoded.installer.changes import Options
 from znoded.installer.facts import LEARNER, VOTER, InstallError
@@ -47,6 +47,9 @@ def test_no_member_is_restarted_while_one_runs_without_its_files(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr("tests.planner.playbook.LiveMember", partial(LiveMember, has_lost_files=True))
         assert_refused(operator, "could lose the last copy")
+        with pytest.raises(InstallError, match="could lose the last copy"):
+            next(operator.steps(flags=Flags(without=["member-1", "member-3"])))
+        assert list(operator.steps(flags=Flags(without=list(operator.directory.members))))
     operator.finish()
 
 

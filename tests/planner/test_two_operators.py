@@ -27,7 +27,7 @@ def limited(operator: Operator, limit: str, access: str | None = None, **flags):
     """Return the steps of a run. Outside its limit, it can log in to the machines in `access`, or else to all."""
     without = [name for name in operator.directory.generated() if name not in limit.split()]
     no_access = [name for name in without if access is not None and name not in access.split()]
-    return operator.steps(flags=Flags(without=without, no_access=no_access, **flags))
+    return operator.steps(flags=Flags(without=without, no_access=no_access, **{"require_quorum": True} | flags))
 
 
 def servers_of(action: Action, steps) -> set[str]:
@@ -54,7 +54,7 @@ def test_two_playbooks_that_claim_only_their_limits_lose_the_quorum():
     assert "the quorum was lost" in failures
 
 
-@pytest.mark.parametrize("limit", ["member-2", "proxy-1"])
+@pytest.mark.parametrize("limit", ["member-2", "member-2 proxy-1"])
 def test_a_run_claims_every_member_and_a_killed_one_is_taken_over(limit):
     operator = deployed()
     edits.change_setting(operator)
@@ -66,6 +66,25 @@ def test_a_run_claims_every_member_and_a_killed_one_is_taken_over(limit):
     assert servers_of(Action.RESTART, limited(operator, "member-3")) == {"member-3"}
     with pytest.raises(StepFailed, match="another run has claimed"):
         list(first)
+
+
+@pytest.mark.parametrize("limits", [("member-2", "proxy-1"), ("proxy-1", "member-2")])
+def test_a_run_of_proxies_alone_goes_on_beside_a_run_of_members(limits):
+    operator = deployed()
+    edits.change_setting(operator)
+    first = run_until(Action.WAIT_HEALTHY, limited(operator, limits[0]))
+    assert servers_of(Action.RESTART, limited(operator, limits[1])) == {limits[1]}
+    assert servers_of(Action.RESTART, first) == {limits[0]}
+
+
+@pytest.mark.parametrize("access", ["", "member-2"])
+def test_by_default_a_run_without_a_quorum_of_claims_warns_and_restarts(access):
+    operator = deployed()
+    edits.change_setting(operator)
+    flags = Flags(without=["member-2", "member-3"], no_access={"member-2", "member-3"} - {access})
+    notes = plan(Run(operator.world, operator.directory, flags, operator.random).collect()).notes
+    assert any("could not claim member-2, member-3." in each for each in notes) == (not access)
+    assert servers_of(Action.RESTART, operator.steps(flags=flags)) == {"member-1", "proxy-1"}
 
 
 def test_of_two_runs_that_start_together_one_finishes():

@@ -50,7 +50,8 @@ class _Planner:
         self._outside = claims.outside_limit(state, self._cluster_id)
         self._has_leader = self._cluster_id in state.clusters
         self._live = state.clusters[self._cluster_id] if self._has_leader else membership.forecast(state)
-        identity.check_lost_files(self._live)
+        if state.selects_a_member:
+            identity.check_lost_files(self._live)
         self._start = identity.start_options(state, self._cluster_id)
         identity.check_servers_without_data(state, self._cluster_id)
         self._servers = {each.name: each for each in state.listed if each.machine}
@@ -95,12 +96,12 @@ class _Planner:
         ]
         if all(each.machine for each in state.members):
             steps.append(Step(Action.WAIT_HEALTHY, tuple(each.name for each in state.members)))
-        operator, notes = self._operator(steps), tuple(self._notes())
+        operator, notes = self._operator(steps), list(self._notes())
         if self._has_leader:  # without one, the steps before the next plan take no vote away
-            claims.check_quorum(state, self._live, self._outside, steps)
+            notes += claims.check_quorum(state, self._live, self._outside, steps)
         own = {each.name: each.machine.claim for each in (*self._servers.values(), *self._uninstalled) if each.machine}
         steps = list(claims.with_claims(state, own | self._outside, steps))
-        return Plan(tuple(steps), self._cluster_id, operator, self._options, self._changes, notes)
+        return Plan(tuple(steps), self._cluster_id, operator, self._options, self._changes, tuple(notes))
 
     # ---- the servers
 

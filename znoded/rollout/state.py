@@ -94,8 +94,14 @@ class State:
     restore: bool = False
     bootstrap: bool = False
     force: bool = False
+    require_quorum: bool = False
     #: The answers of the members outside --limit. None if the playbook is one of 0.8, which cannot claim them.
     peeks: tuple[Peek, ...] | None = None
+
+    @property
+    def selects_a_member(self) -> bool:
+        """Whether --limit has a member. A run of proxies alone changes no vote and no data."""
+        return any(each.is_member and each.is_selected for each in self.servers)
 
     @property
     def listed(self) -> list[Server]:

@@ -142,9 +142,13 @@ def test_members_outside_the_limit_are_claimed_apart(state, planner, tmp_path):
     assert wait["outside"] == {}
 
 
+def test_a_quorum_of_claims_is_required_only_on_request(state):
+    assert (state().require_quorum, state(require_quorum=True).require_quorum) == (False, True)
+
+
 def test_the_playbook_of_0_8_passes_no_peeks():
     fields = json.loads(json.dumps(asdict(REQUEST)))
-    del fields["claims_outside"], fields["peeks"]
+    del fields["require_quorum"], fields["claims_outside"], fields["peeks"]
     assert decode(Request, fields) == REQUEST
 
 

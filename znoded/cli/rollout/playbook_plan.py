@@ -49,6 +49,7 @@ class Request:
     has_identity: bool
     bootstrap: bool
     force: bool
+    require_quorum: bool = False
     #: Whether the playbook claims members outside --limit, and the output of `install.sh --peek` on each of them.
     claims_outside: bool = False
     peeks: tuple[str, ...] = ()
@@ -141,6 +142,7 @@ def _state(
         restore=bool(request.restore),
         bootstrap=request.bootstrap,
         force=request.force,
+        require_quorum=request.require_quorum,
         peeks=peeks if request.claims_outside else None,
     )
 
