@@ -6,6 +6,7 @@ from tests.server.harness import Client, create, get_data, set_data
 from tests.tree.tables import state
 from znoded.common.feature_level import UpgradeNeeded
 from znoded.jute.errors import ErrorCode
+from znoded.jute.primitives import Reader
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
 from znoded.tree import proposals
@@ -29,6 +30,19 @@ def test_a_client_writes_reads_and_watches_through_a_chain(net):
     assert state(second.member.tree) == state(first.member.tree) == state(server.member.tree)
     net.wait(2.1)
     assert [(each.name, each.via) for each in server.feed.proxies()] == [("first", ""), ("second", "first")]
+
+
+def test_the_fsync_time_of_the_cluster_reaches_the_end_of_a_chain(net):
+    net.server(A).member.backend.fsync_ms = 600
+    net.proxy(A, at=B)
+    last = net.proxy(B)
+    net.wait(2)
+    assert last.member.backend.fsync_ms == 600
+
+
+@pytest.mark.parametrize(("sent", "health"), [(b"", (0, 0)), (b"\2", (2, 0)), (b"\1\0\0\1\0more", (1, 256))])
+def test_the_health_of_an_older_or_newer_upstream_is_understood(sent, health):
+    assert wire.decode_health(Reader(sent)) == health
 
 
 @pytest.mark.parametrize("other", ["below", "beside"])

@@ -34,7 +34,7 @@ class HandReplica:
 
     mode = "standalone"
     stall = disk_fault = lost_files = unfit_cause = ""
-    grade = 0
+    grade = fsync_ms = 0
     disk_slack_ms = backlog_bytes = backlog_limit_bytes = unstored_bytes = unstored_limit_bytes = 0
     has_backpressure = is_overloaded = False
     standalone = True

@@ -1,12 +1,15 @@
 """A process admits about as many writes as it gets applied in a fraction of a lease."""
 
 import pytest
+from twisted.internet.task import Clock
 
 from tests.server.harness import ServerHarness, ping, set_data
-from znoded.common.write_window import HALF_LIFE_S, WriteWindow
+from znoded.common.write_window import GROWTH, TARGET_FSYNCS, TARGET_S, WriteWindow
 from znoded.server.limiter import MIN_WINDOW_WRITES
 
 STEP_S = 0.05
+#: The first client fills the window, and each of the others still gets its share of it.
+MAX_AT_START = 2 * GROWTH * MIN_WINDOW_WRITES
 BATCH = [set_data(xid, b"/") for xid in range(1000)]
 
 
@@ -40,8 +43,9 @@ class BulkJob(ServerHarness):
 
 
 @pytest.mark.parametrize("writes_per_second", [1000, 5000])
-def test_a_slow_log_never_holds_more_than_a_second_of_writes_and_all_are_answered(writes_per_second):
+def test_a_slow_log_holds_at_most_a_second_of_writes_once_it_is_measured_and_all_are_answered(writes_per_second):
     job = BulkJob()
+    assert job.run(2, writes_per_second) <= max(writes_per_second, MAX_AT_START)
     assert job.run(4, writes_per_second) <= writes_per_second
     job.bystander.send(ping(), set_data(1, b"/"))
     assert job.bystander.connection.sequence == 1
@@ -62,8 +66,8 @@ def test_a_fast_log_gets_all_writes_and_a_burst_after_a_quiet_time_starts_small_
     job = BulkJob()
     assert job.run(1, 1_000_000) == 10_000
     job.finish()
-    job.clock.advance(5)
-    assert job.run(STEP_S, 1000) < 3 * MIN_WINDOW_WRITES
+    job.clock.pump([1] * 5)
+    assert job.run(STEP_S, 1000) < MAX_AT_START
     assert not job.member.limiter.hits["outstanding"]
 
 
@@ -72,12 +76,58 @@ def test_a_window_that_does_not_adapt_admits_all_writes_at_once():
     assert job.run(STEP_S, 1000) == 10_000
 
 
-def test_slow_round_trips_shrink_the_window_even_if_all_its_writes_are_applied_at_once():
-    now_s, applied = 0.0, 40_000
-    window = WriteWindow(100, lambda: now_s)
+@pytest.mark.parametrize(("fsync_ms", "at_once"), [(0, 1000), (100, 2000), (600, 7000)])
+def test_a_burst_starts_with_more_writes_on_slow_disks(fsync_ms, at_once):
+    job = BulkJob()
+    job.replica.fsync_ms = fsync_ms
+    job.clock.advance(2)
+    job.send()
+    assert at_once <= job.replica.outstanding < 2 * at_once
+
+
+def sizes_of_rounds(round_s, fsync_ms=0, applied=0):
+    """Return the sizes of a window that is filled again and again, and whose `size` writes take `round_s(size)`."""
+    clock, sizes = Clock(), []
+    window = WriteWindow(100, clock.seconds)
+    window.fsync_ms = fsync_ms
     for _ in range(30):
-        size = window.update(applied)
-        now_s += 2 * HALF_LIFE_S
-        window.update(applied)
+        sizes.append(size := window.update(applied, 0))
+        clock.advance(round_s(size))
+        window.update(applied, size)
         applied += size
-    assert 100 < size < 400
+    return sizes
+
+
+def test_slow_round_trips_shrink_the_window_even_if_all_its_writes_are_applied_at_once():
+    sizes = sizes_of_rounds(lambda _: 1, applied=40_000)
+    assert sizes[0] >= 40_000
+    assert sizes[-1] == 100
+
+
+@pytest.mark.parametrize("writes_per_second", [500, 5000, 50_000])
+@pytest.mark.parametrize("fsync_ms", [0, 20, 600, 2000])
+def test_the_window_soon_holds_the_writes_of_the_target_time_and_never_many_more(fsync_ms, writes_per_second):
+    disk_s, target_s = 2 * fsync_ms / 1000, TARGET_S + TARGET_FSYNCS * fsync_ms / 1000
+    sizes = sizes_of_rounds(lambda size: disk_s + size / writes_per_second, fsync_ms)
+    best = (target_s - disk_s) * writes_per_second
+    assert all(0.8 * best < size < 1.2 * best for size in sizes[8:])
+    assert max(sizes[1:]) < 1.2 * best
+
+
+def test_a_round_that_is_late_shrinks_the_window_before_it_ends():
+    clock = Clock()
+    window = WriteWindow(100, clock.seconds)
+    size = window.update(10_000, 0)
+    clock.advance(TARGET_S)
+    assert window.update(10_001, size - 1) == size
+    clock.advance(TARGET_S)
+    assert window.update(10_002, size - 2) == size // GROWTH
+
+
+def test_a_few_writes_at_a_time_leave_a_burst_its_full_start():
+    clock = Clock()
+    window = WriteWindow(100, clock.seconds)
+    for applied in range(100):
+        clock.advance(0.1)
+        size = window.update(applied, 1)
+    assert size == GROWTH * 100

@@ -1,4 +1,4 @@
-"""Limits the writes in flight to as many as the cluster can apply in a short, fixed time.
+"""Limits the writes in flight to as many as the cluster can apply in a short time.
 
 Reads, session keep-alives and reconnecting clients all wait behind the writes that are already in the log. With a fixed
 limit high enough for a fast cluster, that wait would outlast session timeouts on a cluster that is short of CPU. So the
@@ -9,35 +9,50 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-#: The half-life of the count of recently applied writes. It is also about how long a full window takes to apply: a
-#: quarter of the shortest default lease.
-HALF_LIFE_S = 0.5
-#: The share of the recently applied writes that may be in flight. Below 1, so that a slow round trip shrinks the window
-#: even if all its writes are applied at once.
-GAIN = 0.5
+#: How long a full window may take to apply on fast disks: a fifth of the shortest default lease.
+TARGET_S = 0.4
+#: The fsyncs that are added to that time, since reads do not wait for them. A round takes up to three: the one under
+#: way when it starts, one under way when its write arrives, and that write's own. The fourth leaves room to grow.
+TARGET_FSYNCS = 4
+#: The most that a window grows in one round. A burst starts with this multiple of the minimum, on fast disks.
+GROWTH = 4
 
 
 class WriteWindow:
-    """An adaptive limit on writes in flight. It grows with throughput, and decays to `minimum` when idle.
+    """An adaptive limit on writes in flight. The caller chooses the unit: a number of writes, or their cost.
 
-    So a burst after an idle period starts small. The caller chooses the unit: a number of writes, or their cost.
+    A round lasts until a write that was proposed after its start is applied. The next limit is the writes applied in
+    that round, times `GROWTH` if it took no time, times 1 if it took the target time, and less if it took longer.
+    An unused limit halves in the target time, since the cluster may have less CPU time when the next burst comes.
     """
 
     def __init__(self, minimum: int, clock_s: Callable[[], float]) -> None:
+        #: How long the fsyncs that a commit waits for take.
+        self.fsync_ms = 0
         self._minimum = minimum
         self._clock_s = clock_s
-        self._updated_s = clock_s()
-        self._total_applied = 0
-        self._recently_applied = 0.0
+        self._size: float = GROWTH * minimum
+        #: The start of the round, and the totals of applied and of proposed writes at that time.
+        self._started_s, self._applied, self._proposed = clock_s(), 0, 0
+        #: The total of applied writes that ends the round; 0 until a write is proposed in it.
+        self._goal = 0
 
-    def update(self, total_applied: int) -> int:
-        """Return how many writes may be in flight, given the running total of applied writes.
+    def update(self, applied: int, in_flight: int) -> int:
+        """Return how many writes may be in flight, given the running total of applied writes and those in flight.
 
-        The limit grows with the number of recently applied writes, a count that halves every HALF_LIFE_S. Writes since
-        the previous call are treated as being as old as that call.
+        Call this before proposing writes, and about once a second.
         """
-        now_s = self._clock_s()
-        self._recently_applied += total_applied - self._total_applied
-        self._recently_applied *= 0.5 ** ((now_s - self._updated_s) / HALF_LIFE_S)
-        self._total_applied, self._updated_s = total_applied, now_s
-        return self._minimum + int(GAIN * self._recently_applied)
+        now_s, proposed = self._clock_s(), applied + in_flight
+        if not self._goal and proposed > self._proposed:
+            self._goal = proposed
+        target_s = TARGET_S + TARGET_FSYNCS * self.fsync_ms / 1000
+        lateness = (now_s - self._started_s) / target_s
+        factor = GROWTH ** (1 - lateness)
+        if in_flight and not 0 < self._goal <= applied:
+            return max(self._minimum, int(self._size * min(1, factor)))
+        done = applied - self._applied
+        self._size = max(done * factor, self._size * 0.5**lateness)
+        if done + in_flight < self._minimum / 2:  # so few writes say nothing about the cluster's speed
+            self._size = max(self._size, GROWTH * self._minimum * target_s / TARGET_S)
+        self._started_s, self._applied, self._proposed, self._goal = now_s, applied, proposed, 0
+        return max(self._minimum, int(self._size))

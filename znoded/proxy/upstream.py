@@ -72,6 +72,8 @@ class Upstream:
         #: Whether the upstream accepts writes and this proxy is not stopping. No property, since each request reads it.
         self.writable = False
         self.grade: int = FIT
+        #: The cluster's fsync time, as the upstream last reported it.
+        self.fsync_ms = 0
         #: How often the upstream was replaced, and how many snapshots were loaded.
         self.changes = self.snapshots = 0
         self._reactor = reactor
@@ -326,7 +328,8 @@ class Upstream:
             self._handle_commands(reader.long(), wire.decode_list(reader))
         elif kind == Kind.CONFIRMED:
             self._handle_confirmed(link, *reader.unpack(wire.CONFIRMED))
-            self.grade = self._failover.record_grade(wire.rest(reader)[0] if reader.remaining else FIT)
+            grade, self.fsync_ms = wire.decode_health(reader)
+            self.grade = self._failover.record_grade(grade)
         elif kind == Kind.ASSIGNED:
             self._proposals.assigned(*reader.unpack(wire.ASSIGNED))
         elif kind == Kind.USAGE:

@@ -81,6 +81,10 @@ class Backend(Protocol):
         """The health grade (see `fitness.ranking`) of this member, or of the member that this proxy follows."""
 
     @property
+    def fsync_ms(self) -> int:
+        """How long the fsyncs that a commit waits for have recently taken; 0 if that is not known."""
+
+    @property
     def outstanding(self) -> int:
         """How many of the commands proposed here are not applied yet."""
 

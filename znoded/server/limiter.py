@@ -19,7 +19,7 @@ from znoded.watches.table import WATCH_BYTES
 
 log = Logger()
 
-#: The write window (the limit on writes in flight) after an idle period, and during a reconnect storm.
+#: The write window (the limit on writes in flight) at its smallest, and during a reconnect storm.
 MIN_WINDOW_WRITES = 250
 
 
@@ -81,9 +81,10 @@ class Limiter:
         Both numbers are for all connections together.
         """
         limits, backend = self._state.limits, self._backend
-        window = self._window.update(backend.applied_count)
+        outstanding = backend.outstanding
+        window = self._window.update(backend.applied_count, outstanding)
         self._max_writes = min(limits.outstanding, MIN_WINDOW_WRITES if self._availability.has_storm else window)
-        return self._max_writes - backend.outstanding, limits.outstanding_bytes - backend.outstanding_bytes
+        return self._max_writes - outstanding, limits.outstanding_bytes - backend.outstanding_bytes
 
     def share_of_writes(self, connection: ClientConnection) -> tuple[int, int]:
         """Return how many requests and bytes one connection may have pending while the server has too many writes.
@@ -148,6 +149,8 @@ class Limiter:
         at_window, self._at_window = self._at_window, set()
         if "outstanding" not in throttled:
             self._report_window(at_window)
+        self._window.fsync_ms = self._backend.fsync_ms
+        self._window.update(self._backend.applied_count, self._backend.outstanding)
         tree = self._state.tree
         refusals = tree.refusals + Counter(keyspace_bytes=tree.keyspace_refusals)
         for limit, count in refusals.items():

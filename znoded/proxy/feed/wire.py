@@ -40,9 +40,10 @@ WORKER = "worker "
 FEW_PROXIES = 3
 
 _HEAD = Struct(">iB")
-#: The read's number, whether the upstream accepts writes, and the `summary` of its tree. A byte with its health grade
-#: follows unless that is `FIT`.
+#: The read's number, whether the upstream accepts writes, and the `summary` of its tree. `HEALTH` follows.
 CONFIRMED = Struct(">q?qqq")
+#: The upstream's health grade, and the cluster's fsync time in ms. Releases up to 0.8 send at most the grade.
+HEALTH = Struct(">BI")
 #: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
 NO_READ = 0
 #: The feature level from which an upstream sends `NO_READ`.
@@ -186,6 +187,11 @@ def decode(payload: bytes) -> tuple[int, Reader]:
 def rest(reader: Reader) -> bytes:
     """Return the reader's unread bytes."""
     return reader.data[reader.position :]
+
+
+def decode_health(reader: Reader) -> tuple[int, int]:
+    """Return the `HEALTH` at the end of a CONFIRMED frame. A missing field is 0, which as a grade is `FIT`."""
+    return HEALTH.unpack_from(rest(reader) + bytes(HEALTH.size))
 
 
 def encode_list(kind: Kind, items: Sequence[bytes], head: bytes = b"") -> bytes:

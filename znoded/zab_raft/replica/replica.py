@@ -226,6 +226,11 @@ class Replica:
         return FIT if grade == FAR and self.leads else grade
 
     @property
+    def fsync_ms(self) -> int:
+        """How long the fsyncs that a commit waits for have recently taken; 0 if that is not known."""
+        return self._running.fsync_ms if self._running else 0
+
+    @property
     def is_overloaded(self) -> bool:
         """Whether this member's last health report shows that it has no capacity for more work."""
         running = self._running

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from functools import partial
+from statistics import median_low
 from typing import Any
 
 from twisted.internet.defer import Deferred, inlineCallbacks
@@ -76,6 +77,8 @@ class RunningReplica:
         reactor, machine = driver.reactor, application.machine
         self.node = node
         self.is_being_repaired = recovered.is_being_repaired
+        #: The fsync time of the median member.
+        self.fsync_ms = 0
         self._reactor = reactor
         self._options = options
         self._directory = directory
@@ -259,6 +262,8 @@ class RunningReplica:
             self.reaches_leader and not self._options.standalone,
             has_slow_disk=self.fitness.ranks[node.id].cause == "disk_slow",
         )
+        self.fsync_ms = median_low(each.fsync_ms for each in {**self.fitness.reports, node.id: measured}.values())
+        self.proposals.throttle.update_window(self.fsync_ms)
         if not self._options.standalone:
             self.rollbacks.tick()
             if not self.members.had_leader:

@@ -148,3 +148,15 @@ def test_beside_an_older_member_all_stand_in_its_order(cell):
     assert fitness.campaign_order(frozenset({2, 3})) == [3, 2]
     report_as_0_5(cell, 3)
     assert fitness.campaign_order(frozenset({2, 3})) == [2, 3]
+
+
+@pytest.mark.parametrize(("slow", "is_slow"), [((1,), False), ((1, 2), True), ((2, 3), True)])
+def test_the_fsync_time_of_the_cluster_is_that_of_its_median_member(cell, slow, is_slow):
+    for _ in range(8):
+        for number in slow:
+            cell[number].log_thread.held = True
+        cell.propose(1)
+        cell.run(0.6)
+        for number in slow:
+            cell[number].log_thread.release()
+    assert [400 <= each.replica.fsync_ms <= 700 for each in cell.running] == [is_slow] * 3

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+import pytest
 from twisted.internet.task import Clock
 
 from znoded.common.fair_queue import MAX_TURN_COST, FairQueue
@@ -35,9 +36,10 @@ def at_full_speed(own, costs, waiting_bytes=WAITING_BYTES, clock_s=lambda: 0):
         own, flow_of, costs, limit_bytes=LIMIT_BYTES, waiting_limit_bytes=waiting_bytes, clock_s=clock_s
     )
     command = b"aWM" + bytes(1 << 20)
-    for _ in range(2 * WINDOW_COST_BYTES // costs.of(command) + 1):
-        throttle.add([command])
-        own.applied(own.take())
+    throttle.add([command] * (2 * WINDOW_COST_BYTES // costs.of(command) + 1))
+    while batch := own.take():
+        own.applied(batch)
+        throttle.release()
     return throttle
 
 
@@ -132,12 +134,15 @@ def test_multis_that_are_applied_in_time_never_wait():
         throttle.release()
 
 
-def test_after_a_quiet_time_a_flood_of_multis_starts_with_the_smallest_window():
+@pytest.mark.parametrize(("fsync_ms", "times"), [(0, 4), (100, 8)])
+def test_after_a_quiet_time_a_flood_of_multis_starts_with_a_small_window(fsync_ms, times):
     own, clock = OwnProposals(bytes), Clock()
     throttle = at_full_speed(own, COSTS, clock_s=clock.seconds)
-    clock.advance(10)
+    for _ in range(10):
+        clock.advance(1)
+        throttle.update_window(fsync_ms)
     throttle.add([b"aWM" + bytes(10_000)] * 1000)
-    assert 0 < weight_of(own.take()) < MIN_WINDOW_COST_BYTES + 10_003
+    assert abs(weight_of(own.take()) - times * MIN_WINDOW_COST_BYTES) < 10_003
 
 
 def test_a_window_that_does_not_adapt_starts_at_its_maximum():

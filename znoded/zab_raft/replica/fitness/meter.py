@@ -93,7 +93,8 @@ class Meter:
             self._stuck_ticks("checkpoint", self._checkpointer.steps) >= HUNG_ELECTIONS * raft.options.election_ticks
         )
         times_s, cpu_s, lags_s, writes_s = zip(*self._samples, strict=True)
-        if reaches_leader and (measured_s := [each for each in writes_s if each is not None]):
+        measured_s = [each for each in writes_s if each is not None]
+        if measured_s and (reaches_leader or self._options.standalone):
             self._fsync_ms = max(1, round(1000 * median_low(measured_s)))
         elif reaches_leader and (has_slow_disk or not self._fsync_ms):
             node.store_vote_again()

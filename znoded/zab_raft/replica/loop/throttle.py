@@ -98,6 +98,11 @@ class Throttle:
         self._paced_until = self._passed + self.count if is_limited else self._paced_until
         self._is_paced = is_limited or self._passed < self._paced_until
 
+    def update_window(self, fsync_ms: int) -> None:
+        """Adapt the in-flight limit to the throughput and to the cluster's fsync time. Call this at each tick."""
+        self._heavy_window.fsync_ms = fsync_ms
+        self._update_window()
+
     def release(self) -> bool:
         """Pass on as many queued proposals as the rate and in-flight limits allow. Return whether any were passed."""
         if count := self.count:
@@ -151,7 +156,8 @@ class Throttle:
             _, cost_bytes = self._heavy.popleft()
             self._heavy_bytes -= cost_bytes
             self._applied_heavy_bytes += cost_bytes
-        self._max_heavy_bytes = min(self._heavy_window.update(self._applied_heavy_bytes), WINDOW_COST_BYTES)
+        window_bytes = self._heavy_window.update(self._applied_heavy_bytes, self._heavy_bytes)
+        self._max_heavy_bytes = min(window_bytes, WINDOW_COST_BYTES)
 
     def _has_window(self) -> bool:
         is_log_behind = self._is_paced and self._own.size_bytes >= self._window_bytes
