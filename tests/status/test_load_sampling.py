@@ -109,3 +109,12 @@ def test_a_crowd_of_children_is_one_row_beside_its_busy_ones():
     reads = {path: counts[0] for path, counts in fold_paths(rows, b"/", None).items()}
     assert reads == {b"/users/*/profile": 100, b"/users/boss/profile": 50, b"/users": 2, b"/x": 1}
     assert {path: counts[0] for path, counts in fold_paths(rows, b"/", 1).items()} == {b"/users": 152, b"/x": 1}
+
+
+@pytest.mark.parametrize(("is_detailed", "most"), [(False, 4 * sampler.SAMPLES), (True, 4 * sampler.DETAILED_SAMPLES)])
+def test_a_sudden_flood_takes_few_samples_beyond_the_exact_ones(is_detailed, most):
+    chooser = Sampler(Random(1))
+    chooser.end_period(1, is_detailed)
+    weights = [weight for _, weight in chooser.sample_batch(50_000)]
+    assert most / 4 < len(weights) - sampler.EXACT < most
+    assert sum(weights) == pytest.approx(50_000, rel=0.15)

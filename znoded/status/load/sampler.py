@@ -27,12 +27,13 @@ class Sampler:
     any pattern of items. A hot loop decrements `gap` itself, and calls `take` when it reaches 0.
     """
 
-    __slots__ = ("_estimate", "_random", "_spent", "_stride", "gap")
+    __slots__ = ("_estimate", "_random", "_spent", "_stride", "_target", "gap")
 
     def __init__(self, random: Random) -> None:
         self._random = random
         self._stride = self.gap = 1
         self._spent = self._estimate = 0
+        self._target = SAMPLES
 
     def is_due(self) -> bool:
         """Count one item, such as a request, and return whether to sample it. If so, the caller must call `take`."""
@@ -47,8 +48,8 @@ class Sampler:
         if weight == 1 and self._spent <= EXACT:
             self.gap = 1
             return 1
-        if weight == 1 or self._spent > 1.5 * DETAILED_SAMPLES:
-            self._stride *= STRIDE_GROWTH
+        if weight == 1 or self._spent > 1.5 * self._target:
+            self._stride = max(weight * STRIDE_GROWTH, EXACT // self._target)
             self._spent = 0
         self._draw()
         return weight
@@ -76,13 +77,14 @@ class Sampler:
 
     def raise_rate(self) -> None:
         """Sample more often until the period ends, aiming at `DETAILED_SAMPLES` per period instead of `SAMPLES`."""
-        self._stride = ceil(self._stride * SAMPLES / DETAILED_SAMPLES)
+        self._stride, self._target = ceil(self._stride * SAMPLES / DETAILED_SAMPLES), DETAILED_SAMPLES
         self._draw()
 
     def end_period(self, elapsed_s: float, is_detailed: bool = False) -> None:
         """Adapt the sampling rate to the load in the last `elapsed_s`. `is_detailed` asks for more samples."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
-        self._stride = ceil(count / (DETAILED_SAMPLES if is_detailed else SAMPLES)) if count > EXACT else 1
+        self._target = DETAILED_SAMPLES if is_detailed else SAMPLES
+        self._stride = ceil(count / self._target) if count > EXACT else 1
         self._spent = self._estimate = 0
         self._draw()
 
