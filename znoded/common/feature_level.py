@@ -57,7 +57,7 @@ class Level(IntEnum):
 
 #: The highest level that this version supports.
 CURRENT = max(Level)
-#: The release that introduced each level. Not every release adds one: 0.7 and 0.8 do not.
+#: The release that introduced each level. Not every release adds one: 0.7 to 0.9 do not.
 FIRST_RELEASES: dict[int, str] = {
     Level.BASE: "0.1",
     Level.ONE_ENGINE: "0.2",
