@@ -131,3 +131,42 @@ def test_the_znodes_after_a_denied_one_are_still_loaded(scene):
     file = dump(dict.fromkeys(("/1", "/2", "/2/child", "/3", "/4", "/5"), "new"))
     assert scene.run("load", "/", "--overwrite", stdin=file) == (1, None, ["/2"])
     assert scene.state() == dict.fromkeys(("/1", "/3", "/4", "/5"), "new") | {"/2": ("old", "all:r")}
+
+
+def test_a_long_load_stops_soon_after_a_denied_znode(scene):
+    scene.put({"/001": ("old", "all:r")})
+    file = dump({f"/{number:03}": "new" for number in range(300)})
+    assert scene.run("load", "/", "--overwrite", stdin=file) == (1, None, ["/001"])
+    assert 129 <= len(scene.state()) < 300
+
+
+def test_the_znodes_after_an_invalid_acl_are_still_loaded(scene):
+    file = dump({"/a": {"acl": ["ip:bad:r"]}, "/b": "", "/c": "", "/d": ""})
+    assert (scene.run("load", "/", stdin=file), list(scene.state())) == ((1, None, ["/a"]), ["/b", "/c", "/d"])
+
+
+def test_a_parent_that_another_client_creates_does_not_stop_it(scene):
+    scene.server.before(WRITES, lambda: scene.put({"/p": "theirs"}))
+    scene.znoded.ok("load", "/p/q", stdin=dump({f"/{number:03}": "" for number in range(300)}))
+    assert len(scene.state()) == 302
+
+
+def test_the_last_znode_of_the_dump_is_written_after_the_others_can_be_read(scene):
+    scene.put({"/a": ("old", "ann"), "/version": "1"})
+    seen, file = [], dump(new := {"/a": ("new", "ann bob:r"), "/b": "new", "/version": "2"})
+    scene.server.after(WRITES, lambda: seen.append(scene.state()), containing="/version")
+    scene.znoded.ok("load", "/", "--overwrite", *ANN, stdin=file)
+    assert seen == [new]
+
+
+def test_an_existing_parent_gets_the_acl_that_admits_its_new_children_first(scene):
+    scene.put({"/a": ("", "all:rwa")})
+    scene.znoded.ok("load", "/", "--overwrite", stdin=dump(new := {"/a": ("", "all:rwa"), "/a/b": "new"}))
+    assert scene.state() == new
+
+
+def test_the_counter_of_an_unreadable_znode_is_not_guessed(scene):
+    scene.put({"/q": ("", "all:cdwa"), "/q/x": ""})
+    assert scene.run("load", "/q", "--overwrite", stdin=dump({"/": {"next_sequence": 5}})) == (1, None, ["/q"])
+    scene.znoded.ok("load", "/q", "--overwrite", stdin=dump({"/": {"next_sequence": 5, "acl": entries("all")}}))
+    assert scene.counter("/q") == 5

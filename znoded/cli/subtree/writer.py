@@ -145,6 +145,14 @@ class Writer:
         """The paths that were written, or may have been."""
         return self.changed.union(each.znode.path for each in self._in_flight)
 
+    @property
+    def refusal(self) -> click.ClickException | None:
+        """The failure of the first skipped write, not counting the creation of a znode that exists."""
+        errors = self.skipped.items()
+        return next(
+            (failure(path, each) for path, each in errors if type(each) is not exceptions.NodeExistsError), None
+        )
+
     @cached_property
     def _sized(self) -> list[tuple[Write, int]]:
         """Each planned write, with the bytes that it, or one of its steps, takes in a multi."""
@@ -168,8 +176,12 @@ class Writer:
         """Send the plan, with the progress bar `label`. Raises ClickException at an error that is not skipped."""
         pace = BatchSize(BATCH_WRITES, self._tree.connection.timeout_s)
         pace.size = FIRST_BATCH_WRITES if self.plan.is_guarded else 1
+        left = self.plan.writes_after_refusal
         with count_progress(label, len(self.plan)) as advance:
             for batch in self._batches(pace, in_one_multi):
+                if left <= 0:
+                    return
+                left -= len(batch) if self.refusal else 0
                 with errors_for(batch[0].znode.path):
                     self._write(batch)
                 pace.adjust()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
@@ -60,6 +61,8 @@ class Plan:
     temporary: tuple[str, ...] = ()
     #: How often a request is repeated after a lost connection.
     repeats: int = MAX_REPEATS
+    #: Once a write has been refused and skipped, no batch begins after this many more writes.
+    writes_after_refusal: float = math.inf
 
     def __len__(self) -> int:
         return sum(len(write.numbers) for write in self.writes)

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import secrets
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import BinaryIO
 
 import click
-from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError, QuotaExceededError
+from kazoo import exceptions
+from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from znoded.cli.connection.kazoo_errors import errors_for, failure
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection
+from znoded.cli.connection.zk_client import WINDOW, Connection
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
-from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
+from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, intersection, is_open
 from znoded.cli.subtree.change import sequence_steps_option
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
@@ -36,8 +36,8 @@ from znoded.tree.znode import created_count
 USER = "znoded-load"
 #: A setACL with this version fails, but only after the server has validated the ACL.
 IMPOSSIBLE_VERSION = -2
-#: After these errors the other znodes are still loaded. A later write to a refused znode is left out.
-_SKIPPED = (*REFUSALS, QuotaExceededError)
+#: After these errors the next znodes are still loaded. A later write to a refused znode is left out.
+_SKIPPED = (*REFUSALS, exceptions.QuotaExceededError, exceptions.InvalidACLError, exceptions.BadArgumentsError)
 
 
 @click.command()
@@ -142,13 +142,13 @@ class _Loader:
             self._require_login()
             self._tree.result(lambda: self._tree.client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
         try:
-            writer = Writer(self._tree, self._plan(implied, max_steps))
+            writer = Writer(self._tree, self._plan(implied))
             if split := {each.znode.path for each, _ in writer.too_large()} & self._extended.keys():
                 writer = Writer(self._tree, writer.plan.creating_empty(split))
             writer.run("loading")
-            for path, error in writer.skipped.items():
-                if not isinstance(error, NodeExistsError):
-                    raise failure(path, error)
+            if writer.refusal:
+                raise writer.refusal
+            Writer(self._tree, self._counter_plan(max_steps)).run("advancing counters")
         finally:
             failed = self._remove_own_entries()
         if failed:
@@ -161,33 +161,44 @@ class _Loader:
             with errors_for(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
                 self._tree.result(send)
 
-    def _plan(self, implied: set[str], max_steps: int) -> Plan:
-        """Order the writes: old readers are removed, values replaced, new readers added, and then znodes created."""
-        closing, values, acls, steps = (list[Write]() for _ in range(4))
-        parents = (Znode(path, None, b"", OPEN_ACL_UNSAFE) for path in implied)
-        creations = [Write(Action.CREATE, znode, (NodeExistsError,)) for znode in parents]
+    def _plan(self, implied: set[str]) -> Plan:
+        """Order the writes as the dump does, so that a watcher of its last znode finds the others loaded.
+
+        Old readers are removed first. An ACL that nothing depends on is set last, since a setACL ends a transaction.
+        """
+        closing, last = list[Write](), list[Write]()
+        writes = [Write(Action.CREATE, Znode(path, None, b"", OPEN_ACL_UNSAFE), (NodeExistsError,)) for path in implied]
         new = implied.union(each.path for each in self._written if each.path not in self._existing)
-        new_children = Counter(map(parent_path, new))
+        parents_of_new = set(map(parent_path, new))
         for entry in self._written:
             path, old = entry.path, self._existing.get(entry.path)
             znode = Znode(path, None, entry.value, [*entry.acl, *[self._own_entry] * (path in self._extended)])
             if old is None:
-                creations.append(Write(Action.CREATE, znode._replace(acl=znode.acl or OPEN_ACL_UNSAFE)))
-            else:
-                if path in self._too_open:
-                    acl = [*intersection(old.acl, entry.acl), self._own_entry]
-                    closing.append(Write(Action.SET_ACL, Znode(path, None, acl=acl)))
-                values.append(Write(Action.SET_VALUE, znode))
-                acls += [Write(Action.SET_ACL, znode)] if entry.acl else []
-            counter = new_children[path] + (created_count(old.stat) if old and old.stat else 0)
-            if (count := entry.next_sequence - counter) > max_steps:
+                writes.append(Write(Action.CREATE, znode._replace(acl=znode.acl or OPEN_ACL_UNSAFE)))
+                continue
+            if path in self._too_open:
+                acl = [*intersection(old.acl, entry.acl), self._own_entry]
+                closing.append(Write(Action.SET_ACL, Znode(path, None, acl=acl)))
+            writes.append(Write(Action.SET_VALUE, znode))
+            if entry.acl:
+                is_needed = grants_more(entry.acl, old.acl) or (path in parents_of_new and not is_open(old.acl))
+                (writes if is_needed else last).append(Write(Action.SET_ACL, znode))
+        writes.sort(key=lambda write: tree_order(write.znode.path))
+        ordered = (write._replace(skips=write.skips + _SKIPPED) for write in (*closing, *writes, *last))
+        return Plan(tuple(ordered), writes_after_refusal=WINDOW)
+
+    def _counter_plan(self, max_steps: int) -> Plan:
+        """Read the sequence counters of the loaded znodes, and plan the steps for those that are behind the dump."""
+        wanted, steps = {each.path: each.next_sequence for each in self._written if each.next_sequence}, []
+        for znode in self._tree.read(wanted):
+            if znode.stat is None:
+                raise failure(znode.path, NoAuthError())
+            if (count := len(numbers := range(created_count(znode.stat), wanted[znode.path]))) > max_steps:
                 advice = f"--overwrite --max-sequence-steps {count} restores it"
-                warn(f"{path}: sequence counter not restored ({count} behind), so numbers repeat; {advice}")
-            elif count > 0:
-                steps.append(Write(Action.STEP, znode, numbers=range(counter, entry.next_sequence)))
-        creations.sort(key=lambda write: tree_order(write.znode.path))
-        writes = *closing, *values, *acls, *creations, *steps
-        return Plan(tuple(write._replace(skips=write.skips + _SKIPPED) for write in writes))
+                warn(f"{znode.path}: sequence counter not restored ({count} behind), so numbers repeat; {advice}")
+            elif count:
+                steps.append(Write(Action.STEP, znode, numbers=numbers))
+        return Plan(tuple(steps))
 
     def _remove_own_entries(self) -> int:
         """Give each znode with the temporary entry its final ACL, or its old one if it still has its old value.
