@@ -2,9 +2,11 @@
 
 from collections import Counter
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 from kazoo.exceptions import BadVersionError, ConnectionDropped, NoAuthError, NoNodeError, QuotaExceededError
+from kazoo.handlers.threading import KazooTimeoutError
 
 from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.scene import acl
@@ -315,3 +317,21 @@ def test_a_plan_without_repeats_stops_at_a_lost_connection(scene, start):
     with pytest.raises(RequestFailed, match="may have been applied"):
         writer.run(deletions("/a"), repeats=0, **INDEPENDENT)
     assert (writer.written, scene.state(), scene.server.sent(Op.SYNC)) == ({"/a"}, {"/a": "old"}, [])
+
+
+def test_a_loss_after_progress_does_not_count(scene, start):
+    paths = [f"/{number:02}" for number in range(31)]
+    writer = start(*paths)
+    for path in paths[15:]:  # the fifth batch
+        scene.server.before(Op.SET_ACL, ConnectionDropped, containing=path)
+    writer.run([set_acl(path, "all:r") for path in paths], is_guarded=False, expected={})
+    assert writer.changed == set(paths)
+
+
+def test_an_interrupt_waits_only_briefly_for_a_silent_server(scene, start, monkeypatch):
+    writer, silent = start("/a"), Mock(**{"get.side_effect": KazooTimeoutError})
+    monkeypatch.setattr(writer.tree.client, "sync_async", lambda _path: silent)
+    scene.server.after(Op.DELETE, KeyboardInterrupt)
+    with pytest.raises(KeyboardInterrupt):
+        writer.run([delete("/a")], is_guarded=False, expected={})
+    assert (silent.get.call_args.kwargs, writer.changed, writer.written) == ({"timeout": 1}, set(), {"/a"})

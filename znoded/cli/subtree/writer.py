@@ -55,6 +55,8 @@ FIRST_BATCH_WRITES = 32
 BATCH_BYTES = 128_000
 #: The largest request body that servers accept by default, and one that every server accepts.
 MULTI_BYTES, SMALL_BYTES = 0xFFFFF - 8, 1000
+#: How long an interrupted command waits for the answers to the writes in flight.
+INTERRUPT_WAIT_S = 1.0
 
 _REPLIES_WITH_STAT: dict[Op, type[Create2Reply | StatReply]] = {
     **dict.fromkeys((Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL), Create2Reply),
@@ -225,12 +227,16 @@ class Writer:
         """Check and send one batch. After a lost connection, resend only the writes that were not applied."""
         connection, client = self._tree.connection, self._tree.client
         retrier, may_combine = Retrier(count=self.plan.repeats), batch[0].action is not Action.SET_ACL
-        while batch:  # each turn skips a write, stops combining them, or uses up a repeat
+        left_count = len(batch)
+        while batch:  # each turn makes or skips a write, stops combining them, or uses up a repeat
             try:
                 if self.stats or self._in_flight:
                     connection.result(client.sync_async("/"))  # a follower may lag
                 if self._in_flight:
                     batch = self._not_applied()
+                if len(batch) < left_count:
+                    left_count = len(batch)
+                    retrier.reset()
                 batch = self._checked(batch)
                 self._in_flight, self._sent_after, self._is_transaction = list(batch), client.last_zxid, may_combine
                 may_combine &= self.plan.is_guarded
@@ -242,6 +248,7 @@ class Writer:
             except KeyboardInterrupt:
                 if client.connected and not self.plan.is_guarded:
                     with suppress(click.ClickException, *ERRORS):
+                        client.sync_async("/").get(timeout=INTERRUPT_WAIT_S)
                         self._in_flight = self._not_applied()  # to report the writes whose answers are on their way
                 raise
 
