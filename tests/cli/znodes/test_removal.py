@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from kazoo.exceptions import ConnectionDropped
+from kazoo.exceptions import ConnectionDropped, UnimplementedError
 
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN
@@ -73,6 +73,7 @@ def test_many_children_go_in_growing_transactions_after_the_undo_is_printed(scen
 
 
 def test_leaves_of_a_wide_parent_are_not_read_and_large_values_make_smaller_transactions(scene):
+    scene.server.before(Op.GET_ALL_CHILDREN_NUMBER, UnimplementedError)  # ZooKeeper before 3.6
     for is_zookeeper, reads in (False, 0), (True, 7):
         scene.server.is_zookeeper = is_zookeeper
         scene.fill("/a", 7, bytes(60_000))
@@ -153,3 +154,13 @@ def test_an_unreadable_leaf_of_a_wide_parent_is_named_and_the_undo_skips_it(scen
     scene.put({"/a/hidden": ("", "ann")})
     assert scene.run("rm", "-r", "/a") == (0, {"deleted": 7}, ["/a/hidden"])
     assert (scene.undo().status, scene.state()) == (0, was)
+
+
+def test_on_zookeeper_the_children_of_a_wide_parent_are_read_only_if_one_has_children(scene):
+    scene.server.is_zookeeper = True
+    for deeper, reads in ({}, 0), ({"/a/003/x": ""}, 8):
+        scene.fill("/a", 7)
+        scene.put(deeper)
+        scene.server.requests.clear()
+        assert (scene.run("rm", "-r", "/a"), scene.state()) == ((0, {"deleted": 8 + len(deeper)}, []), {})
+        assert sum(b"/a/" in body for body in scene.server.sent(Op.EXISTS)) == reads

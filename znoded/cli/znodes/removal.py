@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
+from functools import partial
 
 import click
-from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
+from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError, UnimplementedError
 
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.kazoo_errors import failure
@@ -26,8 +27,11 @@ from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.writing import version_option
 from znoded.common.units import counted
-from znoded.jute.ops import Perm
+from znoded.jute.ops import Op, Perm
+from znoded.jute.primitives import Reader
+from znoded.jute.records import PathRequest
 from znoded.jute.stat import Stat
+from znoded.recipes.connection import send_request
 from znoded.tree.sizes import ORDERS
 
 #: With so many children, asking whether all of them are leaves is faster than reading each.
@@ -108,18 +112,28 @@ def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: boo
     admin = connection.admin_if_found() if connection.is_znoded and not reads_all else None
     for znode, names in Walk(tree, "/", system=False).starting_at(tops):
         found.append(znode)
-        if admin and len(names) >= MANY_CHILDREN and (stat := _average_leaf(connection, admin, znode.path, len(names))):
+        is_wide = len(names) >= MANY_CHILDREN and not reads_all
+        if is_wide and (stat := _average_leaf(tree, admin, znode.path, len(names))):
             found += (Znode(child_path(znode.path, name), stat) for name in names)
             names.clear()
     return [znode for znode in found if znode.path != "/"]
 
 
-def _average_leaf(connection: Connection, admin: AdminClient, parent: str, count: int) -> Stat | None:
-    """If znoded reports that all `count` children are readable leaves, return a Stat with their average size."""
-    with suppress(click.ClickException):
-        report = fetch_sizes(connection, admin, Query(parent, 0, 1, ORDERS[0]))
-        if report["znodes"] == count + 1 and not report["denied_count"]:
-            return EMPTY_STAT._replace(data_length=report["bytes"] // count)
+def _average_leaf(tree: LiveTree, admin: AdminClient | None, parent: str, count: int) -> Stat | None:
+    """If znoded reports that all `count` children are readable leaves, return a Stat with their average size.
+
+    On ZooKeeper there is no undo, so it is enough that they are leaves.
+    """
+    with suppress(click.ClickException, NoAuthError, NoNodeError, UnimplementedError):  # the last before ZooKeeper 3.6
+        if admin:
+            report = fetch_sizes(tree.connection, admin, Query(parent, 0, 1, ORDERS[0]))
+            if report["znodes"] == count + 1 and not report["denied_count"]:
+                return EMPTY_STAT._replace(data_length=report["bytes"] // count)
+        elif not tree.connection.is_znoded:
+            body = PathRequest(tree.connection.server_path(parent).encode()).encode()
+            send = partial(send_request, tree.client, Op.GET_ALL_CHILDREN_NUMBER, body)
+            if tree.result(lambda: send(lambda data, at: Reader(data, at).int())) == count:
+                return EMPTY_STAT
     return None
 
 
