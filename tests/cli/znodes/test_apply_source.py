@@ -472,3 +472,10 @@ class TestCommand(Chrooted):
         client.set_acls("/a/password", ONLY_ANN)
         for options in ANN, ["--skip-denied"]:
             assert "/a/alias (the same file as /a/password)\n" in znoded("apply", "/a", tmp_path, *options).err
+
+
+def test_only_a_dumps_own_unfinished_file_is_skipped(tmp_path):
+    name, record = ".znoded-dump.partial", b"znoded-dump-record 1\n"
+    write_files(tmp_path, {f"empty/{name}": b"", f"first/{name}": record, f"other/{name}": b"mine"})
+    write_files(tmp_path, {"dumped/.znoded-dump": record, f"dumped/a/{name}": b"half"})
+    assert (values(read(tmp_path)), values(read(tmp_path / "dumped/a"))) == ({f"/other/{name}": b"mine"}, {})

@@ -6,6 +6,7 @@ import os
 import re
 import stat
 from collections import defaultdict, deque
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -43,6 +44,14 @@ def read_record(directory: str) -> Record | None:
 
 def record_bytes(record: Record) -> bytes:
     return "\n".join([_RECORD_HEADER, *sorted(map(" ".join, record)), ""]).encode()
+
+
+def _is_of_a_dump(file: Path) -> bool:
+    """Return whether a dump is writing this file, or was: it is the first record, or lies at or below a record."""
+    with suppress(OSError):  # the dump has renamed it meanwhile
+        if file.is_file() and not any(os.path.lexists(each / RECORD) for each in file.parents):
+            return _RECORD_HEADER.encode().startswith(file.read_bytes().partition(b"\n")[0])
+    return True
 
 
 def read_directory(
@@ -197,7 +206,9 @@ class _Reader:
         if names & {GIT, GITMODULES}:
             self._checkout.visit(directory)
         names.update(self._checkout.expected[directory])
-        files = {name: os.path.join(directory, name) for name in sorted(names - {GIT, PARTIAL})}
+        if PARTIAL in names and _is_of_a_dump(Path(directory, PARTIAL)):
+            names.remove(PARTIAL)
+        files = {name: os.path.join(directory, name) for name in sorted(names - {GIT})}
         self._links.update(filter(os.path.islink, files.values()))
         files = self._volume_files(directory, files) if MOUNT_LINK in files else files
         record = read_record(directory)
