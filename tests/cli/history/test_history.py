@@ -191,3 +191,17 @@ def test_the_past_is_read_in_pages(scene, monkeypatch):
     server.rewrite("/znode/subtree", lambda page: page | {"znodes": page["znodes"][:3]})
     assert scene.run("tree", "/a", "-v", "--at", then) == live
     assert len(server.sent("/znode/subtree")) == 2 + 3
+
+
+def test_a_revert_reads_pages_alone_and_finds_what_a_walk_finds(scene, monkeypatch):
+    monkeypatch.setattr("znoded.admin.subtree.PAGE_ZNODES", 2)
+    then = scene.put({"/a/b/c": "1", "/a/b-c/d": "2", "/a/b.": "3", "/a/hidden/x": "", "/a/hidden": ("", "bob")})
+    scene.put({"/a/b/c": "4", "/a/b-c/d": "5", "/a/b.": "6"})
+    command = "revert", "/a", "--to", then, "--skip-denied", "-n"
+    paged = scene.run(*command).out
+    assert ([each["path"] for each in paged["value"]], scene.server.sent("/znode/children")) == (
+        ["/a/b/c", "/a/b-c/d", "/a/b."],
+        [],
+    )
+    scene.server.refuse("/znode/subtree", 404)
+    assert scene.run(*command).out == paged

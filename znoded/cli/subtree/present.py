@@ -29,8 +29,11 @@ NAMES_PER_REQUEST = 40
 def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[str, Znode]:
     """Read a subtree with its values and ACLs, showing progress. Return {} if `root` does not exist."""
     found: dict[str, Znode] = {}
-    if list(tree.read([root])):
+    for top in tree.read([root]):
         with count_progress("reading", None) as advance:
+            is_paged = depth is None and tree.connection.server_path(root) != "/"  # a page would have /zookeeper
+            if is_paged and isinstance(tree, PastTree) and (below := tree.descendants(top, advance)) is not None:
+                return {znode.path: znode for znode in (top, *below)}
             for znode, _ in Walk(tree, root, full=True, depth=depth, system=False):
                 found[znode.path] = znode
                 advance(1)

@@ -24,7 +24,7 @@ from znoded.cli.connection.repeats import repeated, repeated_result, when_availa
 from znoded.cli.connection.zk_client import Command, Connection
 from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
-from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path
+from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, tree_order
 from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
@@ -155,22 +155,34 @@ class PastTree:
                     self._fetch_page(self._prefetch_root, znode)
                 yield znode
 
-    def _fetch_page(self, root: str, first: Znode) -> None:
+    def descendants(self, top: Znode, advance: Callable[[int], None]) -> list[Znode] | None:
+        """Read all below `top` from pages alone, which lists no children. None if the server cannot give a page."""
+        found, has_more = [top], bool(top.stat and top.stat.num_children)
+        while has_more:
+            if (more := self._fetch_page(top.path, found[-1])) is None:
+                return None
+            found[-1:], has_more = self._page.values(), more
+            advance(len(self._page) - 1)
+        return sorted(found[1:], key=lambda znode: tree_order(znode.path))
+
+    def _fetch_page(self, root: str, first: Znode) -> bool | None:
+        """Cache the znodes after `first`. Return whether more follow, or None if there is no such page."""
         self._page, self._names = {first.path: first}, {}
         if len(quote(self.connection.server_path(first.path))) > MAX_QUERY_CHARACTERS // 2:  # the query has two paths
-            return
+            return None
         try:
             page = self._fetch(SUBTREE_ROUTE, root, after=self.connection.server_path(first.path))
         except AdminError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             self._prefetch_root = None  # znoded 0.4 lacks this route
-            return
+            return None
         chroot = self.connection.chroot
         for fields in page["znodes"]:
             path = fields["path"].removeprefix(chroot)
             znode = self._page[path] = Znode(path, None) if fields.get("denied") else znode_of(path, fields)
             self._names.setdefault(parent_path(path), []).append(znode.name)
+        return bool(page["more"])
 
     def children(self, path: str) -> list[str]:
         stat, paged = self._page[path].stat if path in self._page else None, self._names.get(path, [])
