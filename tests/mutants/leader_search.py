@@ -14,5 +14,6 @@ MUTANTS = [
     Mutant("proxy-follows-each-election", SEARCH, "if is_stable and ", "if "),
     Mutant("proxy-returns-to-a-leader-that-failed", SEARCH, " or self._term == self._followed_term", ""),
     Mutant("leader-goes-before-the-zone", FAILOVER, "welcome.zone) <= self._drawbacks", "welcome.zone)"),
+    Mutant("proxy-leaves-a-distant-member-late", FAILOVER, "< min(grade, UNFIT):", "< UNFIT <= grade:"),
     Mutant("proxy-leaves-a-leader-that-still-leads", FAILOVER, " and link.welcome.term > self._state.tree.term", ""),
 ]

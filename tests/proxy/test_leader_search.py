@@ -11,7 +11,7 @@ from znoded.proxy.feed import wire
 from znoded.proxy.feed.downstream import Downstream
 from znoded.proxy.feed.wire import FEW_PROXIES
 from znoded.server.limiter import MIN_WINDOW_WRITES
-from znoded.zab_raft.replica.fitness.ranking import FIT, UNFIT, is_overloaded
+from znoded.zab_raft.replica.fitness.ranking import FAR, FIT, UNFIT, is_overloaded
 from znoded.zab_raft.replica.fitness.report import Report
 
 LEADER, FOLLOWER, OTHER = A, B, C
@@ -195,6 +195,18 @@ def test_a_proxy_with_many_writes_in_flight_stays(net, monkeypatch, writes, addr
     proxy = net.proxy(FOLLOWER, LEADER)
     monkeypatch.setattr(type(proxy.member.backend._proposals), "__len__", lambda _proposals: writes)
     assert upstream_after(net, 7, proxy) == address
+
+
+@pytest.mark.parametrize("grade", [FAR, UNFIT])
+def test_a_proxy_that_never_found_its_zone_leaves_an_upstream_as_soon_as_that_gets_worse(net, grade):
+    server = net.server(LEADER)
+    follower(net).member.backend._failover.record_grade = lambda _grade: FIT
+    proxy = net.proxy(LEADER, FOLLOWER, **{"proxy.zone": "east", "proxy.prefer_leader": False})
+    net.wait(20)
+    assert proxy.member.backend.changes == 0
+    server.member.backend.grade = grade
+    net.wait(3)
+    assert proxy.member.backend.changes == 1
 
 
 @pytest.mark.parametrize(("zone", "address"), [("west", LEADER), ("east", FOLLOWER), ("north", LEADER)])

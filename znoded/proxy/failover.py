@@ -128,7 +128,7 @@ class Failover:
         A proxy caps it at UNFIT, which makes it look for another upstream. The worst grade, FAILING, also sends clients
         away. Only a worker process takes that on: it has no other upstream.
         """
-        if self._grade < UNFIT <= grade:
+        if self._grade < min(grade, UNFIT):  # an upstream that has become worse may now have a better rival
             self._search_backoff.reset()
         self._grade = grade
         return grade if self._state.is_worker else min(grade, UNFIT)
