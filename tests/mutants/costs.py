@@ -17,9 +17,7 @@ MUTANTS = [
 OVERLOAD = [
     Mutant("write-window-is-unlimited", "server/limiter.py", "has_storm else window", "has_storm else 1 << 30"),
     Mutant("write-window-never-shrinks", "common/write_window.py", "self._size * 0.5**lateness", "self._size"),
-    Mutant(
-        "heavy-window-is-fixed", "zab_raft/replica/loop/throttle.py", "min(self._heavy_window", "max(self._heavy_window"
-    ),
+    Mutant("heavy-window-is-fixed", "zab_raft/replica/loop/throttle.py", "min(window_bytes, W", "max(window_bytes, W"),
 ]
 PAGES = [
     Mutant("split-revision-is-cut-short", "admin/changes.py", "(key) < before:", "(key) < page.last_revision:"),
