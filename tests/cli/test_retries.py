@@ -101,11 +101,11 @@ def test_a_directory_is_taken_soon_after_its_lock_is_free(pauses_ms):
     assert pauses_ms == [50] * 5
 
 
-def test_top_asks_a_failing_cluster_every_two_seconds(pauses_ms):
+def test_top_asks_a_failing_cluster_every_second(pauses_ms):
     source = Mock(fetch=Mock(side_effect=[click.ClickException("down")] * 6 + [KeyboardInterrupt]))
     with pytest.raises(KeyboardInterrupt):
         top._Source.poll_forever(source)
-    assert pauses_ms == [1000, 2000, 2000]
+    assert pauses_ms == [1000, 1000, 1000]
 
 
 def test_a_handshake_is_no_progress_but_an_answered_request_is(memory_server, pauses_ms, monkeypatch):

@@ -195,7 +195,7 @@ def test_without_a_replay_it_says_so_and_prints_what_differs(scene, script, is_z
         "exists /=, created /gone/y=, changed /same=1, deleted /gone/y, deleted /gone/x, deleted /gone, "
         "changed /value=2, created /new=, created /new/x=, changed /value=3"
     )
-    assert script.warnings == [*RECONNECT, ""]
+    assert script.warnings == [*RECONNECT, "/"]
 
 
 def test_a_read_that_overtakes_the_replay_is_not_believed(scene, script):
@@ -213,7 +213,7 @@ def test_it_says_when_the_output_falls_behind_and_once_what_it_may_not_read(scen
     events = script.events("/ -r", "/a=1 /a=2 /a=3", hide, "/a/b=", "-/a/h", hide)
     assert (events, script.warnings) == (
         "exists /=, created /a=1, changed /a=2, changed /a=3, created /a/b=",
-        ["2", "/a/h", "/a/h"],
+        ["2 /", "/a/h", "/a/h"],
     )
 
 
