@@ -170,3 +170,11 @@ def test_the_counter_of_an_unreadable_znode_is_not_guessed(scene):
     assert scene.run("load", "/q", "--overwrite", stdin=dump({"/": {"next_sequence": 5}})) == (1, None, ["/q"])
     scene.znoded.ok("load", "/q", "--overwrite", stdin=dump({"/": {"next_sequence": 5, "acl": entries("all")}}))
     assert scene.counter("/q") == 5
+
+
+def test_it_fails_if_a_tenants_roles_do_not_let_it_remove_its_entry(memory_network):
+    server = memory_network.start()
+    znoded = Znoded(server.address)
+    znoded.ok("tenant", "set", "t", "--grant", "writer", "world:anyone", "--data-dir", server.data_dir)
+    done = znoded("load", "/t/a", stdin=dump({"/": ("", "bob"), "/b": ("", "all")}))
+    assert (done.status, facts(done.err)) == (1, ["/t/a", "1"])

@@ -34,4 +34,10 @@ client.create("/load-order/many")
 client.create("/load-order/many/0001", acl=[make_acl("world", "anyone", read=True)])
 assert load("/load-order/many", {f"/{number:04}": {} for number in range(2000)}) == 1
 assert len(client.get_children("/load-order/many")) < 1000
+
+# A tenant's writer may set no ACL, so the load cannot finish a protected parent.
+tenant = ["load-by-writer", "--data-dir", os.environ["DATA_DIR"], "--timeout", "120"]
+subprocess.run(["znoded", "tenant", "set", *tenant, "--grant", "writer", "world:anyone"], check=True)
+assert load("/load-by-writer/app", {"/": {"acl": ["world:anyone:r"]}, "/a": {}}) == 1
+subprocess.run(["znoded", "tenant", "remove", *tenant], check=True)
 client.stop()

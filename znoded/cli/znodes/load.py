@@ -17,7 +17,15 @@ from znoded.cli.connection.kazoo_errors import errors_for, failure
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import WINDOW, Connection
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
-from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, intersection, is_open
+from znoded.cli.subtree.access_rights import (
+    Rights,
+    grants_more,
+    has_no_other_readers,
+    intersection,
+    is_open,
+    without_hashes,
+)
+from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.change import sequence_steps_option
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
@@ -207,7 +215,8 @@ class _Loader:
         """
         writes = []
         for znode in self._tree.read(reversed(self._extended), full=True):
-            if self._own_entry in znode.acl:
+            hidden = without_hashes(list(filter(lacks_hash, znode.acl)))  # from a tenant's writer who is not its admin
+            if self._own_entry in znode.acl or hidden & without_hashes([self._own_entry]):
                 old = self._existing.get(znode.path)
                 has_old_value = old and old.stat and old.stat.mzxid == stat_of(znode).mzxid
                 acl = old.acl if old and has_old_value else self._extended[znode.path]
