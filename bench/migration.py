@@ -24,6 +24,7 @@ from bench.fetch_zookeeper import find_jars
 from bench.server import LOOPBACK, ServerError, four_letter_word
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.migrate.client import MigrationClient
+from znoded.responses.migration import CUTOVER
 
 WRITES_PER_S_GOAL, PAUSE_MS_GOAL = 5_000, 500
 CONNECTIONS, DEPTH = 30, 16
@@ -84,7 +85,7 @@ def cut_over(new: Cluster, member: FollowingMember, seconds: float) -> Result:
     writing = BackgroundLoad(new.ports, "set", connections=CONNECTIONS, seconds=seconds, warm_up=0)
     time.sleep(seconds / 2)
     admin = admin_client(f"{LOOPBACK}:{member.admin_port}", None, str(member.data_dir))
-    MigrationClient(lambda: admin).request("POST", "cutover", force=True)
+    MigrationClient(lambda: admin).request(CUTOVER, force=True)
     is_measured, result = writing.running, writing.finish()
     if not is_measured:
         raise DriverError("the load ended before the cutover did; give it more --seconds")

@@ -10,7 +10,7 @@ PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
     {"common"},
-    {"jute", "net", "config", "metrics", "installer"},
+    {"jute", "net", "config", "metrics", "installer", "responses"},
     {"tree", "watches", "zab_raft", "process", "rollout"},
     {"access"},
     {"status"},

@@ -11,6 +11,7 @@ from kazoo.security import make_acl, make_digest_acl
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from znoded.cli.connection.admin_client import AdminError, admin_client
+from znoded.responses.endpoint import Endpoint
 
 
 @contextmanager
@@ -26,7 +27,7 @@ def connected(address, **options):
 
 def ask(server, path, method="GET", auth=None, operator=False):
     client = admin_client(f"127.0.0.1:{server.admin_port}", auth, str(server.data_dir) if operator else None)
-    return client.json(method, path, timeout_s=60)
+    return client.json(Endpoint(method, path), timeout_s=60)
 
 
 def status_of(*arguments, **options):

@@ -31,6 +31,7 @@ from tests.zab_raft.core.history import require
 from znoded.common.feature_level import Level
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads
+from znoded.responses.endpoint import Endpoint
 from znoded.tenants import routes as tenant_moves
 from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.tree.commands import Command as StoredCommand
@@ -52,7 +53,7 @@ CRASH_ODDS = 0.02
 ABORT_ODDS = 0.5
 MAX_MOVES = 2
 
-Request = tuple[str, str, dict[str, Any]]
+Request = tuple[str, Endpoint[Any], dict[str, Any]]
 
 
 def has_moves(seed: int) -> bool:
@@ -78,10 +79,10 @@ class Command:
     def next_request(self) -> Request | None:
         answers = iter(self.answers)
 
-        def call(url: str, route: str, **fields: Any) -> Any:
+        def call(url: str, endpoint: Endpoint[Any], **fields: Any) -> Any:
             answer = next(answers, None)
             if answer is None:
-                raise Unanswered(url, route, fields)
+                raise Unanswered(url, endpoint, fields)
             if isinstance(answer, StepRefused):
                 raise answer
             return json.loads(answer)
@@ -186,14 +187,14 @@ class Moves:
         """Again and again, until it is answered."""
         if self._command is not command or len(command.answers) > place:
             return
-        url, route, fields = request
-        answered = partial(self._answered, command, place, RETRY_S if route == "drain" else LATENCY_S)
+        url, endpoint, fields = request
+        answered = partial(self._answered, command, place, RETRY_S if endpoint.name == "drain" else LATENCY_S)
         again = partial(self._send, command, request, place)
         if url == THERE:
-            self._ask_other(route, fields, answered)
+            self._ask_other(endpoint, fields, answered)
         elif machines := [each for each in self._simulation.machines.values() if each.is_listening]:
             machine = self._chance.choice(machines)
-            machine.process.run(partial(self._ask_member, machine, route, fields, answered))
+            machine.process.run(partial(self._ask_member, machine, endpoint.name, fields, answered))
             self._later(again, REQUEST_TIMEOUT_S)
         else:
             self._later(again, RETRY_S)
@@ -222,9 +223,9 @@ class Moves:
 
         serving.addCallback(json.dumps).addCallbacks(answered, refused)
 
-    def _ask_other(self, route: str, fields: dict[str, Any], answered: Callable[..., None]) -> None:
+    def _ask_other(self, endpoint: Endpoint[Any], fields: dict[str, Any], answered: Callable[..., None]) -> None:
         try:
-            answered(json.dumps(self._other.call(route, **fields)))
+            answered(json.dumps(self._other.call(endpoint, **fields)))
         except StepRefused as refusal:
             answered(refusal)
         if self._other.placement.phase is Phase.SETTLED and POLICY in self._other.tree.nodes and not self._is_there:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from znoded.http.errors import disk_full, outcome_unknown
 from znoded.http.reads import Reads
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
+from znoded.responses.cluster import AlarmList, AlarmRow, ClearedAlarms
 from znoded.server.monitors.alarms import Alarms
 from znoded.tree.alarms import Alarm
 
@@ -16,11 +17,11 @@ class AlarmRoutes:
         self._reads = reads
         self._alarms = alarms
 
-    async def show(self, call: Call) -> Answer:
+    async def show(self, call: Call) -> AlarmList:
         """List the alarms from local state. This needs no quorum, since the cluster may have none during a repair."""
         return {"alarms": list(map(_fields, self._alarms.raised))}
 
-    async def clear(self, call: Call) -> Answer:
+    async def clear(self, call: Call) -> ClearedAlarms:
         """Clear the current alarms, and respond once that change is applied."""
         await self._reads.barrier()
         seen = self._alarms.raised
@@ -31,5 +32,5 @@ class AlarmRoutes:
         return {"cleared": list(map(_fields, seen))}
 
 
-def _fields(alarm: Alarm) -> dict[str, object]:
+def _fields(alarm: Alarm) -> AlarmRow:
     return {"subject": alarm.subject.decode(errors="replace"), "log_index": alarm.log_index, "time_ms": alarm.time_ms}

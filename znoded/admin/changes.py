@@ -8,8 +8,9 @@ from znoded.admin.sessions import session_text
 from znoded.admin.znodes import version_fields
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads, history_errors
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
 from znoded.net.reactor.interface import wall_ms
+from znoded.responses.znodes import AuthorFields, ChangeRow, HistoryPage, RevisionLookup
 from znoded.tree.history.authors import decode_author
 from znoded.tree.history.block import CREATED, Block, ChangeKind
 from znoded.tree.history.log import NEWEST
@@ -39,7 +40,7 @@ class Changes:
         self._is_proxy = is_proxy
         self._tree = reads.tree
 
-    async def revision(self, call: Call) -> Answer:
+    async def revision(self, call: Call) -> RevisionLookup:
         """Return the revision that was current at `time_ms`, or `age_ms` ago, and how far back the history reaches.
 
         The revision is null if unknown. If the request has the parameter `until`, a revision, then `until_ms` in the
@@ -60,16 +61,23 @@ class Changes:
             if revision is not None and 0 <= gap.last_kept < revision < gap.first_new:
                 message = f"a restore or recovery lost that time; the last revision before it is {gap.last_kept}"
                 raise RouteError(HTTPStatus.GONE, "compacted", message)
-        times = {"time_ms": time_ms, "now_ms": now_ms, "oldest_time_ms": oldest_time_ms, "until_ms": until_ms}
-        limit = {"history_limit_bytes": self._tree.options.history_bytes, "is_proxy": self._is_proxy}
-        return {"revision": revision, "oldest_revision": history.oldest, **limit, **times}
+        return {
+            "revision": revision,
+            "oldest_revision": history.oldest,
+            "history_limit_bytes": self._tree.options.history_bytes,
+            "is_proxy": self._is_proxy,
+            "time_ms": time_ms,
+            "now_ms": now_ms,
+            "oldest_time_ms": oldest_time_ms,
+            "until_ms": until_ms,
+        }
 
     def _until_ms(self, revision: int | None, now_ms: int) -> int | None:
         if revision is None or not self._tree.history.oldest <= revision <= self._tree.zxid:
             return None
         return self._tree.history.next_change_ms(revision) or now_ms
 
-    async def history(self, call: Call) -> Answer:
+    async def history(self, call: Call) -> HistoryPage:
         """Return one page of a znode's changes, newest first."""
         path = call.znode_path()
         limit = call.number("limit", 1, MAX_PAGE_CHANGES) or PAGE_CHANGES
@@ -78,7 +86,7 @@ class Changes:
         async with self._reads.large_page():
             return await self._page(call, path, before, limit)
 
-    async def _page(self, call: Call, path: bytes, before: int | None, limit: int) -> Answer:
+    async def _page(self, call: Call, path: bytes, before: int | None, limit: int) -> HistoryPage:
         tree, identities = self._tree, call.viewer.identities
         self._reads.require_role(path, identities)
         history, revision = tree.history, tree.zxid
@@ -117,7 +125,7 @@ class _Page:
         self._before = before
         #: The revision of the change added last. Older blocks may hold more changes of that revision.
         self.last_revision = before
-        self.changes: list[Answer] = []
+        self.changes: list[ChangeRow] = []
         self.hidden = self.omitted = 0
         self.is_full = False
 
@@ -155,7 +163,7 @@ def may_see(rights: PastRights, block: Block, index: int) -> bool:
     return rights.allow(*version_of(block, index), block.acl(index))
 
 
-def change_fields(block: Block, index: int, is_operator: bool) -> Answer:
+def change_fields(block: Block, index: int, is_operator: bool) -> ChangeRow:
     """Return the change at `index` in a block of the tree's history as JSON. Only operators see who made it."""
     previous, current = block.before(index), block.after(index)
     return {
@@ -168,7 +176,7 @@ def change_fields(block: Block, index: int, is_operator: bool) -> Answer:
     }
 
 
-def author_fields(stored: bytes, is_operator: bool) -> Answer | None:
+def author_fields(stored: bytes, is_operator: bool) -> AuthorFields | None:
     """Decode a change's author to JSON, or return None if the author is unknown.
 
     Only operators get the session, logins and address, since no other route reveals who wrote a znode.
@@ -176,7 +184,7 @@ def author_fields(stored: bytes, is_operator: bool) -> Answer | None:
     author = decode_author(stored)
     if author is None:
         return None
-    fields: Answer = {"cause": author.cause.name.lower()}
+    fields: AuthorFields = {"cause": author.cause.name.lower()}
     if is_operator:
         session = session_text(author.session_id) if author.session_id else None
         fields |= {"session": session, "logins": author.logins, "address": author.address}

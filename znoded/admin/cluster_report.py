@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import cast
 
 from znoded import __version__
 from znoded.common.addresses import dial_address
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
 from znoded.metrics.metric import Metric, monitor_values
 from znoded.net.reactor.interface import wall_ms
+from znoded.responses.cluster import ClusterStatus, MemberList, MemberRow, ServerFacts, ServerRow, WarningRow
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, ClusterSurvey, Reply
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 from znoded.status.server_status import ServerStatus
 
 TOPIC = "status"
 _STATES = {TOO_OLD: "older", NOT_CONNECTED: "disconnected"}
+
+
+class _StatusReply(ServerFacts):
+    """A server's reply to the status query. Only the leader sends its `membership`, for the replication progress."""
+
+    membership: MemberList | None
 
 
 class ClusterReport:
@@ -26,30 +33,32 @@ class ClusterReport:
         self._survey = survey
         survey.on(TOPIC, lambda _query: None if is_worker else self._own_status())
 
-    async def show(self, call: Call) -> Answer:
+    async def show(self, call: Call) -> ClusterStatus:
         """Return every server's status and the health warnings. At a member, also return the cluster's membership."""
         replies = await self._survey.ask(TOPIC, None)
         servers = [_server(reply) for reply in replies if reply.error or reply.answer is not None]
-        membership = self._membership()
-        by_name = {server["name"]: server for server in servers}
-        for member in membership.get("members", ()):
+        found = health_warnings(list(map(ServerMetrics.from_report, servers)), wall_ms() / 1000)
+        warnings: list[WarningRow] = [{"kind": each.kind, "message": each.message} for each in found]
+        if (membership := self._membership()) is None:
+            return {"servers": servers, "warnings": warnings}
+        by_name: dict[str, ServerFacts] = {server["name"]: server for server in servers}
+        for member in membership["members"]:
             server = by_name.get(f"member {member['number']}", {})
             member["not_serving"] = server.get("not_serving", "")
             _add_addresses(member, server)
         for reply in replies:
-            if reply.name == f"member {membership.get('leader')}" and membership:
+            if reply.name == f"member {membership['leader']}":
                 _add_progress(membership, reply.answer)
-        warnings = health_warnings(list(map(ServerMetrics.from_report, servers)), wall_ms() / 1000)
-        is_own_text = membership and self._server.serving and self._server.config.migrate is None
+        is_own_text = self._server.serving and self._server.config.migrate is None
         if is_own_text and (ensemble := self._server.backend.ensemble()):
             membership["published"] = ensemble.text  # a superuser can make it differ from the membership
-        return {**membership, "servers": servers, "warnings": [each._asdict() for each in warnings]}
+        return {**membership, "servers": servers, "warnings": warnings}
 
-    def _membership(self) -> dict[str, Any]:
+    def _membership(self) -> MemberList | None:
         report = self._server.backend.overview().get("cluster")
-        return report if isinstance(report, dict) and "members" in report else {}
+        return report if report is not None and "members" in report else None
 
-    def _own_status(self) -> Answer:
+    def _own_status(self) -> _StatusReply:
         server = self._server
         reported = list(filter(self._is_reported, server.metrics())) if server.serving else []
         metrics = monitor_values(reported) | {"zxid": server.zxid} if server.serving else {}
@@ -62,7 +71,9 @@ class ClusterReport:
             "client_addresses_take_tls": has_ssl_endpoint or bool(client.tls and client.tls.port_unification),
             "secure_client_addresses": server.secure_client_addresses,
             "metrics": metrics,
-            "expiring": {each.labels["what"]: each.value for each in reported if each.labels.get("due") == "1"},
+            "expiring": {
+                each.labels["what"]: cast(float, each.value) for each in reported if each.labels.get("due") == "1"
+            },
             "not_serving": server.not_serving,
             "membership": self._membership() if metrics.get("server_state") == "leader" else None,
         }
@@ -77,9 +88,8 @@ class ClusterReport:
         return not (self._server.backend.is_proxy or metric.labels or metric.zookeeper_name)
 
 
-def _server(reply: Reply) -> dict[str, Any]:
+def _server(reply: Reply) -> ServerRow:
     """Convert one server's reply to the status query into a row of the report's `servers` list."""
-    row = {"name": reply.name, "member": reply.member}
     match reply.answer:
         case {
             "release": str(),
@@ -88,19 +98,21 @@ def _server(reply: Reply) -> dict[str, Any]:
             "secure_client_addresses": list(),
             "metrics": dict(),
         }:
-            own = {key: value for key, value in reply.answer.items() if key != "membership"}
-            return own | row | {"state": "answered", "error": None}
-    return row | {"state": _STATES.get(reply.error, "failed"), "error": reply.error or "sent an invalid answer"}
+            own = cast(ServerFacts, {key: value for key, value in reply.answer.items() if key != "membership"})
+            return {**own, "name": reply.name, "member": reply.member, "state": "answered", "error": None}
+    state, error = _STATES.get(reply.error, "failed"), reply.error or "sent an invalid answer"
+    return {"name": reply.name, "member": reply.member, "state": state, "error": error}
 
 
-def _add_addresses(member: dict[str, Any], server: dict[str, Any]) -> None:
+def _add_addresses(member: MemberRow, server: ServerFacts) -> None:
     """Add a server's listen addresses to its `member` row, replacing a wildcard host with the member's peer host."""
     member["admin_url"] = server.get("admin_url", "")
-    for key in ("client_addresses", "secure_client_addresses"):
-        member[key] = [dial_address(str(each), member["peer"]) for each in server.get(key, ())]
+    plain, secure = server.get("client_addresses", ()), server.get("secure_client_addresses", ())
+    member["client_addresses"] = [dial_address(str(each), member["peer"]) for each in plain]
+    member["secure_client_addresses"] = [dial_address(str(each), member["peer"]) for each in secure]
 
 
-def _add_progress(membership: dict[str, Any], leaders_answer: object) -> None:
+def _add_progress(membership: MemberList, leaders_answer: object) -> None:
     """Copy each member's replication progress from the leader's response, unless that is from another term."""
     members = {each["raft_id"]: each for each in membership["members"]}
     match leaders_answer:
@@ -109,4 +121,5 @@ def _add_progress(membership: dict[str, Any], leaders_answer: object) -> None:
                 match row:
                     case {"raft_id": int(raft_id), "match_index": index, "lag_entries": lag, "blocks": str(blocks)}:
                         if member := members.get(raft_id):
-                            member.update(match_index=index, lag_entries=lag, blocks=member["blocks"] or blocks)
+                            member["match_index"], member["lag_entries"] = index, lag
+                            member["blocks"] = member["blocks"] or blocks

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
+from znoded.responses.discovery import Caller, ServerEntry
 from znoded.status.directory import Directory
 from znoded.tree.acl import shown_id
 
@@ -13,15 +14,15 @@ class DiscoveryRoutes:
     def __init__(self, directory: Directory) -> None:
         self._directory = directory
 
-    async def identity(self, call: Call) -> Answer:
+    async def identity(self, call: Call) -> ServerEntry:
         """Return the cluster id and this server's basic state. The CLI checks the id before it sends credentials."""
         return self._directory.identity()
 
-    async def listeners(self, call: Call) -> Answer:
+    async def listeners(self, call: Call) -> ServerEntry:
         """Return the listen addresses of this server and of the other members."""
         return await self._directory.describe(with_members=True)
 
-    async def caller(self, call: Call) -> Answer:
+    async def caller(self, call: Call) -> Caller:
         """Return the caller's identities at this listener, and whether the caller is an operator."""
         shown = (scheme + b":" + shown_id(scheme, name) for scheme, name in call.viewer.identities)
         return {"identities": [each.decode(errors="replace") for each in shown], "operator": call.is_operator}

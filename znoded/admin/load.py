@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import cache
 from heapq import nlargest
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from znoded.access.viewer import Viewer
 from znoded.admin.load_measurement import Measurements, NamedClient
@@ -17,7 +17,8 @@ from znoded.admin.sessions import session_text
 from znoded.common.addresses import Address
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
+from znoded.responses.clients import ClientLoad, LoadCounts, LoadReport
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.load.recording import ANY, MAX_INTERVAL_S, PATH_BYTES
 from znoded.status.load.rows import MEASURES, ZERO, Counts, add_to, largest_share, total
@@ -91,7 +92,7 @@ class LoadReports:
         self._reads = reads
         self._measurements = Measurements(survey, reads.clock)
 
-    async def report(self, call: Call) -> Answer:
+    async def report(self, call: Call) -> LoadReport:
         """Measure for `interval_ms`, and return the top `limit` paths and clients by `sort`, as counts, not rates."""
         interval_ms = call.number("interval_ms", MIN_INTERVAL_MS, MAX_INTERVAL_S * 1000) or INTERVAL_MS
         limit, depth = call.number("limit", 1, MAX_ROWS) or ROWS, call.number("depth", 0, 64)
@@ -140,10 +141,7 @@ class LoadReports:
                 {"path": path.decode(), **_count_fields(counts)}
                 for path, counts in _top_rows(fold_paths(paths, top, depth), sort, limit)
             ],
-            "clients": [
-                {**_client_fields(client), **_count_fields(counts)}
-                for client, counts in _top_rows(clients, sort, limit)
-            ],
+            "clients": [_client_load(client, counts) for client, counts in _top_rows(clients, sort, limit)],
             "hidden": _count_fields(total(hidden)) if hidden else None,
             "processes": [
                 {"name": name, "error": error or None, **_count_fields(by_process.pop(name, ZERO))}
@@ -183,12 +181,13 @@ def _redact(client: NamedClient) -> NamedClient:
     return client._replace(login="", host=client.host if client.session_id else "")
 
 
-def _client_fields(client: NamedClient) -> Answer:
+def _client_load(client: NamedClient, counts: Counts) -> ClientLoad:
     return {
         "session": session_text(client.session_id) if client.session_id else None,
         "login": client.login or None,
         "address": str(Address(client.host, client.port)) if client.port else client.host or None,
         "process": client.process,
+        **_count_fields(counts),
     }
 
 
@@ -200,5 +199,6 @@ def _top_rows(rows: Mapping[K, Counts], sort: str, limit: int) -> list[tuple[K, 
     return nlargest(limit, rows.items(), key=rank)
 
 
-def _count_fields(counts: Counts) -> dict[str, Any]:
-    return {measure: round(count) for measure, count in zip(MEASURES, counts, strict=True)}
+def _count_fields(counts: Counts) -> LoadCounts:
+    reads, writes, size_bytes, events = map(round, counts)
+    return {"reads": reads, "writes": writes, "bytes": size_bytes, "events": events}

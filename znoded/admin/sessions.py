@@ -12,6 +12,7 @@ from znoded.http.errors import RouteError, bad_request, disk_full, outcome_unkno
 from znoded.http.reads import PATHS_BYTES, Reads, first_paths
 from znoded.http.route import Answer, Call
 from znoded.net.reactor.interface import wall_ms
+from znoded.responses.clients import ExpiredSession, SessionFields, SessionPage, SessionRow
 from znoded.server.sessions.live import SessionTracker
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.tree.acl import login_texts
@@ -60,7 +61,7 @@ class Sessions:
         self._member = member
         self._propose = propose
 
-    async def page(self, call: Call) -> Answer:
+    async def page(self, call: Call) -> SessionPage:
         """Return a page of the sessions whose ids follow `after`, or the single session `id`."""
         only, after = call.number("id", maximum=MAX_ID), call.number("after", maximum=MAX_ID)
         with_logins, is_operator = call.number("identities", 0, 1), call.is_operator
@@ -85,17 +86,18 @@ class Sessions:
             size_bytes += sum(map(len, owned[-1]))
             if size_bytes >= PATHS_BYTES:
                 break
-        page = list(map(_session_fields, listed))
+        rows = list(map(_session_fields, listed))
         addresses, unanswered = await self._addresses.find(listed)
-        for reply in await self._survey.ask(LOGINS_TOPIC, ids[: len(page)]) if with_logins else ():
-            for shown, found in zip(page, reply.answer if isinstance(reply.answer, list) else (), strict=False):
+        for reply in await self._survey.ask(LOGINS_TOPIC, ids[: len(rows)]) if with_logins else ():
+            for shown, found in zip(rows, reply.answer if isinstance(reply.answer, list) else (), strict=False):
                 if isinstance(found, dict) and shown["member"] == reply.member:
                     shown["internal"] = bool(found.get("internal"))
                     shown["identities"] = str(found.get("identities")) if is_operator else None
         visible = set(await self._reads.findable(viewer, chain.from_iterable(owned)))
-        for session, shown, paths in zip(listed, page, owned, strict=True):
-            shown["address"] = addresses.get(session.id)
-            shown["ephemerals"] = [path.decode(errors="replace") for path in sorted(visible.intersection(paths))]
+        page: list[SessionRow] = []
+        for session, shown, paths in zip(listed, rows, owned, strict=True):
+            ephemerals = [path.decode(errors="replace") for path in sorted(visible.intersection(paths))]
+            page.append({**shown, "address": addresses.get(session.id), "ephemerals": ephemerals})
         return {
             "member": self._member,
             "count": len(sessions),
@@ -110,7 +112,7 @@ class Sessions:
             raise RouteError(HTTPStatus.NOT_FOUND, "no_session", f"there is no session {session_text(number)}")
         return session
 
-    async def expire(self, call: Call) -> Answer:
+    async def expire(self, call: Call) -> ExpiredSession:
         """Expire the session that the parameter `id` names, and wait until it has ended."""
         tree, number = self._tree, call.number("id", maximum=MAX_ID)
         if number is None:
@@ -129,7 +131,7 @@ class Sessions:
         return {"expired": name, "ephemeral_count": count}
 
 
-def _session_fields(session: Session) -> Answer:
+def _session_fields(session: Session) -> SessionFields:
     """Return a session's JSON fields, except for its client address and ephemeral paths."""
     member = member_of(session)
     return {

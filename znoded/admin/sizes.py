@@ -13,6 +13,7 @@ from znoded.http.errors import RouteError, bad_request
 from znoded.http.reads import Reads
 from znoded.http.route import Call
 from znoded.jute.errors import ErrorCode
+from znoded.responses.znodes import SizeProgress
 from znoded.tree.acl import Identities
 from znoded.tree.reads import GET_DATA, read
 from znoded.tree.sizes import MAX_DEPTH, MAX_ROWS, ORDERS, Sizes
@@ -58,7 +59,7 @@ class SubtreeSizes:
         while sum(islice(self._walks[sizes], SLICE_ZNODES)) == SLICE_ZNODES:
             await self._reads.pause()
             if clock.seconds() >= due_s:
-                return b'{"progress": %d}\n' % sizes.znode_count
+                return json.dumps(SizeProgress(progress=sizes.znode_count)).encode() + b"\n"
         self._end(sizes)  # free the slot now, since the caller may be slow to read the report
         report = sizes.report()
         await self._reads.pause()

@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from znoded.common.word_traits import LIST_QUERIES
 from znoded.http.errors import not_found
 from znoded.http.route import Call, Reply, json_reply
+from znoded.responses.cluster import ProxyList
 from znoded.status.commands import BY_NAME
 from znoded.status.four_letter_words import Words
 
@@ -41,11 +42,11 @@ class Status:
 
     async def proxies(self, call: Call) -> Reply:
         """List proxies: a member lists all in the cluster, and a proxy lists itself and its downstream proxies."""
-        server = self._words.server
-        return json_reply(
-            {**(server.backend.overview() if server.backend.is_proxy else {}), "proxies": server.backend.proxies()},
-            indent=2,
-        )
+        backend = self._words.server.backend
+        listed: ProxyList = {"proxies": backend.proxies()}
+        if backend.is_proxy:
+            listed = {"proxy": backend.overview()["proxy"], **listed}
+        return json_reply(listed, indent=2)
 
     async def commands(self, call: Call) -> Reply:
         """List the names of the allowed admin commands."""

@@ -10,7 +10,8 @@ from znoded.admin.changes import may_see, version_of
 from znoded.admin.znodes import known_identities, znode_fields
 from znoded.http.errors import bad_request
 from znoded.http.reads import SLICE_ZNODES, Reads, history_errors
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
+from znoded.responses.znodes import DeletedCounters, DeniedZnode, ReadableZnode, SubtreePage
 from znoded.tree.acl import Identities, size_bytes
 from znoded.tree.history.block import DELETED, Block
 from znoded.tree.paths import check_path, parent_of
@@ -29,7 +30,7 @@ class Subtree:
         self._reads = reads
         self._tree = reads.tree
 
-    async def page(self, call: Call) -> Answer:
+    async def page(self, call: Call) -> SubtreePage:
         """Return a page of the descendants that sort after `after`. An unreadable znode is listed by path only."""
         reads, root = self._reads, call.znode_path()
         limit, revision = call.number("limit", 1, MAX_PAGE_ZNODES) or PAGE_ZNODES, call.number("revision")
@@ -37,12 +38,12 @@ class Subtree:
         async with reads.large_page():
             return await self._page(call, root, self._tree.zxid if revision is None else revision, limit)
 
-    async def _page(self, call: Call, root: bytes, revision: int, limit: int) -> Answer:
+    async def _page(self, call: Call, root: bytes, revision: int, limit: int) -> SubtreePage:
         reads, identities = self._reads, call.viewer.identities
         await reads.znode_at(root, identities, revision)
         listing, known = _Listing(reads, root, revision, identities), known_identities(call)
-        page: list[Answer] = []
-        answer = {"path": root.decode(), "revision": revision, "znodes": page}
+        page: list[ReadableZnode | DeniedZnode] = []
+        answer: SubtreePage = {"path": root.decode(), "revision": revision, "znodes": page, "more": False}
         page_bytes = 0
         wide: dict[bytes, Sequence[bytes]] = {}
         reached: bytes | None = max(call.text("after"), root)
@@ -57,8 +58,11 @@ class Subtree:
                         return {**answer, "more": True}
                     is_shown = found.path in readable
                     listing.note(found.path, is_shown)
-                    fields = znode_fields(self._tree, found, identities, known) if is_shown else {"denied": True}
-                    page.append({"path": found.path.decode(errors="replace"), **fields})
+                    path = found.path.decode(errors="replace")
+                    if is_shown:
+                        page.append({"path": path, **znode_fields(self._tree, found, identities, known)})
+                    else:
+                        page.append({"path": path, "denied": True})
                     page_bytes += len(found.path) + (len(found.node) + size_bytes(found.acl or ())) * is_shown
                 if nodes and reached == nodes[-1].path and (hidden := await listing.hidden_at(parent_of(reached))):
                     reached = hidden + b"/\xff"
@@ -66,9 +70,9 @@ class Subtree:
                 wide[unsorted] = await reads.sorted_children(unsorted, revision)
             if reached is not None:
                 await reads.pause()
-        return {**answer, "more": False}
+        return answer
 
-    async def counters(self, call: Call) -> Answer:
+    async def counters(self, call: Call) -> DeletedCounters:
         """Return the counters for sequential children that the znodes at `paths` had when they were deleted.
 
         Only deletions after the revision `after` count, and a path deleted several times gets its highest counter.

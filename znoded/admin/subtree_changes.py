@@ -25,7 +25,8 @@ from znoded.admin.changes import (
 from znoded.admin.znodes import known_identities, znode_fields
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads, history_errors
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
+from znoded.responses.znodes import AuthorFields, ChangeRow, SubtreeChangePage
 from znoded.tree.acl import SUPER, Acls, Identities, size_bytes
 from znoded.tree.history.block import CREATED, DELETED, NOBODY, Block
 from znoded.tree.history.history import Compacted, PastNode
@@ -56,7 +57,7 @@ class SubtreeChanges:
     def __init__(self, reads: Reads) -> None:
         self._reads = reads
 
-    async def page(self, call: Call) -> Answer:
+    async def page(self, call: Call) -> SubtreeChangePage:
         """Return one page of a subtree's changes. The parameter `cursor` is the previous page's `next`.
 
         `fold=false` lists a mass deletion znode by znode. `deleted_after=REV` lists only later persistent deletions.
@@ -69,7 +70,7 @@ class SubtreeChanges:
         async with reads.large_page():
             return await self._page(call, path, cursor, limit)
 
-    async def _page(self, call: Call, path: bytes, cursor: bytes, limit: int) -> Answer:
+    async def _page(self, call: Call, path: bytes, cursor: bytes, limit: int) -> SubtreeChangePage:
         reads, tree = self._reads, self._reads.tree
         reads.require_role(path, call.viewer.identities)
         history, revision = tree.history, tree.zxid
@@ -110,7 +111,7 @@ class SubtreeChanges:
             "next": page.cursor(),
         }
 
-    def _fields(self, call: Call, block: Block, index: int) -> Answer:
+    def _fields(self, call: Call, block: Block, index: int) -> ChangeRow:
         """Return a change as JSON. For a `deleted_after` query, add the deleted znode's ACL and container/TTL."""
         fields, path = change_fields(block, index, call.is_operator), block.paths[index]
         if call.text("deleted_after"):
@@ -208,7 +209,7 @@ class _Deletions:
     """A run of deletions by one author. A long run is shown as one entry, a short one as the entries in `listed`."""
 
     number: int
-    author: Answer | None
+    author: AuthorFields | None
     path: bytes
     last_revision: int
     first_revision: int = 0
@@ -217,7 +218,7 @@ class _Deletions:
     last_czxid: int = 0
     #: Whether `path` itself was deleted, and is not only the common ancestor of the deleted znodes.
     includes_path: bool = False
-    listed: list[tuple[int, Answer]] = field(default_factory=list)
+    listed: list[tuple[int, ChangeRow]] = field(default_factory=list)
 
     def add(self, block: Block, index: int) -> None:
         path = block.paths[index]
@@ -236,16 +237,24 @@ class _Deletions:
         is_apart = block.kinds[index] == CREATED or self.first_time_ms - block.time_ms(index) > MAX_PAUSE_MS
         return is_apart and block.revisions[index] != self.first_revision
 
-    def entry(self) -> Answer:
+    def entry(self) -> ChangeRow:
         """Return this mass deletion as one JSON entry, with the revision of its oldest deletion.
 
         `all_existed` says whether every deleted znode was created before that revision.
         """
-        first = {"revision": self.first_revision, "kind": "deleted", "time_ms": self.first_time_ms}
-        where = {"path": self.path.decode(), "includes_path": self.includes_path}
-        folded = {**where, "count": self.count, "last_revision": self.last_revision}
-        folded["all_existed"] = self.last_czxid < self.first_revision
-        return {**first, "previous": None, "current": None, "author": self.author, **folded}
+        return {
+            "revision": self.first_revision,
+            "kind": "deleted",
+            "time_ms": self.first_time_ms,
+            "previous": None,
+            "current": None,
+            "author": self.author,
+            "path": self.path.decode(),
+            "includes_path": self.includes_path,
+            "count": self.count,
+            "last_revision": self.last_revision,
+            "all_existed": self.last_czxid < self.first_revision,
+        }
 
 
 class _Page:
@@ -264,7 +273,7 @@ class _Page:
         limit: int,
         folds: bool,
         is_operator: bool,
-        fields: Callable[[Block, int], Answer],
+        fields: Callable[[Block, int], ChangeRow],
     ) -> None:
         self._start = self._revision = start
         self._to_skip = self._taken = taken
@@ -273,7 +282,7 @@ class _Page:
         self._folds = folds
         self._fields = fields
         self._is_operator = is_operator
-        self._entries: list[tuple[int, Answer]] = []
+        self._entries: list[tuple[int, ChangeRow]] = []
         self._all_deletions: list[_Deletions] = []
         #: By author, the run of deletions that an older deletion may still extend.
         self._open: dict[bytes, _Deletions] = {}
@@ -344,7 +353,7 @@ class _Page:
         self._open = dict(largest[: MAX_COMPLETED - len(self._shown)])
         self._completed = list(self._open.values())
 
-    def entries(self) -> list[Answer]:
+    def entries(self) -> list[ChangeRow]:
         entries = list(self._entries)
         for each in self._all_deletions:
             entries += [(each.number, each.entry())] if each.count >= MIN_FOLDED else each.listed

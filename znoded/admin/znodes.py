@@ -7,8 +7,9 @@ import base64
 from znoded.admin.sessions import session_text
 from znoded.common.login_schemes import scheme_of
 from znoded.http.reads import PATHS_BYTES, Reads
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
 from znoded.jute.primitives import Reader
+from znoded.responses.znodes import AclEntry, ChildrenPage, StatFields, ZnodeAtRevision, ZnodeFields
 from znoded.tree.acl import OPEN_ACL, Acls, Identities
 from znoded.tree.create import CONTAINER
 from znoded.tree.history.history import PastNode
@@ -33,13 +34,13 @@ class Znodes:
         revision = self._tree.zxid if revision is None else revision
         return await self._reads.znode_at(path, call.viewer.identities, revision), revision
 
-    async def znode(self, call: Call) -> Answer:
+    async def znode(self, call: Call) -> ZnodeAtRevision:
         """Return a znode's value, Stat and ACL."""
         found, revision = await self._read_znode(call)
         fields = znode_fields(self._tree, found, call.viewer.identities, known_identities(call))
         return {"path": found.path.decode(), "revision": revision, **fields}
 
-    async def children(self, call: Call) -> Answer:
+    async def children(self, call: Call) -> ChildrenPage:
         """Return one page of the sorted names of a znode's children."""
         limit = call.number("limit", 1, MAX_PAGE_CHILDREN) or PAGE_CHILDREN
         (path, node, *_), revision = await self._read_znode(call)
@@ -69,7 +70,7 @@ def known_identities(call: Call) -> Identities:
     return call.viewer.identities if call.number("own_hash", 0, 1) else ()
 
 
-def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> Answer:
+def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> ZnodeFields:
     """Return a znode's value, Stat, ACL, container flag and TTL as JSON. The caller must have checked read access."""
     is_admin = all(tree.may_see_hashes(found.path, acl, identities) for acl in (found.acl, tree.acls.get(found.path)))
     return {
@@ -80,16 +81,28 @@ def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Ide
     }
 
 
-def version_fields(node: bytes) -> Answer:
+def version_fields(node: bytes) -> ZnodeFields:
     """Return the value and Stat of an encoded znode, current or past, as JSON."""
-    data, stat = Reader(node).buffer(), parsed_stat(node)._asdict()
-    stat["ephemeral_owner"] = session_text(stat["ephemeral_owner"]) if stat["ephemeral_owner"] else None
-    return {"value_base64": None if data is None else base64.b64encode(data).decode(), "stat": stat}
+    data, stat = Reader(node).buffer(), parsed_stat(node)
+    fields: StatFields = {
+        "czxid": stat.czxid,
+        "mzxid": stat.mzxid,
+        "ctime": stat.ctime,
+        "mtime": stat.mtime,
+        "version": stat.version,
+        "cversion": stat.cversion,
+        "aversion": stat.aversion,
+        "ephemeral_owner": session_text(stat.ephemeral_owner) if stat.ephemeral_owner else None,
+        "data_length": stat.data_length,
+        "num_children": stat.num_children,
+        "pzxid": stat.pzxid,
+    }
+    return {"value_base64": None if data is None else base64.b64encode(data).decode(), "stat": fields}
 
 
-def _acl(acl: Acls | None, is_admin: bool, known: Identities) -> list[Answer]:
+def _acl(acl: Acls | None, is_admin: bool, known: Identities) -> list[AclEntry]:
     """Return an ACL as JSON. As in getACL, digest hashes are masked without ADMIN, except for identities in `known`."""
-    entries = []
+    entries: list[AclEntry] = []
     for perms, scheme, acl_id in OPEN_ACL if acl is None else acl:
         name = (acl_id or b"").decode(errors="replace")
         if scheme_of(scheme).has_hash and not is_admin and (scheme, acl_id) not in known:

@@ -117,7 +117,7 @@ class Route:
 
     method: str
     path: str
-    handler: Callable[[Any, Call], Awaitable[Answer | Reply | Download]]
+    handler: Callable[[Any, Call], Awaitable[Mapping[str, object] | Reply | Download]]
     access: Access
     runs_on: RunsOn
     #: Disables request logging, for a polled POST that neither changes nor exports anything.

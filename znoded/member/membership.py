@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import asdict
 
 from twisted.logger import Logger
 
@@ -17,6 +16,7 @@ from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import wall_ms
+from znoded.responses.cluster import MemberList, MemberRow, NoMemberList
 from znoded.tree.proposals import accepted_reconfig, new_membership, refused_reconfig
 from znoded.tree.reconfig import BY_FILES, CheckedReconfig, check_request, check_rights, original
 from znoded.tree.tree import Tree
@@ -126,14 +126,34 @@ def membership_command(tree: Tree, membership: Membership, term: int) -> bytes |
     return new_membership(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
 
-def members_report(config: Config, cluster: Replica) -> dict[str, object]:
+def members_report(config: Config, cluster: Replica) -> MemberList | NoMemberList:
     """Return this member's view of the members, the leader and the term, for the admin listener."""
     try:
-        members = [asdict(status) | {"zone": _zone_of(status, config)} for status in cluster.members()]
+        members = [_member_row(status, config) for status in cluster.members()]
     except core_errors.Refused as refused:
         return {"error": f"{refused}; its log names the members that it is waiting for"}
-    report = {"member": config.member, "leader": cluster.leader, "term": cluster.term, "members": members}
+    report: MemberList = {"member": config.member, "leader": cluster.leader, "term": cluster.term, "members": members}
     return report | {"files_lost": True} if cluster.lost_files else report
+
+
+def _member_row(status: MemberStatus, config: Config) -> MemberRow:
+    return {
+        "number": status.number,
+        "raft_id": status.raft_id,
+        "role": status.role,
+        "phase": status.phase,
+        "peer": status.peer,
+        "client": status.client,
+        "leads": status.leads,
+        "connected": status.connected,
+        "match_index": status.match_index,
+        "lag_entries": status.lag_entries,
+        "blocks": status.blocks,
+        "incarnation": status.incarnation,
+        "zone": _zone_of(status, config),
+        "priority": status.priority,
+        "unfit": status.unfit,
+    }
 
 
 def _zone_of(status: MemberStatus, config: Config) -> str:

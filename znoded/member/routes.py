@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 from twisted.logger import Logger
@@ -11,8 +11,10 @@ from twisted.logger import Logger
 from znoded.admin.sessions import session_text
 from znoded.http.errors import RouteError, bad_request, conflict, outcome_unknown, unavailable
 from znoded.http.reads import RETRY_S, Reads
-from znoded.http.route import Answer, Call, Reply, json_reply
+from znoded.http.route import Call, Reply, json_reply
 from znoded.member.operator_changes import Cause, ChangeFailed, OperatorChanges
+from znoded.responses.clients import ConnectionCounts, MemberConnections, MovedConnections, Reconnects
+from znoded.responses.cluster import LeaderTransfer, MemberList, NoMemberList, ServerLines
 from znoded.server.shedding import COUNT, SHED
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.cluster_survey import Reply as SurveyReply
@@ -40,7 +42,7 @@ class Rebalance:
         self._reads = reads
         self._survey = survey
 
-    async def count(self, call: Call) -> Answer:
+    async def count(self, call: Call) -> ConnectionCounts:
         """Return each member's number of client connections, and a sample of its sessions that can safely be moved."""
         query = {"min_timeout_ms": call.number("min_timeout_ms") or 0}
         await self._require_quorum()
@@ -50,7 +52,7 @@ class Rebalance:
                 by_member.setdefault(reply.member, []).append(reply)
         return {"members": [_member_summary(number, replies) for number, replies in by_member.items()]}
 
-    async def move(self, call: Call) -> Answer:
+    async def move(self, call: Call) -> MovedConnections:
         """Close the requested connections evenly over `within_ms`, then report where their sessions reconnected."""
         ids, api = _parse_move(call.body)
         within_ms = call.number("within_ms", 1, MAX_WITHIN_MS) or 1
@@ -69,7 +71,9 @@ class Rebalance:
             "api_connections": sum(each["api_connections"] for each in answers),
         }
 
-    async def _await_reconnects(self, away: dict[int, tuple[int, int]], began_s: float, deadline_s: float) -> Answer:
+    async def _await_reconnects(
+        self, away: dict[int, tuple[int, int]], began_s: float, deadline_s: float
+    ) -> Reconnects:
         """Wait until `deadline_s` for sessions to reconnect, and return which are back and which are missing.
 
         `away` maps session ids to (id of the closed connection, timeout in ms). A session that ends within half its
@@ -98,7 +102,7 @@ class Rebalance:
             raise conflict("ZooKeeper owns the sessions in this phase of the migration")
 
 
-def _member_summary(number: int, replies: list[SurveyReply]) -> Answer:
+def _member_summary(number: int, replies: list[SurveyReply]) -> MemberConnections:
     """Combine the connection counts of a member and its workers. The member's own reply must come first."""
     for each in replies:
         if each.error or each.answer["fault"]:
@@ -137,7 +141,7 @@ class Leader:
         self._reads = reads
         self._replica = replica
 
-    async def transfer(self, call: Call) -> Answer:
+    async def transfer(self, call: Call) -> LeaderTransfer:
         """Transfer leadership to the member in the parameter `to`, or by default to any other voter."""
         replica, target = self._replica, call.number("to", maximum=MAX_MEMBER)
         if replica.standalone:
@@ -163,10 +167,6 @@ class Leader:
         return {"previous": before, "leader": replica.leader, "term": replica.term}
 
 
-#: Returns this member's number, the leader's (0 if unknown), the term and a mapping per member, or only an `error` that
-#: says why these are not available yet.
-GetMembers = Callable[[], Mapping[str, object]]
-
 #: Key of a request -> the type of its list's items.
 _KEYS = {"add": str, "remove": int, "replace": int}
 _FORM = 'expected a JSON object such as {"add": ["server.4=HOST:2888"], "remove": [2], "replace": [3]}'
@@ -181,15 +181,15 @@ _ERRORS: dict[Cause, Callable[[str], RouteError]] = {
 class Members:
     """The `/members` routes, which show and change the cluster's membership."""
 
-    def __init__(self, members: GetMembers, changes: OperatorChanges) -> None:
+    def __init__(self, members: Callable[[], MemberList | NoMemberList], changes: OperatorChanges) -> None:
         self._members = members
         self._changes = changes
 
     async def show(self, call: Call) -> Reply:
         """Return this member's local view of the membership. Unlike `/cluster`, this queries no other member."""
-        members = dict(self._members())
+        members = self._members()
         if "error" in members:
-            raise unavailable(str(members.pop("error")), **members)
+            raise unavailable(members["error"])
         return json_reply(members, indent=2)
 
     async def change(self, call: Call) -> Reply:
@@ -202,7 +202,7 @@ class Members:
         except ChangeFailed as error:
             raise _ERRORS[error.cause](str(error)) from None
         log.info("membership changed by an operator: {lines}", lines=", ".join(lines))
-        return json_reply({"servers": lines}, indent=2)
+        return json_reply(ServerLines(servers=lines), indent=2)
 
 
 def _parse_change(body: bytes) -> dict[str, list[Any]] | None:

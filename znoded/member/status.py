@@ -17,6 +17,8 @@ from znoded.metrics.metric import Metric
 from znoded.net.blocking import query_disk
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed, sync_metrics
+from znoded.responses.cluster import Overview, ProxyRow
+from znoded.responses.endpoint import Empty
 from znoded.server.hooks import TreeObserver
 from znoded.status.server_view import AvailabilityView, Ensemble, ListenersView, Peer, StateView
 from znoded.tree import reconfig
@@ -66,18 +68,18 @@ class ReplicaStatus(TreeObserver):
         if (sizes := self.proposal_sizes) is not None:
             yield from leader_metrics(self._replica, self._state.monotonic_ms() - self._leads_since_ms, sizes)
 
-    def overview(self) -> dict[str, object]:
+    def overview(self) -> Overview:
         config, replica = self._state.config, self._replica
-        view: dict[str, object] = {"member": config.member, "standalone": not config.cell.members}
+        view: Overview = {"member": config.member, "standalone": not config.cell.members}
         if not self._availability.serving:
             return view
         return view | {
-            "cluster": members_report(config, replica) if config.cell.members else {},
+            "cluster": members_report(config, replica) if config.cell.members else Empty(),
             "fault": replica.stall or replica.disk_fault,
             "leader_changes": replica.timings.leader_changes,
         }
 
-    def proxies(self) -> list[dict[str, object]]:
+    def proxies(self) -> list[ProxyRow]:
         """List the whole cluster's proxies. Omit those of unreachable members: they may use another member by now."""
         if self._replica.standalone or not self._availability.serving:
             return listed_proxies(self._feed.proxies(), None)

@@ -16,6 +16,7 @@ from znoded.proxy.feed.cluster_proxies import listed_proxies
 from znoded.proxy.feed.feed import Feed, sync_metrics
 from znoded.proxy.feed.wire import ProxyStatus, index_of
 from znoded.proxy.upstream import Upstream
+from znoded.responses.cluster import CellRow, Overview, OwnProxy, ProxyRow
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.connection import NEW
 from znoded.server.metrics import digest_metrics
@@ -137,7 +138,7 @@ class UpstreamStatus:
     def histograms(self) -> dict[str, Histogram]:
         return {}
 
-    def proxies(self) -> list[dict[str, object]]:
+    def proxies(self) -> list[ProxyRow]:
         """Return a `/proxies` row for each proxy downstream of this process."""
         return listed_proxies(self._feed.proxies(), None)
 
@@ -173,29 +174,30 @@ class UpstreamStatus:
         yield durations("fsync_duration_seconds", Histogram(), "A proxy has no disk", PARENT, "fsynctime")
         yield durations("checkpoint_duration_seconds", Histogram(), "A proxy has no disk", PARENT, "snapshottime")
 
-    def overview(self) -> dict[str, object]:
+    def overview(self) -> Overview:
         upstream, cells = self._upstream, self.cells()
-        return {
-            "proxy": {
-                "name": self._identity.name,
-                "upstream": upstream.address,
-                "upstreams": upstream.addresses.all,
-                "warning": upstream.addresses.warning,
-                "lag_ms": upstream.liveness.lag_ms,
-                "changes": upstream.changes,
-                "fault": self._health.fault,
-                **({"cell": self._state.cell_name, "cells": cells} if cells else {}),
-            }
+        own: OwnProxy = {
+            "name": self._identity.name,
+            "upstream": upstream.address,
+            "upstreams": upstream.addresses.all,
+            "warning": upstream.addresses.warning,
+            "lag_ms": upstream.liveness.lag_ms,
+            "changes": upstream.changes,
+            "fault": self._health.fault,
         }
+        if cells:
+            own["cell"], own["cells"] = self._state.cell_name, cells
+        return {"proxy": own}
 
-    def cells(self) -> list[dict[str, object]]:
+    def cells(self) -> list[CellRow]:
         """Return the name, health and size of each cluster behind the proxy; empty unless `proxy.cells` is set."""
-        return [{"name": name, **status.summary()} for name, status in self._cells().items()]
+        return [status.summary(name) for name, status in self._cells().items()]
 
-    def summary(self) -> dict[str, object]:
+    def summary(self, name: str) -> CellRow:
         """Return this cluster's id, fault, upstream, lag and size, as one row of the proxy's list of clusters."""
         upstream, tree = self._upstream, self._state.tree
         return {
+            "name": name,
             "cluster": upstream.cluster_id,
             "fault": self._health.fault,
             "upstream": upstream.address,

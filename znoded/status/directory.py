@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from typing import Any
+from typing import cast
 from urllib.parse import urlsplit
 
 from twisted.internet.defer import Deferred
 
 from znoded.common.addresses import Address, host_of
 from znoded.config.values import bind_address
+from znoded.responses.discovery import ServerEntry
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.server_status import ServerStatus
 
 TOPIC = "listeners"
 #: The survey's timeout. It is short because every CLI command waits for it while a member hangs.
 TIMEOUT_MS = 400
-
-Entry = dict[str, Any]
 
 
 class Directory:
@@ -29,10 +28,10 @@ class Directory:
         self._cluster_id = cluster_id
         self._survey = survey
         #: The members' entries from earlier surveys, so that a partitioned member can still list the others.
-        self._members: dict[int, Entry] = {}
+        self._members: dict[int, ServerEntry] = {}
         survey.on(TOPIC, lambda _query: None if server.backend.is_proxy else self._own_entry())
 
-    def identity(self) -> Entry:
+    def identity(self) -> ServerEntry:
         """Return this server's cluster id ("" before joining) and other facts that may be shown without a login."""
         server = self._server
         return {
@@ -42,7 +41,7 @@ class Directory:
             "is_migrating": server.config.migrate is not None or not server.state.tree.orders_writes,
         }
 
-    async def describe(self, with_members: bool) -> Entry:
+    async def describe(self, with_members: bool) -> ServerEntry:
         """Return this server's identity and listeners and, if `with_members`, those of the other members."""
         if with_members and self._server.serving:
             await self._refresh()
@@ -52,13 +51,14 @@ class Directory:
             own["not_serving"] = self._server.not_serving
         return {**own, "members": [each for number, each in members.items() if number != own["member"]]}
 
-    def _likely_members(self, own: Entry) -> dict[int, Entry]:
+    def _likely_members(self, own: ServerEntry) -> dict[int, ServerEntry]:
         """Without a leader, guess each member's addresses from its `server.N` line and this member's `own` ports."""
         ensemble = self._server.backend.ensemble() if self._server.serving and not own["has_leader"] else None
         members = {}
         for peer in ensemble.peers if ensemble else ():
             listeners = {kind: ("", port) for kind, (_, port) in own["listeners"].items()}
-            listeners |= {"client": Address.parse(peer.client)} if peer.client else {}
+            if peer.client:
+                listeners["client"] = Address.parse(peer.client)
             members[peer.number] = own | {"member": peer.number, "names": [peer.host], "listeners": listeners}
         return members
 
@@ -70,9 +70,11 @@ class Directory:
         replies = [each for each in await self._survey.ask(TOPIC, None, TIMEOUT_MS) if each.member is not None]
         numbers = {each.member for each in replies}
         self._members = {key: each | {"has_leader": False} for key, each in self._members.items() if key in numbers}
-        self._members |= {each.member or 0: each.answer for each in replies if isinstance(each.answer, dict)}
+        self._members |= {
+            each.member or 0: cast(ServerEntry, each.answer) for each in replies if isinstance(each.answer, dict)
+        }
 
-    def _own_entry(self) -> Entry:
+    def _own_entry(self) -> ServerEntry:
         server, config = self._server, self._server.config
         ensemble = server.backend.ensemble() if server.serving else None
         own, admin = ensemble and ensemble.own, urlsplit(server.admin_url)
@@ -87,7 +89,7 @@ class Directory:
             "names": [host_of(own.client), own.host] if own else [],
             "admin_path": admin.path,
             "listeners": {
-                kind: [next((place.interface for place in map(bind_address, endpoints) if place), ""), port]
+                kind: (next((place.interface for place in map(bind_address, endpoints) if place), ""), port)
                 for kind, endpoints, port in listeners
                 if port > 0
             },

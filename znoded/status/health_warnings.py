@@ -6,12 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from operator import methodcaller
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import unquote
 
 from rich.filesize import decimal
 
 from znoded.common.units import counted, rough_duration
+from znoded.responses.cluster import ServerRow
 
 DAY_S = 86_400
 #: Warn when the tree uses this fraction of its memory capacity or of its keyspace limit.
@@ -43,9 +44,9 @@ class ServerMetrics(NamedTuple):
     expiring: Mapping[str, float] = {}
 
     @classmethod
-    def from_report(cls, server: Mapping[str, Any]) -> ServerMetrics:
+    def from_report(cls, server: ServerRow) -> ServerMetrics:
         """Build an instance from one entry of `servers` in the response of `GET /cluster`."""
-        error = server["error"] if server["state"] == "failed" else ""
+        error = (server["error"] or "") if server["state"] == "failed" else ""
         return cls(server["name"], server.get("metrics", {}), error, server.get("expiring", {}))
 
     @property

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from znoded.config import Config
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
+from znoded.responses.cluster import Overview, ProxyRow
 from znoded.status.stats import RequestStats
 from znoded.tree.tree import Tree
 
@@ -181,10 +182,10 @@ class BackendView(Protocol):
     def ensemble(self) -> Ensemble | None:
         """Return the membership, or None for a standalone server or a proxy. Call this only while serving."""
 
-    def overview(self) -> dict[str, object]:
+    def overview(self) -> Overview:
         """Return a JSON summary of the back end's state for the web page."""
 
-    def proxies(self) -> list[dict[str, object]]:
+    def proxies(self) -> list[ProxyRow]:
         """Return the proxies known to this server, as `/proxies` lists them."""
 
     def histograms(self) -> dict[str, Histogram]:

@@ -12,11 +12,15 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeVar
 
 from znoded.common.units import counted
+from znoded.responses import moves
+from znoded.responses.endpoint import Endpoint
 from znoded.tree.moves.copy import MAX_ITEM_BYTES
 from znoded.tree.moves.state import Phase, Placement
+
+T = TypeVar("T")
 
 _RESUME = "run the same command without --abort to finish it"
 _FORCE = "if that cluster is gone for good, or was replaced by a restore, use --abort --force"
@@ -39,8 +43,8 @@ class Cluster(Protocol):
 
     url: str
 
-    def call(self, route: str, **fields: object) -> Any:
-        """POST `fields` to /tenant-move/`route` and return the JSON response. Raises MoveFailed or a subclass."""
+    def call(self, endpoint: Endpoint[T], **fields: object) -> T:
+        """POST `fields` to `endpoint` and return the JSON response. Raises MoveFailed or a subclass."""
 
 
 class Progress(Protocol):
@@ -71,16 +75,23 @@ class View(NamedTuple):
 
 def view_of(cluster: Cluster, name: str) -> View:
     """Ask a cluster for the state of tenant `name` and of its move between clusters, with a linearizable read."""
-    response = cluster.call("status", name=name)
-    response["placement"] = Placement.of_json(response["placement"])
-    return View(*(response[key] for key in View._fields))
-
-
-def take_step(cluster: Cluster, route: str, name: str, placement: Placement, **fields: object) -> Any:
-    """Run the step `route` of a tenant's move on `cluster`. It is refused if the state `placement` is out of date."""
-    return cluster.call(
-        route, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields}
+    response = cluster.call(moves.STATUS, name=name)
+    return View(
+        cell=response["cell"],
+        obstacle=response["obstacle"],
+        placement=Placement.of_json(response["placement"]),
+        has_policy=response["has_policy"],
+        occupied=response["occupied"],
+        zxid=response["zxid"],
+        lead=response["lead"],
+        room_bytes=response["room_bytes"],
+        is_restored=response["is_restored"],
     )
+
+
+def take_step(cluster: Cluster, step: Endpoint[T], name: str, placement: Placement, **fields: object) -> T:
+    """Run one `step` of a tenant's move on `cluster`. It is refused if the state `placement` is out of date."""
+    return cluster.call(step, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields})
 
 
 class Mover:
@@ -165,7 +176,7 @@ class Mover:
         fields = {"move_id": self._new_id(), "number": generation, "peer_cell": target.cell, "lead": target.lead}
         refusal = None
         try:
-            take_step(self._source, "freeze", self._name, source.placement, peer_url=self._target.url, **fields)
+            take_step(self._source, moves.FREEZE, self._name, source.placement, peer_url=self._target.url, **fields)
         except StepRefused as refused:
             refusal = refused  # a second operator may have begun the same move
         before, (source, target) = source.placement, self._read_views()
@@ -198,7 +209,7 @@ class Mover:
             )
         if target.occupied:
             raise MoveFailed(f"{url} already has {target.occupied}; a move never overwrites, so delete that first")
-        survey = self._source.call("survey", name=name)
+        survey = self._source.call(moves.SURVEY, name=name)
         _require_small_items(survey)
         if survey["bytes"] > target.room_bytes:
             raise MoveFailed(
@@ -213,7 +224,7 @@ class Mover:
         is_same_move = there.move_id == here.move_id
         if _has_arrived(source, target):
             if here.phase is Phase.FROZEN:  # the source was restored from a backup taken during the move
-                take_step(self._source, "release", self._name, here)
+                take_step(self._source, moves.RELEASE, self._name, here)
             else:
                 self._purge(here)
         elif is_same_move and there.is_aborted:
@@ -231,19 +242,21 @@ class Mover:
 
     def _receive(self, source: View) -> None:
         here = source.placement
-        survey = take_step(self._source, "survey", self._name, here)
+        survey = take_step(self._source, moves.SURVEY, self._name, here)
         _require_small_items(survey)
         fields = {"generation": here.generation + 1, "number": survey["znodes"], "zxid": source.zxid}
         peer = {"lead": source.lead, "peer_cell": source.cell, "peer_url": self._source.url}
-        take_step(self._target, "receive", self._name, here, **fields, **peer)
+        take_step(self._target, moves.RECEIVE, self._name, here, **fields, **peer)
 
     def _copy(self, here: Placement, there: Placement) -> None:
         while there.loaded < there.total:
             self._progress.copied(there.loaded, there.total)
-            piece = take_step(self._source, "piece", self._name, here, number=there.loaded)
+            piece = take_step(self._source, moves.PIECE, self._name, here, number=there.loaded)
             if not piece["znodes"]:
                 raise StepRefused(f"{self._source.url} has fewer znodes than it announced")
-            response = take_step(self._target, "load", self._name, there, number=there.loaded, payload=piece["payload"])
+            response = take_step(
+                self._target, moves.LOAD, self._name, there, number=there.loaded, payload=piece["payload"]
+            )
             there = there._replace(loaded=response["placement"]["loaded"])
         self._progress.copied(there.total, there.total)
 
@@ -254,19 +267,19 @@ class Mover:
         are the move's state at the source and at the target.
         """
         name = self._name
-        expected = here.checksum if here.has_left else take_step(self._source, "survey", name, here)["checksum"]
+        expected = here.checksum if here.has_left else take_step(self._source, moves.SURVEY, name, here)["checksum"]
         if self._checksum != expected:
-            self._checksum = take_step(self._target, "survey", name, there)["checksum"]
+            self._checksum = take_step(self._target, moves.SURVEY, name, there)["checksum"]
             if self._checksum != expected:
                 raise StepRefused(f"the copy at {self._target.url} differs from the tenant at {self._source.url}")
             self._progress.say(f"verified {counted(there.total, 'znode')} at {self._target.url}")
         if here.phase is Phase.FROZEN:
-            take_step(self._source, "release", name, here, payload=base64.b64encode(expected.encode()).decode())
+            take_step(self._source, moves.RELEASE, name, here, payload=base64.b64encode(expected.encode()).decode())
             self._progress.say(f"{self._source.url} has released {name}: the move can no longer be aborted")
             return
         self._drain(here)
         latest = view_of(self._source, name)
-        take_step(self._target, "activate", name, there, zxid=latest.zxid, lead=latest.lead)
+        take_step(self._target, moves.ACTIVATE, name, there, zxid=latest.zxid, lead=latest.lead)
         self._progress.say(f"{name} is writable at {self._target.url}")
 
     def _drain(self, here: Placement) -> None:
@@ -275,7 +288,7 @@ class Mover:
         That is when all sessions with ephemerals in the tenant have expired, and any delays on their locks have passed.
         """
         while here.phase is Phase.RELEASED:
-            left = take_step(self._source, "drain", self._name, here)
+            left = take_step(self._source, moves.DRAIN, self._name, here)
             if left["sessions"]:
                 sessions = counted(left["sessions"], "session")
                 self._progress.waiting(f"waiting for {sessions} to time out, about {left['timeout_ms'] / 1000:g} s")
@@ -378,7 +391,7 @@ class Aborter:
             why = "is past the point of no return" if here.has_left else "may have gone on after this backup was taken"
             raise MoveFailed(f"the move of {name} {why}; name the cluster at {here.peer_url} with --to or, {_FORCE}")
         assert self._source is not None
-        take_step(self._source, "thaw", name, here)
+        take_step(self._source, moves.THAW, name, here)
         self.thawed = here
         self._progress.say(f"{name} is writable again at {self._source.url}")
 
@@ -422,7 +435,7 @@ def _is_abandoned(source: View, target: View) -> bool:
     return here.generation > there.generation and (here.move_id == there.move_id or source.cell == there.peer_cell)
 
 
-def _require_small_items(survey: Any) -> None:
+def _require_small_items(survey: moves.TenantSurvey) -> None:
     if survey["largest_bytes"] > MAX_ITEM_BYTES:
         raise StepRefused(
             f"{survey['largest_path']} has {survey['largest_bytes']} bytes with its path and ACL, and a move takes "
@@ -436,5 +449,5 @@ def _discard(name: str, target: Cluster, placement: Placement, progress: Progres
 
 
 def _purge(name: str, cluster: Cluster, placement: Placement) -> None:
-    while Placement.of_json(take_step(cluster, "purge", name, placement)["placement"]).is_unfinished:
+    while Placement.of_json(take_step(cluster, moves.PURGE, name, placement)["placement"]).is_unfinished:
         pass

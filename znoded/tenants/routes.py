@@ -15,10 +15,11 @@ from twisted.internet.defer import TimeoutError
 
 from znoded.http.errors import bad_request, conflict, disk_full, outcome_unknown
 from znoded.http.reads import Reads
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import encode_strings
 from znoded.net.reactor.interface import wall_ms
+from znoded.responses.moves import DrainState, MoveState, MoveStatus, TenantPiece, TenantSurvey
 from znoded.tenants.moves import TenantMoves
 from znoded.tree.commands import Command
 from znoded.tree.moves.commands import MAX_NUMBER, Step, end_sessions, occupied_path, why_no_moves
@@ -70,7 +71,7 @@ class Moves:
         is_loaded = placement.phase is Phase.INCOMING and placement.loaded == placement.total
         return placement.move_id == move_id and (is_loaded or placement.phase in (Phase.FROZEN, Phase.RELEASED))
 
-    async def status(self, call: Call) -> Answer:
+    async def status(self, call: Call) -> MoveStatus:
         """Return how far a tenant's move between clusters has got, and this cluster's id, zxid and free space."""
         tree, name = self._tree, (await self._read_step(call)).name
         placement, occupied = tree.moves.of(name), occupied_path(tree, name)
@@ -87,7 +88,7 @@ class Moves:
             "is_restored": tree.jumps.precedes_loss(placement.start_zxid),
         }
 
-    async def survey(self, call: Call) -> Answer:
+    async def survey(self, call: Call) -> TenantSurvey:
         """Return a tenant's znode count, size, largest znode and checksum.
 
         They are exact for the move `move_id`, which has stopped writes to the tenant. Without one they are estimates.
@@ -103,7 +104,7 @@ class Moves:
             "checksum": manifest.checksum,
         }
 
-    async def piece(self, call: Call) -> Answer:
+    async def piece(self, call: Call) -> TenantPiece:
         """Return the next batch of a moving tenant's znodes in base64, parents first, skipping the first `number`."""
         step = await self._read_step(call)
         payload, count = (await self._manifest(step)).piece(step.number)
@@ -129,7 +130,7 @@ class Moves:
                 end_s = time.monotonic() + TIME_SLICE_S
         return manifest
 
-    async def drain(self, call: Call) -> Answer:
+    async def drain(self, call: Call) -> DrainState:
         """Start expiring the sessions with ephemerals in a tenant that left this cluster; report how many remain."""
         step, tree = await self._read_step(call), self._tree
         key = step.name, step.move_id
@@ -143,7 +144,7 @@ class Moves:
         timeout_ms = max((tree.sessions[session_id].timeout_ms for session_id in session_ids), default=0)
         return {"sessions": len(session_ids), "timeout_ms": timeout_ms, "delayed_locks": delayed}
 
-    async def step(self, call: Call) -> Answer:
+    async def step(self, call: Call) -> MoveState:
         """Commit one command of a tenant's move between clusters, such as "freeze", and return the move's state."""
         op = STEPS[call.name]
         step, tree = await self._read_step(call), self._tree

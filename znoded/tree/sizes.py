@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Literal
+
+from znoded.responses.znodes import SizeReport, SizeRow
 
 #: The sort keys for rows. Ties are broken by the other two keys, and then by the path.
-ORDERS = ("bytes", "znodes", "ephemerals")
+ORDERS: tuple[Literal["bytes", "znodes", "ephemerals"], ...] = ("bytes", "znodes", "ephemerals")
 MAX_ROWS = 10_000
 MAX_DEPTH = 1_000
 #: The maximum number of unreadable znodes that a report lists. The rest are only counted.
@@ -27,7 +29,7 @@ class Sizes:
     def __init__(self, root: bytes, depth: int, limit: int, order: str) -> None:
         self._depth = depth
         self._limit = limit
-        self._order = (order, *(each for each in ORDERS if each != order))
+        self._order = sorted(ORDERS, key=lambda each: each != order)
         self._sort_columns = [ORDERS.index(each) for each in self._order]
         #: The stack of subtrees that the walk is in, root first: (sums in the order of `ORDERS`, path).
         self._open: list[tuple[list[int], bytes]] = [([0, 0, 0], root)]
@@ -75,7 +77,7 @@ class Sizes:
         self._rows.sort()
         del self._rows[self._limit :]
 
-    def report(self) -> dict[str, Any]:
+    def report(self) -> SizeReport:
         """Return the root's totals, and under `children` its largest subtrees, largest first. Call this after the walk.
 
         `omitted` is the number of subtrees left out because of `limit`. Their znodes still count in the root's totals.
@@ -84,10 +86,9 @@ class Sizes:
         self._keep_largest()
         (size_bytes, znodes, ephemerals), root = self._open[0]
         first, second, third = self._order
-        children = [
-            {"path": path, first: -row[0], second: -row[1], third: -row[2]}
-            for path, row in zip(_texts([row[3] for row in self._rows]), self._rows, strict=False)
-        ]
+        children: list[SizeRow] = [{"path": path} for path in _texts([row[3] for row in self._rows])]
+        for child, row in zip(children, self._rows, strict=False):
+            child[first], child[second], child[third] = -row[0], -row[1], -row[2]
         return {
             "path": root.decode(errors="replace"),
             "znodes": znodes,

@@ -22,7 +22,7 @@ CUT_OFF = {"problem": "client port: it is not serving: no quorum"}
 @pytest.mark.parametrize("listed", [{}, {"member": 3, "term": 2, "members": []}], ids=["not joined", "no snapshot"])
 def test_a_member_without_a_membership_gives_its_own_reason(listed):
     answers = {"/cluster": listed | {"servers": [ROW | {"metrics": {}, "state": "answered", "not_serving": "why"}]}}
-    with patch.object(AdminClient, "json_if_found", lambda self, method, path: answers.get(path)):
+    with patch.object(AdminClient, "json_if_found", lambda self, endpoint: answers.get(endpoint.path)):
         done = Znoded()("status")
     assert (done.status, done.out.splitlines()[0]) == (1, "unavailable: member 3 is not serving: why")
 

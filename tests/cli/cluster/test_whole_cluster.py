@@ -14,6 +14,7 @@ from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.admin.client_addresses import MAX_SESSIONS
 from znoded.cli.connection.admin_client import admin_client
+from znoded.responses.cluster import CLUSTER
 from znoded.status.survey_messages import ANSWER_BYTES, MAX_QUERY_BYTES
 
 
@@ -76,9 +77,9 @@ def test_a_certificate_of_a_proxy_gets_a_warning(servers, znoded):
     (message,) = messages(znoded, "certificate")
     assert re.fullmatch(r"a certificate of proxy edge \(peer\) expires in 23h, at .* UTC; renew it", message)
     assert znoded.ok("status").startswith("healthy, with ")
-    assert {"kind": "certificate", "message": message} in admin_client(servers[1].admin_url, None, None).json(
-        "GET", "/cluster"
-    )["warnings"]
+    assert {"kind": "certificate", "message": message} in admin_client(servers[1].admin_url, None, None).json(CLUSTER)[
+        "warnings"
+    ]
     assert messages(Znoded(servers[3].address), "certificate") == [message.replace("proxy edge", servers[3].address)]
 
 

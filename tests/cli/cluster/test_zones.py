@@ -80,7 +80,7 @@ def status(capsys):
         members = [MEMBER | {"number": n, "leads": n == 1} | each for n, each in enumerate(fields, 1)]
         answers = {"/members": {"member": 1, "term": 2, "members": members}}
         with (
-            patch.object(AdminClient, "json_if_found", lambda self, method, path: answers.get(path)),
+            patch.object(AdminClient, "json_if_found", lambda self, endpoint: answers.get(endpoint.path)),
             patch("znoded.cli.cluster.cluster_view._find_older"),
         ):
             code, lines = main(["status", *options]), capsys.readouterr().out.splitlines()

@@ -9,6 +9,8 @@ from znoded.cli.connection import admin_listener
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_listener import Listener
 from znoded.cli.connection.credentials import authorization_of
+from znoded.responses.cluster import ALARMS
+from znoded.responses.endpoint import Endpoint
 
 
 def client_of(*servers, authorization=None, option="--admin"):
@@ -40,7 +42,7 @@ def test_only_a_request_that_is_safe_to_repeat_goes_to_the_next_listener(memory_
         first.refuse(route, status)
         second.rewrite(route, lambda _: {"by": "second"})
         try:
-            result = client_of(first, second, **settings).json(method, route)["by"]
+            result = client_of(first, second, **settings).json(Endpoint(method, route))["by"]
         except AdminError as error:
             result = error.status
         assert result == ("second" if goes_on else status), (method, route, status, settings)
@@ -54,7 +56,7 @@ def test_a_failure_names_the_option_that_mends_it(memory_server):
     for hint, error in hints.items():
         memory_server.before("/alarms", lambda error=error: error)
         with pytest.raises(AdminError) as raised:
-            client_of(memory_server, option="--to").json("GET", "/alarms")
+            client_of(memory_server, option="--to").json(ALARMS)
         assert [each for each in hints if each in raised.value.message.partition(";")[2]] == [hint]
         memory_server.clear_hooks()
 
@@ -67,7 +69,7 @@ def test_a_long_wait_ends_early_only_if_the_server_hangs(memory_server, monkeypa
     memory_server.before("/cluster/id", error, skip=3)
     began_ms = clock.now_ms
     with pytest.raises(AdminError):
-        client_of(memory_server).json("GET", "/alarms", timeout_s=31)
+        client_of(memory_server).json(ALARMS, timeout_s=31)
     assert clock.now_ms - began_ms == waited_s * 1000
 
 

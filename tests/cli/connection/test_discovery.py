@@ -18,6 +18,10 @@ from znoded.cli.connection.admin_client import AdminError, admin_client
 from znoded.cli.connection.options import connection_of
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
+from znoded.responses.clients import LOAD
+from znoded.responses.cluster import ALARMS, CLEAR_ALARMS
+from znoded.responses.discovery import CLUSTER_ID, LISTENERS, WHOAMI
+from znoded.responses.endpoint import Endpoint
 from znoded.testing import Cluster
 from znoded.tree.reads import ROLES_PAGE_TENANTS
 
@@ -124,7 +128,7 @@ def test_an_address_that_changes_its_cluster_gets_no_login(production, trial, wa
         assert connection.admin.url.endswith(listener.address)
         port.target, listener.target = trial.port, trial.admin_port
         listener.sent.clear()
-        assert connection.admin.json("GET", "/cluster/listeners")["cluster_id"] == connection.cluster.cluster_id
+        assert connection.admin.json(LISTENERS)["cluster_id"] == connection.cluster.cluster_id
         with connection.open(connection.addresses, waits=waits) as client:
             assert client.get("/name")[0] == b"production"
     assert (b"secret" in port.sent, b"Authorization" in listener.sent) == (False, False)
@@ -172,7 +176,7 @@ def test_a_long_wait_ends_when_the_server_hangs(start_server, monkeypatch):
     monkeypatch.setattr(admin_listener, "TIMEOUT_S", 1)
     listener = admin_listener.Listener(server.admin_url, None, (), "--admin", 2)
     with closing(listener.connect(60)[0]) as connection:
-        assert listener.decode(listener.request(connection, "GET", "/load?interval_ms=800", None, 3600), "")
+        assert listener.read(listener.request(connection, "GET", "/load?interval_ms=800", None, 3600), "", LOAD.decode)
         server.pause()
         with pytest.raises(AdminError, match="timed out"):
             listener.request(connection, "GET", "/load", None, 3600)
@@ -231,21 +235,21 @@ def test_one_host_leads_to_the_other_members(tmp_path):
         leader = cell.leader()
         named, other = (each for each in cell if each is not leader)
         znoded = Znoded(named.address)
-        wait_until(lambda: len(Connection(named.address).admin.json("GET", "/cluster/listeners")["members"]) == 2)
+        wait_until(lambda: len(Connection(named.address).admin.json(LISTENERS)["members"]) == 2)
         znoded.ok("alarms", "clear", "--data-dir", other.data_dir)
         znoded.ok("create", "/a", "--data-dir", other.data_dir)
         with Tap(named.admin_port) as listener:
             listener.drop_after, flags = b" /alarms", {"admin_urls": listener.address}
-            assert connection_of(flags).admin.json("GET", "/alarms")["alarms"] == []
+            assert connection_of(flags).admin.json(ALARMS)["alarms"] == []
             with pytest.raises(AdminError, match="may have been made"):
-                connection_of(flags).admin.json("POST", "/alarms/clear")
+                connection_of(flags).admin.json(CLEAR_ALARMS)
         admin = connection_of({"admin_urls": named.admin_url}).admin
         assert admin.url == named.admin_url
         with znoded.process("watch", "/a", "--timeout", 4) as watch, connected(leader.address) as client:
             line_with(watch, "exists /a")
             named.pause()
             client.set("/a", b"later")
-            assert admin.json("GET", "/znode?path=/a")["stat"]["version"] == 1
+            assert admin.json(Endpoint("GET", "/znode?path=/a"))["stat"]["version"] == 1
             assert "later" in Znoded(cell.addresses, named.admin_port).ok("history", "/a")
             line_with(watch, "later")
         named.kill()
@@ -261,7 +265,7 @@ def test_both_ports_follow_renewed_certificates(tmp_path, tmp_path_factory):
     def identities():
         try:
             with connection.open():
-                return connection.admin.json("GET", "/whoami")["identities"]
+                return connection.admin.json(WHOAMI)["identities"]
         except click.ClickException:
             return None
 
@@ -282,6 +286,6 @@ def test_a_member_that_is_cut_off_leads_to_the_others():
     with Cluster() as cluster:
         alone = next(each for each in cluster if each is not cluster.leader())
         cluster.partition(alone)
-        wait_until(lambda: not admin_client(alone.admin_url, None, None).json("GET", "/cluster/id")["has_leader"])
+        wait_until(lambda: not admin_client(alone.admin_url, None, None).json(CLUSTER_ID)["has_leader"])
         Znoded(alone.hosts).ok("create", "/a", "value", "--timeout", 60)
         assert "value" in Znoded(cluster.hosts, alone.admin_port).ok("history", "/a")

@@ -17,6 +17,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess
 from tests.support.waiting import wait_until
 from znoded.cli.connection.zk_client import Connection
+from znoded.responses.discovery import LISTENERS
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="znoded lock needs Linux")
 ACTIVE = "/service/active__lock__0000000000"
@@ -131,7 +132,7 @@ def test_each_waiting_command_goes_on(stack, tmp_path, change, way):
 def test_the_survivor_need_not_be_named_and_a_member_that_was_given_up_may_return(stack, tmp_path):
     cell = stack.enter_context(CellProcesses(tmp_path, lambda _number: "client.drain_ms = 0\n"))
     znoded = prepared(cell[0])
-    wait_until(lambda: len(Connection(cell[2].address).admin.json("GET", "/cluster/listeners")["members"]) == 2)
+    wait_until(lambda: len(Connection(cell[2].address).admin.json(LISTENERS)["members"]) == 2)
     standby = Running(stack, f"{LOCK} --admin {cell[2].admin_url}")
     wait_until(lambda: len(znoded.json("ls", "/service")) > 1)
     recover(cell)

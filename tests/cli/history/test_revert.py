@@ -25,6 +25,7 @@ from znoded.cli.subtree import history_limit, tree_reader, writer
 from znoded.cli.subtree.writer import Writer
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
+from znoded.responses.endpoint import Endpoint
 from znoded.tree.acl import OPEN_ACL
 
 READ_ONLY = [make_acl("world", "anyone", read=True)]
@@ -442,7 +443,8 @@ def test_rm_guesses_no_admin_listener(forgetful, monkeypatch):
 def test_a_member_without_the_new_routes_is_read_znode_by_znode(znoded, client):
     create_all(client, ["/a", "/a/b", "/a/b/c"])
     was, command = state(client), printed(znoded("rm", "-r", "/a").err)
-    with patch.object(tree_reader, "SUBTREE_ROUTE", "/absent"), patch.object(revert, "COUNTERS_ROUTE", "/absent"):
+    subtree, counters = Endpoint("GET", "/absent"), Endpoint("POST", "/absent")
+    with patch.object(tree_reader, "SUBTREE", subtree), patch.object(revert, "COUNTERS", counters):
         assert "may repeat" in znoded(*command, "-y").err
     assert state(client) == was
 
@@ -467,7 +469,9 @@ def test_deleted_only_brings_back_a_queue_whose_jobs_were_never_all_there(server
 @pytest.mark.parametrize("parameter", ["deleted_after", "ignored_as_by_release_5"])
 def test_deleted_only_takes_the_last_state_and_changes_nothing_else(server, znoded, client, monkeypatch, parameter):
     route = deletions._route
-    monkeypatch.setattr(deletions, "_route", lambda *a, **k: route(*a, **k).replace("deleted_after", parameter))
+    monkeypatch.setattr(
+        deletions, "_route", lambda *a, deleted_after, **k: route(*a, **{parameter: deleted_after}, **k)
+    )
     create_all(client, ["/earlier", "/changed", "/again", "/twice"])
     client.delete("/earlier")
     then = now(client)

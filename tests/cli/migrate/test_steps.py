@@ -10,6 +10,7 @@ from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.migrate.client import MigrationClient
 from znoded.migrate.checks.named import CHECKS
 from znoded.migrate.errors import RequestFailed
+from znoded.responses.migration import STATUS
 
 CHECK = next(iter(CHECKS))
 WAIVED = {"zxid": 0x51, "waived_checks": {"a": ["<waived>"]}}
@@ -88,7 +89,7 @@ def test_a_failed_request_keeps_its_status(scripted, tmp_path):
         scripted.routes["/migration"] = refusal(status)
         client = MigrationClient(lambda at=data_dir: admin_client(scripted.server.admin_url, None, at))
         with pytest.raises(RequestFailed) as raised:
-            client.json("GET", "/migration")
+            client.json(STATUS)
         assert (raised.value.status, str(raised.value) == "<refused>") == (expected, expected == 409)
 
 

@@ -9,6 +9,7 @@ from znoded.cli.connection.servers import Server
 from znoded.cli.rollout.targets import Target
 from znoded.common.addresses import Address
 from znoded.installer.facts import Member
+from znoded.responses.cluster import CLUSTER
 
 ID, OTHER_ID = "aa11", "bb22"
 A, B, C = MEMBERS = tuple(
@@ -30,8 +31,8 @@ class Cluster:
 
     def connection_of(self, flags):
         self.profiles.add(flags["profile"])
-        answers = {(ID, "GET", "/cluster"): {"members": list(self.rows.values())}}
-        admin = SimpleNamespace(json=lambda *request: answers.get((flags["cluster_id"], *request), {}))
+        answers = {(ID, CLUSTER): {"members": list(self.rows.values())}}
+        admin = SimpleNamespace(json=lambda endpoint: answers.get((flags["cluster_id"], endpoint), {}))
         return SimpleNamespace(addresses=[Address("tunnel", 9)], tls_context="TLS", admin=admin)
 
     def connect(self, address, _timeout_s, tls, name):

@@ -17,6 +17,7 @@ from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import recursive_watch
 from znoded.cli.znodes.watch import Watcher
+from znoded.responses.znodes import REVISION
 from znoded.testing import Cluster
 
 
@@ -75,7 +76,7 @@ def test_it_says_when_the_history_cannot_replay(server, writer, capsys):
 
             def is_compacted():
                 writer.set("/new", bytes(300_000))
-                return admin.json("GET", "/znode/revision")["oldest_revision"] > revision
+                return admin.json(REVISION)["oldest_revision"] > revision
 
             wait_until(is_compacted)
         assert take(2) == ["deleted /gone", "created /new"]

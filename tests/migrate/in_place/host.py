@@ -304,7 +304,8 @@ class Host:
 
     # ---- the member's admin listener
 
-    def json(self, method, path):
+    def json(self, endpoint):
+        method, path = endpoint.method, endpoint.path
         if (method, path) == ("GET", "/members"):
             rows = [{"number": n, "role": role, "connected": is_up} for n, (role, is_up) in self.members.items()]
             return {"member": 101, "members": rows}
@@ -314,8 +315,9 @@ class Host:
         board = Board.decode(Reader(bytes.fromhex(path.removeprefix("/migration/in-place/board?board="))))
         return self._happen("board", lambda: setattr(self, "board", board), is_event=False)
 
-    def request(self, method, step="", *, waive=()):
-        if method == "POST":
+    def request(self, endpoint, *, waive=()):
+        step = endpoint.path.removeprefix("/migration").removeprefix("/")
+        if endpoint.method == "POST":
             effects = {"take-ports": self.ports_file.touch, "release-ports": self.ports_file.unlink}
             name = step.removeprefix("in-place/").replace("stop", "leave")
             return self._happen(name, (effects | {"leave": lambda: self.after(0.2, self.end_member)})[name])
@@ -323,7 +325,9 @@ class Host:
         answer = {"failed_checks": {name: texts for name, texts in failed.items() if name not in waive}}
         return self._happen(step or "status", lambda: answer, is_event=bool(step))
 
-    def take_step(self, step, waive):
+    def take_step(self, endpoint, waive):
+        step = endpoint.name
+
         def change_phase():
             assert (self.folder / FENCE).exists(), f"{step} while ZooKeeper can start"
             assert step == "cutover" or self.zookeeper is Listens.NOWHERE

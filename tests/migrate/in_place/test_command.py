@@ -25,6 +25,7 @@ from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import Process
 from znoded.migrate.in_place.steps import Action, Step
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
+from znoded.responses.endpoint import Endpoint
 
 COMMANDS = ["--restart-command", "false", "--stop-command", "false"]
 
@@ -184,7 +185,7 @@ def test_a_member_opens_its_ports_only_when_they_are_handed_over_and_remembers_t
 
     def post(route):
         admin = admin_client(f"127.0.0.1:{member.admin_port}", None, str(member.data_dir))
-        return admin.json("POST", f"/migration/in-place/{route}", timeout_s=120)
+        return admin.json(Endpoint("POST", f"/migration/in-place/{route}"), timeout_s=120)
 
     def start():
         member.launch()

@@ -21,8 +21,8 @@ def cluster(monkeypatch):
     cluster = Migrating().snap()
     cluster.inform(files.create(b"/a"))
 
-    def request(_method, path, body, _timeout_s):
-        step = getattr(cluster.control, path.removeprefix("/migration/"))
+    def request(endpoint, body, _timeout_s):
+        step = getattr(cluster.control, endpoint.path.removeprefix("/migration/"))
         return cluster.step(step(**body | {"waive": checks_named(body.get("waive", []))}), cluster.answer)
 
     def download(_method, path):

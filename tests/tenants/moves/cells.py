@@ -13,6 +13,7 @@ from tests.api.harness import ApiHarness, b64
 from znoded.api.transport.site import ApiSite
 from znoded.daemon.server import api_backend
 from znoded.http.reads import Reads
+from znoded.responses.endpoint import Endpoint
 from znoded.tenants.mover import Aborter, Mover, StepRefused
 from znoded.tenants.routes import Moves
 from znoded.tree.moves.state import Placement, tenant_of
@@ -43,8 +44,8 @@ class MemoryCell(ApiHarness):
     def post(self, route: str, body: bytes, user: str = SUPER) -> tuple[int, Any]:
         return self.admin.json(f"/tenant-move/{route}", body=body, user=user)
 
-    def call(self, route: str, **fields: object) -> Any:
-        status, answer = self.post(route, json.dumps(fields).encode())
+    def call(self, endpoint: Endpoint[Any], **fields: object) -> Any:
+        status, answer = self.post(endpoint.name, json.dumps(fields).encode())
         if status == 409:
             raise StepRefused(answer["error"])
         assert status == 200, answer
@@ -112,10 +113,10 @@ class Until:
     def __init__(self, cell: MemoryCell, route: str) -> None:
         self.url, self._cell, self._route = cell.url, cell, route
 
-    def call(self, route: str, **fields: object) -> Any:
-        if route == self._route:
+    def call(self, endpoint: Endpoint[Any], **fields: object) -> Any:
+        if endpoint.name == self._route:
             raise Crash
-        return self._cell.call(route, **fields)
+        return self._cell.call(endpoint, **fields)
 
 
 def move(source: MemoryCell, target: MemoryCell, before: str = "") -> Report:

@@ -10,6 +10,7 @@ from tests.tenants.moves.cells import POLICY, SUPER, MemoryCell, abort, move
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import Reader
+from znoded.responses.moves import DRAIN
 
 CREATED, CHANGED, CHILDREN = EventType.NODE_CREATED, EventType.NODE_DATA_CHANGED, EventType.NODE_CHILDREN_CHANGED
 EPHEMERAL = 1
@@ -94,7 +95,7 @@ def test_the_target_waits_for_a_holder_s_timeout_and_its_lock_delay(source: Memo
     ask(holder, ping())
     source.member.sessions.get(holder.session_id).contact_ms = heard_ms = source.member.state.monotonic_ms()
     move(source, target, before="drain")
-    assert source.call("drain", name="t", move_id=source.placement.move_id)["sessions"] == 2
+    assert source.call(DRAIN, name="t", move_id=source.placement.move_id)["sessions"] == 2
     assert (holder.is_closed, waiter.is_closed, neighbour.is_closed) == (True, True, False)
 
     source.pass_time(9)
@@ -126,7 +127,7 @@ def test_a_native_session_with_a_lock_ends_and_its_waiter_gets_no_lock(source, t
     waiting.send("lock/acquire", {"lock": "/t/lock", "session": waiter, "timeout_ms": 60_000})
     source.settle()
     move(source, target, before="drain")
-    source.call("drain", name="t", move_id=source.placement.move_id)
+    source.call(DRAIN, name="t", move_id=source.placement.move_id)
     assert source.refused("session/keepalive", {"session": holder}) == "session_expired"
     move(source, target)
     assert waiting.answer()[1]["error"]["code"] == "session_expired"

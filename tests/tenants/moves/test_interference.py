@@ -6,6 +6,7 @@ import pytest
 
 from tests.server.harness import create
 from tests.tenants.moves.cells import SUPER, MemoryCell, Report, abort, move
+from znoded.responses.moves import DRAIN, FORGET
 from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step
 from znoded.tenants.routes import COMMIT_TIMEOUT_S
 from znoded.tree.moves.state import NEVER_MOVED, Phase
@@ -17,9 +18,9 @@ class Interrupted:
     def __init__(self, cell, route, happen):
         self.url, self.cell, self.due = cell.url, cell, {route: happen}
 
-    def call(self, route, **fields):
-        self.due.pop(route, lambda: None)()
-        return self.cell.call(route, **fields)
+    def call(self, endpoint, **fields):
+        self.due.pop(endpoint.name, lambda: None)()
+        return self.cell.call(endpoint, **fields)
 
 
 def raising(error):
@@ -151,7 +152,7 @@ def test_no_session_is_ended_before_the_release_or_for_another_move(source, targ
     source.replica.writable = False
     assert (status("drain"), status("purge"), holder.is_closed) == (503, 503, False)
     source.replica.writable = True
-    assert take_step(source, "drain", "t", source.placement) == {"sessions": 2, "timeout_ms": 7000, "delayed_locks": 0}
+    assert take_step(source, DRAIN, "t", source.placement) == {"sessions": 2, "timeout_ms": 7000, "delayed_locks": 0}
 
 
 def test_a_step_that_times_out_may_still_take_effect(source):
@@ -227,7 +228,7 @@ def test_a_source_keeps_its_data_if_the_target_was_restored_to_before_the_copy(s
 def test_a_move_succeeds_if_another_command_finishes_and_forgets_it(source, target):
     def finish():
         move(source, target)
-        take_step(source, "forget", "t", source.placement)
+        take_step(source, FORGET, "t", source.placement)
 
     assert move_with(source, target, "activate", finish) == (source.placement, target.placement)
     assert (phases(source, target), source.znodes, list(target.znodes)) == ([Phase.SETTLED] * 2, {}, [b"/t"])

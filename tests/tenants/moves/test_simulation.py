@@ -21,6 +21,7 @@ import pytest
 
 from tests.api.harness import b64
 from tests.tenants.moves.cells import Crash, MemoryCell, Report, Until, abort, move
+from znoded.responses.endpoint import Endpoint
 from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.tree import keyspace
 from znoded.tree.moves import copy
@@ -78,8 +79,8 @@ class Line:
     def __init__(self, cell: MemoryCell, command: Command) -> None:
         self.url, self._cell, self._command = cell.url, cell, command
 
-    def call(self, route: str, **fields: object) -> Any:
-        return self._command.ask((self._cell, route, fields))
+    def call(self, endpoint: Endpoint[Any], **fields: object) -> Any:
+        return self._command.ask((self._cell, endpoint, fields))
 
 
 class Simulation:
@@ -125,13 +126,13 @@ class Simulation:
         self.commands.append(command)
 
     def send(self, request: Any) -> Any:
-        cell, route, fields = request
+        cell, endpoint, fields = request
         try:
-            answer = cell.call(route, **fields)
+            answer = cell.call(endpoint, **fields)
         except StepRefused as refused:
             self.reached["refused"] += 1
             return refused
-        self.reached[route] += 1
+        self.reached[endpoint.name] += 1
         return answer
 
     def go_on(self) -> None:
@@ -244,9 +245,9 @@ class Dying(Until):
         super().__init__(cell, "")
         self._left = left
 
-    def call(self, route: str, **fields: object) -> Any:
-        answer = super().call(route, **fields)
-        self._left[0] -= route != "status"
+    def call(self, endpoint: Endpoint[Any], **fields: object) -> Any:
+        answer = super().call(endpoint, **fields)
+        self._left[0] -= endpoint.name != "status"
         if not self._left[0]:
             raise Crash
         return answer

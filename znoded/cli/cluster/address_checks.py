@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import re
 import ssl
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import click
@@ -21,6 +21,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
 from znoded.common.addresses import Address, dial_address, host_of, is_loopback, with_port
 from znoded.common.word_client import send_word
+from znoded.responses.cluster import ClusterStatus
 from znoded.status.health_warnings import HealthWarning
 from znoded.zab_raft.membership.server_lines import BadServers, Member, Role, parse_members, parse_operator_line
 
@@ -40,7 +41,7 @@ class Published(NamedTuple):
     closed: Collection[int] = ()
 
     @classmethod
-    def from_report(cls, report: Mapping[str, Any]) -> Published:
+    def from_report(cls, report: ClusterStatus) -> Published:
         """Parse a `GET /cluster` response. Assume that a 0.6.0 member with no TLS port takes TLS on its plain port."""
         rows = {row["number"]: row for row in report.get("members", ()) if row["phase"] != "leaving"}
         members = {n: Member(n, row["peer"], row["client"], Role[row["role"].upper()]) for n, row in rows.items()}

@@ -12,6 +12,7 @@ from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, time_text, warn
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
+from znoded.responses.cluster import ALARMS, CLEAR_ALARMS, AlarmRow
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
 
@@ -26,7 +27,7 @@ def alarms() -> None:
 @admin_options
 def list_(admin: AdminClient, as_json: bool) -> int:
     """List the members and proxies whose state has diverged. Exits with 1 if there is an alarm."""
-    response = admin.json("GET", "/alarms")
+    response = admin.json(ALARMS)
     if as_json:
         print_json(response)
     elif response["alarms"]:
@@ -41,7 +42,7 @@ def list_(admin: AdminClient, as_json: bool) -> int:
 @admin_options
 def clear(admin: AdminClient, as_json: bool) -> None:
     """Clear all alarms of the cluster. Needs the operator token or the superuser."""
-    response = admin.json("POST", "/alarms/clear")
+    response = admin.json(CLEAR_ALARMS)
     if as_json:
         print_json(response)
         return
@@ -50,7 +51,7 @@ def clear(admin: AdminClient, as_json: bool) -> None:
         _print_alarms(response["cleared"])
 
 
-def _print_alarms(listed: list[dict[str, Any]]) -> None:
+def _print_alarms(listed: list[AlarmRow]) -> None:
     rows = ((each["subject"], each["log_index"], time_text(each["time_ms"])) for each in listed)
     print_table(("DIVERGED", "LOG INDEX", "FOUND"), rows)
 

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
-from typing import Any
 
 import click
 
@@ -20,6 +19,21 @@ from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
 from znoded.common.addresses import Address, dial_address, host_of
+from znoded.responses.cluster import (
+    CELLS,
+    CLUSTER,
+    CONF,
+    ENVI,
+    MEMBERS,
+    MONITOR,
+    PROXIES,
+    SRVR,
+    ClusterStatus,
+    MemberList,
+    MemberRow,
+    ProxyRow,
+    ServerRow,
+)
 from znoded.status.health_warnings import ServerMetrics
 
 #: Maps `srvr` labels to `mntr` keys. `srvr` is needed because ZooKeeper disables `mntr` by default.
@@ -200,7 +214,7 @@ def failing_hosts(connection: Connection, addresses: list[Address]) -> Iterator[
 
 def _survey(admin: AdminClient, uses_tls: bool) -> ClusterView:
     """Build the cluster view from `GET /cluster`. A 0.5 server lacks that route, and supplies only the membership."""
-    report = admin.json_if_found("GET", "/cluster")
+    report = admin.json_if_found(CLUSTER)
     if report is None:
         return membership_of(admin)
     if report.get("members"):
@@ -208,7 +222,7 @@ def _survey(admin: AdminClient, uses_tls: bool) -> ClusterView:
         for member, listed in zip(view.members, report["members"], strict=True):
             if (server := servers.get(member.name)) and server["state"] != "older":
                 _apply_report(member, server)
-                _set_address(member, listed, uses_tls)
+                _set_address(member, listed, listed["peer"], uses_tls)
         if view.own is None:  # the queried member was removed
             view.members.append(_unlisted_member(report, uses_tls))
     elif "members" in report or is_starting(report):
@@ -222,28 +236,28 @@ def _survey(admin: AdminClient, uses_tls: bool) -> ClusterView:
     return view
 
 
-def is_starting(report: dict[str, Any]) -> bool:
+def is_starting(report: ClusterStatus) -> bool:
     """Return whether a `/cluster` response comes from a member that is still loading its data or waiting to join."""
     return own_row(report).get("metrics") == {} and all(each["member"] is not None for each in report["servers"])
 
 
-def own_row(report: dict[str, Any]) -> Any:
+def own_row(report: ClusterStatus) -> ServerRow:
     """Return the responding server's own row of a `/cluster` response. Without a member list, that is the first row."""
     servers = report["servers"]
     return next((each for each in servers if each["name"] == f"member {report.get('member')}"), servers[0])
 
 
-def own_reason(report: dict[str, Any]) -> str:
+def own_reason(report: ClusterStatus) -> str:
     """Return the reason to show when the member that answered `GET /cluster` is not among the members in its answer."""
     return printable(own_row(report).get("not_serving") or _UNLISTED)
 
 
-def _unlisted_member(report: dict[str, Any], uses_tls: bool) -> MemberView:
+def _unlisted_member(report: ClusterStatus, uses_tls: bool) -> MemberView:
     """Build the view of a responding member that is not in the member list: joining, awaiting a snapshot or removed."""
     own = own_row(report)
     member = MemberView(own["member"], None, is_voter=False)
     _apply_report(member, own | {"not_serving": own_reason(report), "metrics": {}})  # its tree is not the cluster's
-    _set_address(member, own | {"peer": ""}, uses_tls)
+    _set_address(member, own, "", uses_tls)
     return member
 
 
@@ -268,7 +282,7 @@ def warn_not_serving(hosts: Mapping[Address, Server], shown: Container[int | Non
             warn(f"member {each.member} at {address} is not serving: {each.not_serving}")
 
 
-def _apply_report(member: MemberView, server: dict[str, Any]) -> None:
+def _apply_report(member: MemberView, server: ServerRow) -> None:
     member.is_surveyed, member.release = True, server.get("release")
     member.metrics = {key: str(value) for key, value in server.get("metrics", {}).items()}
     member.note = server["error"] or ""
@@ -277,10 +291,10 @@ def _apply_report(member: MemberView, server: dict[str, Any]) -> None:
     member.problem = member.problem or problem
 
 
-def _set_address(member: MemberView, listed: dict[str, Any], uses_tls: bool) -> None:
+def _set_address(member: MemberView, listed: MemberRow | ServerRow, peer: str, uses_tls: bool) -> None:
     plain, secure = listed["client_addresses"], listed["secure_client_addresses"]
     member.listens_at = next(iter(secure + plain if uses_tls else plain + secure), "")
-    if member.address is None and member.listens_at and host_of(member.listens_at) == host_of(listed["peer"]):
+    if member.address is None and member.listens_at and host_of(member.listens_at) == host_of(peer):
         member.address = Address.parse(member.listens_at)
 
 
@@ -312,12 +326,12 @@ def _find_older(members: list[MemberView], connection: Connection, admin: AdminC
 
 
 def _number_of(admin: AdminClient) -> int:
-    return int(admin.json("GET", "/members")["member"])
+    return int(admin.json(MEMBERS)["member"])
 
 
 def proxies_of(admin: AdminClient) -> list[ProxyView]:
     """Fetch all proxies of the cluster, or the downstream proxies if `admin` is a proxy. Raises ClickException."""
-    response = admin.json_if_found("GET", "/proxies")  # older releases lack this route
+    response = admin.json_if_found(PROXIES)  # older releases lack this route
     return [
         ProxyView(
             each["name"],
@@ -337,7 +351,7 @@ def cells_of(admin: AdminClient) -> list[CellView]:
 
     The list is empty for any other server, and if the URL of `admin` selects just one of those clusters.
     """
-    response = admin.json_if_found("GET", "/cells")
+    response = admin.json_if_found(CELLS)
     return [
         CellView(
             each["name"],
@@ -351,13 +365,13 @@ def cells_of(admin: AdminClient) -> list[CellView]:
     ]
 
 
-def _upstream(proxy: dict[str, Any]) -> str:
+def _upstream(proxy: ProxyRow) -> str:
     return str(proxy["via"] or ("this server" if proxy["member"] is None else f"member {proxy['member']}"))
 
 
 def membership_of(admin: AdminClient) -> ClusterView:
     try:
-        response = admin.json_if_found("GET", "/members")
+        response = admin.json_if_found(MEMBERS)
     except AdminError as error:
         if error.status == HTTPStatus.MISDIRECTED_REQUEST:
             return ClusterView([_fetch_proxy(admin)])
@@ -365,7 +379,7 @@ def membership_of(admin: AdminClient) -> ClusterView:
     return ClusterView([_fetch_server(admin)]) if response is None else _parse_membership(response)
 
 
-def _parse_membership(response: dict[str, Any]) -> ClusterView:
+def _parse_membership(response: MemberList | ClusterStatus) -> ClusterView:
     if not response["members"]:
         raise AdminError(f"member {response['member']} is not serving: {_UNLISTED}")
     members = [
@@ -392,7 +406,7 @@ def _parse_membership(response: dict[str, Any]) -> ClusterView:
 
 
 def _fetch_proxy(admin: AdminClient) -> MemberView:
-    view, own = _fetch_server(admin), admin.json("GET", "/proxies")["proxy"]
+    view, own = _fetch_server(admin), admin.json(PROXIES)["proxy"]
     view.metrics |= {"proxy_name": own["name"], "proxy_upstream": own["upstream"]}
     view.warning = own.get("warning", "")
     view.is_proxy, view.is_voter, view.problem = True, False, own["fault"] or view.problem
@@ -400,13 +414,13 @@ def _fetch_proxy(admin: AdminClient) -> MemberView:
 
 
 def _fetch_server(admin: AdminClient) -> MemberView:
-    monitor, server = admin.json("GET", "/commands/monitor"), admin.json("GET", "/commands/srvr")
-    settings = admin.json("GET", "/commands/conf")
+    monitor, server = admin.json(MONITOR), admin.json(SRVR)
+    settings = admin.json(CONF)
     port = next((each for key in ("client_port", "secureClientPort") if (each := settings.get(key, -1)) > 0), -1)
     metrics = {key: str(value) for key, value in monitor.items()} | {"zxid": server.get("Zxid", "")}
     problem = monitor["error"] or _problem_in(metrics)
     address = (admin.host, port) if port > 0 else None
-    release = admin.json("GET", "/commands/envi").get("znoded.version")
+    release = admin.json(ENVI).get("znoded.version")
     mode = metrics.get("server_state", "")
     return MemberView(None, address, mode, problem=problem, release=release, metrics=metrics)
 

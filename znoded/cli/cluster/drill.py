@@ -38,6 +38,7 @@ from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import counted
+from znoded.responses.cluster import TRANSFER_LEADER
 
 WRITE_PAUSE_S = 0.01
 
@@ -262,12 +263,11 @@ def _remove(connection: Connection, client: KazooLike, root: str) -> None:
 def _transfer(admin: AdminClient) -> int | None:
     """Transfer leadership, and return the new leader's number, or None on a timeout."""
     try:
-        number: int = admin.json("POST", "/leader/transfer", timeout_s=TRANSFER_TIMEOUT_S)["leader"]
+        return admin.json(TRANSFER_LEADER, timeout_s=TRANSFER_TIMEOUT_S)["leader"]
     except AdminError as error:
         if error.status != HTTPStatus.GATEWAY_TIMEOUT:
             raise
         return None
-    return number
 
 
 def _fail_over(

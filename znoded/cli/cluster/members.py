@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
@@ -17,7 +17,11 @@ from znoded.cli.connection.servers import Server
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.output import json_option, print_json, printable, warn
 from znoded.common.addresses import Address
+from znoded.responses.cluster import CHANGE_MEMBERS, CLUSTER, MEMBERS, ClusterStatus, MemberList, MemberRow
+from znoded.responses.endpoint import Endpoint
 from znoded.zab_raft.membership.server_lines import BadServers
+
+T = TypeVar("T")
 
 TIMEOUT_S = 5.0
 #: The timeout of a membership change. It is longer than a member's own wait for the leader.
@@ -49,11 +53,13 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
         if error.param_hint != "--admin":
             raise
         raise click.ClickException(f"{error.message}; --admin names the URL of a member's admin listener") from error
-    response = client.json_if_found("GET", "/cluster")
-    if isinstance(response, dict) and response.get("servers"):
-        _explain_absences(response, connection.cluster.servers)
-    if not isinstance(response, dict) or "members" not in response:  # 0.5, or not a member; `/members` says why
-        response = _request(client, "GET", None, TIMEOUT_S)
+    status = client.json_if_found(CLUSTER)
+    if isinstance(status, dict) and status.get("servers"):
+        _explain_absences(status, connection.cluster.servers)
+    if isinstance(status, dict) and "members" in status:
+        response: MemberList | ClusterStatus = status
+    else:  # 0.5, or not a member; `/members` says why
+        response = _request(client, MEMBERS, None, TIMEOUT_S)
     text = "\n".join(_lines(response))
     if as_json:
         print_json({key: response[key] for key in ("member", "leader", "term", "members")})
@@ -67,7 +73,7 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
     return int(has_fault or not _has_leader(response) or not response["members"])
 
 
-def _explain_absences(report: dict[str, Any], hosts: Mapping[Address, Server]) -> None:
+def _explain_absences(report: ClusterStatus, hosts: Mapping[Address, Server]) -> None:
     """Warn about queried members that are not serving, if the member list does not show the reason.
 
     Raises ClickException if the responding member is still starting, and so has no list.
@@ -114,13 +120,13 @@ def replace(admin: AdminClient, number: int, line: str | None, force: bool, as_j
 
 
 def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json: bool, force: bool = False) -> None:
-    if change.get("add") and not force and (report := admin.json_if_found("GET", "/cluster")) and report.get("members"):
+    if change.get("add") and not force and (report := admin.json_if_found(CLUSTER)) and report.get("members"):
         published = Published.from_report(report)
         for number in change.get("replace", []):  # get the same line if the leader has already replaced the member
             published.listeners.pop(number, None)
         with suppress(BadServers):  # leave it to the server to report a bad line
             change["add"] = adjust_server_lines(published, change["add"], change.get("remove", []))
-    response = _request(admin, "POST", change, CHANGE_TIMEOUT_S)
+    response = _request(admin, CHANGE_MEMBERS, change, CHANGE_TIMEOUT_S)
     try:
         servers = "\n".join(response["servers"])
     except (KeyError, TypeError) as error:
@@ -131,18 +137,18 @@ def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json:
         print(f"{servers}\n\n{next_step} Keep the configuration files in step with this list.")
 
 
-def _request(admin: AdminClient, method: str, body: object, timeout_s: float) -> Any:
-    if (response := admin.json_if_found(method, "/members", body, timeout_s)) is None:
+def _request(admin: AdminClient, endpoint: Endpoint[T], body: object, timeout_s: float) -> T:
+    if (response := admin.json_if_found(endpoint, body, timeout_s)) is None:
         raise click.ClickException(f"{admin.url}/members answers 404: {NO_PAGE}")
     return response
 
 
-def _has_leader(response: Mapping[str, Any]) -> bool:
+def _has_leader(response: MemberList | ClusterStatus) -> bool:
     """Return whether a member list names a leader. Its `leader` field is 0 both for no leader and for member 0."""
     return bool(response["leader"]) or any(member["leads"] for member in response["members"])
 
 
-def _lines(response: Mapping[str, Any]) -> Iterable[str]:
+def _lines(response: MemberList | ClusterStatus) -> Iterable[str]:
     """Yield the lines that `znoded members` prints. Raises ClickException if the response is not from a member."""
     try:
         leads = f"member {response['leader']} leads" if _has_leader(response) else "no leader is known"
@@ -157,7 +163,7 @@ def _lines(response: Mapping[str, Any]) -> Iterable[str]:
         yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
 
 
-def _table(listed: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
+def _table(listed: Sequence[MemberRow]) -> list[Sequence[str]]:
     """Return the table of members: the headings and one row each. Fields that znoded 0.5 lacks are optional."""
     rows = list(map(_row, listed))
     more = placement_columns([each.get("zone", "") for each in listed], [each.get("priority") for each in listed])
@@ -165,13 +171,13 @@ def _table(listed: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
     return [(*HEADINGS, *more), *((*row, *cells) for row, *cells in zip(rows, *more.values(), strict=True))]
 
 
-def _blocks(member: Mapping[str, Any]) -> str:
+def _blocks(member: MemberRow) -> str:
     faults = {"not serving": member.get("not_serving"), "unfit": member.get("unfit")}
     texts = [member["blocks"], *(f"{kind}: {why}" for kind, why in faults.items() if why)]
     return printable("; ".join(filter(None, texts)))
 
 
-def _row(member: Mapping[str, Any]) -> Sequence[str]:
+def _row(member: MemberRow) -> Sequence[str]:
     """Return a member's table row. A star marks the leader."""
     lag = member["lag_entries"]
     return (

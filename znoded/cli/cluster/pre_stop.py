@@ -17,7 +17,7 @@ from contextlib import closing
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import click
 
@@ -25,6 +25,7 @@ from znoded.cli.cluster.members import CHANGE_TIMEOUT_S
 from znoded.cli.connection.credentials import operator_token
 from znoded.cli.retries import Retrier
 from znoded.net.http.remote_readiness import State, connection_to, readiness_at
+from znoded.responses.cluster import CHANGE_MEMBERS, MEMBERS, MemberList, MemberRow, NoMemberList, ServerLines
 
 TIMEOUT_S = 3.0
 
@@ -60,8 +61,6 @@ POLL_S = 0.5
 NO_LEADER_S = 5.0
 _LAST_COPY = "this member's data files are gone, and its memory may be the last copy: run `znoded backup` now"
 
-#: A `GET /members` response.
-View = Mapping[str, Any]
 #: A function that returns the readiness of the member at a peer address.
 StateAt = Callable[[str], State]
 
@@ -73,7 +72,7 @@ class Step(NamedTuple):
     change: Mapping[str, object] | None = None
 
 
-def next_step(view: View, stateful_set: str, replicas: int | None, state_at: StateAt) -> Step | None:
+def next_step(view: MemberList, stateful_set: str, replicas: int | None, state_at: StateAt) -> Step | None:
     """Return why this pod must wait before it stops, or None if it may stop now."""
     members = {each["number"]: each for each in view["members"]}
     own = members.pop(view["member"], None)
@@ -103,7 +102,9 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
     return Step(f"the quorum needs this member until these are ready: {', '.join(map(str, unfit))}")
 
 
-def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: int, state_at: StateAt) -> Step | None:
+def _resize(
+    own: MemberRow, others: Mapping[int, MemberRow], stateful_set: str, replicas: int, state_at: StateAt
+) -> Step | None:
     """Return a `Step` that adds ready members or removes surplus ones to match the StatefulSet's `replicas`, or None.
 
     Pod N runs member N + 1. Members that run outside this StatefulSet are never removed.
@@ -112,7 +113,7 @@ def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: 
     if not own_pod.match(own["peer"]):
         return None
 
-    def address(kind: str, number: int) -> str:
+    def address(kind: Literal["peer", "client"], number: int) -> str:
         return own_pod.sub(f"{stateful_set}-{number - 1}", own[kind])
 
     members = {**others, own["number"]: own}
@@ -132,13 +133,15 @@ class LocalMember:
         self._connect = partial(connection_to, "localhost", port, is_tls, CHANGE_TIMEOUT_S)
         self._headers = {"Authorization": f"Bearer {operator_token(data_dir)}", "Content-Type": "application/json"}
 
-    def members(self, change: Mapping[str, object] | None = None) -> View:
+    def members(self, change: Mapping[str, object] | None = None) -> MemberList | ServerLines | NoMemberList:
         """Fetch the member list, or POST `change` to it. On failure, the result has an `error` key."""
         try:
             with closing(self._connect()) as connection:
-                method, body = ("POST", json.dumps(change)) if change else ("GET", None)
-                connection.request(method, "/members", body, self._headers)
-                return dict(json.load(connection.getresponse()))
+                endpoint = CHANGE_MEMBERS if change else MEMBERS
+                connection.request(
+                    endpoint.method, endpoint.path, json.dumps(change) if change else None, self._headers
+                )
+                return endpoint.decode(connection.getresponse().read())
         except (OSError, ValueError, http.client.HTTPException) as error:
             return {"error": str(error)}
 

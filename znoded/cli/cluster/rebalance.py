@@ -6,7 +6,7 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Collection
-from typing import Any
+from typing import Any, Literal
 
 import click
 
@@ -18,6 +18,7 @@ from znoded.cli.output import json_option, print_json, print_line, print_table, 
 from znoded.cli.seconds import Seconds
 from znoded.common.units import counted
 from znoded.common.word_client import send_word
+from znoded.responses.clients import COUNT_CONNECTIONS, MOVE_CONNECTIONS, MemberConnections, MovedConnections
 
 MAX_RATE = 500
 #: The timeout of one request. It exceeds a member's waits for a read, for the other members and for reconnects.
@@ -26,7 +27,7 @@ PROBE_TIMEOUT_S = 1.0
 SESSIONS_SHOWN = 3
 
 #: The rows of a `POST /rebalance/count` response, by member number.
-Members = dict[int, Any]
+Members = dict[int, MemberConnections]
 
 
 class _Stopped(Exception):
@@ -109,14 +110,14 @@ class _Run:
         self._admin = admin
         self._only = set(only)
         self._rate = plan.max_step_size
-        self._count_path = f"/rebalance/count?min_timeout_ms={round(min_timeout_s * 1000)}"
+        self._count_endpoint = COUNT_CONNECTIONS.with_query(f"min_timeout_ms={round(min_timeout_s * 1000)}")
         self._ends_s = time.monotonic() + time_limit_s
         self._plan = plan
         self._api_closed_count = 0
         self.members = self._count()
 
     def _count(self) -> Members:
-        response = self._admin.json_if_found("POST", self._count_path, timeout_s=STEP_TIMEOUT_S)
+        response = self._admin.json_if_found(self._count_endpoint, timeout_s=STEP_TIMEOUT_S)
         if response is None:
             raise AdminError(f"{self._admin.url} cannot rebalance: it needs znoded 0.5 or later")
         members = {row["member"]: row for row in response["members"]}
@@ -124,7 +125,9 @@ class _Run:
             raise AdminError(f"there is no member {min(unknown)}")
         return {number: row for number, row in members.items() if number in self._only or not self._only}
 
-    def _excess(self, members: Members, kind: str = "connections") -> dict[int, int]:
+    def _excess(
+        self, members: Members, kind: Literal["connections", "api_connections"] = "connections"
+    ) -> dict[int, int]:
         counts = {number: row[kind] for number, row in members.items() if row.get(kind) is not None}
         return excess(counts, self._plan.tolerance)
 
@@ -173,12 +176,12 @@ class _Run:
             self._api_closed_count += self._move({"api_connections": step}, sum(step.values()))["api_connections"]
             self._recount(included)
 
-    def _move(self, body: dict[str, object], count: int) -> Any:
+    def _move(self, body: dict[str, object], count: int) -> MovedConnections:
         began_s, within_s = time.monotonic(), count / self._rate
         if began_s > self._ends_s:
             raise _Stopped("the time is over (--time-limit); run it again to go on")
-        path = f"/rebalance/move?within_ms={round(within_s * 1000)}"
-        response = self._admin.json("POST", path, body, STEP_TIMEOUT_S)
+        endpoint = MOVE_CONNECTIONS.with_query(f"within_ms={round(within_s * 1000)}")
+        response = self._admin.json(endpoint, body, STEP_TIMEOUT_S)
         time.sleep(max(0.0, began_s + within_s - time.monotonic()))
         return response
 
@@ -189,7 +192,9 @@ class _Run:
         """
         self.members = self._count()
         for number in included:
-            if problem := self.members.get(number, {"problem": f"member {number} was removed"})["problem"]:
+            if number not in self.members:
+                raise _Stopped(f"member {number} was removed")
+            if problem := self.members[number]["problem"]:
                 raise _Stopped(problem)
 
     def _why_uneven(self) -> str:
@@ -211,7 +216,7 @@ class _Run:
                 "member": number,
                 "before": row.get("connections"),
                 "excess": over.get(number, 0),
-                "after": (now := self.members.get(number, {})).get("connections"),
+                "after": (now := self.members.get(number, {"member": number, "problem": None})).get("connections"),
                 "api_before": row.get("api_connections"),
                 "api_excess": api_over.get(number, 0),
                 "api_after": now.get("api_connections"),

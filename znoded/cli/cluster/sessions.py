@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any
 from urllib.parse import urlencode
 
 import click
@@ -16,6 +15,7 @@ from znoded.cli.connection.options import admin_options, connection_options
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.common.units import counted
+from znoded.responses.clients import EXPIRE_SESSION, SESSIONS, SessionPage, SessionRow
 
 #: The timeout of an expire request. It is longer than a member's own wait for a read and then for the commit.
 EXPIRE_TIMEOUT_S = 20.0
@@ -47,17 +47,17 @@ def sessions(connection: Connection, session: str | None, as_json: bool) -> None
             print_line(path)
 
 
-def _pages(admin: AdminClient, session: str | None) -> Iterator[Any]:
+def _pages(admin: AdminClient, session: str | None) -> Iterator[SessionPage]:
     query = {} if session is None else {"id": session}
     while True:
-        page = admin.json("GET", f"/sessions?{urlencode(query, errors='replace')}")
+        page = admin.json(SESSIONS.with_query(urlencode(query, errors="replace")))
         yield page
         if not page["more"]:
             return
         query = {"after": page["sessions"][-1]["id"]}
 
 
-def _query_older_members(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
+def _query_older_members(connection: Connection, admin: AdminClient, found: list[SessionRow]) -> None:
     """Fill in the client addresses of sessions whose member runs znoded 0.5, which reports them only through `cons`."""
     unknown = {each["id"]: each for each in found if each["address"] is None}
     numbers = {each["member"] for each in unknown.values()}
@@ -69,7 +69,7 @@ def _query_older_members(connection: Connection, admin: AdminClient, found: list
                         unknown[session]["address"] = address
 
 
-def _row(session: Any) -> tuple[object, ...]:
+def _row(session: SessionRow) -> tuple[object, ...]:
     count, paths = session["ephemeral_count"], session["ephemerals"][:PATHS_SHOWN]
     shown = " ".join([*paths, *([f"(+{count - len(paths)})"] if count > len(paths) else [])])
     member = "proxy" if session.get("at_proxy") else session["member"]
@@ -83,7 +83,7 @@ def _row(session: Any) -> tuple[object, ...]:
 def expire_session(admin: AdminClient, session: str, as_json: bool) -> None:
     """Expire a SESSION (0x...), which frees its locks. Needs the operator token or the superuser."""
     query = urlencode({"id": session}, errors="replace")
-    response = admin.json("POST", f"/sessions/expire?{query}", timeout_s=EXPIRE_TIMEOUT_S)
+    response = admin.json(EXPIRE_SESSION.with_query(query), timeout_s=EXPIRE_TIMEOUT_S)
     if as_json:
         print_json(response)
     else:

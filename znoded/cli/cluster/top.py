@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlencode
 
@@ -28,10 +28,10 @@ from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
 from znoded.cli.subtree.tree_reader import PastTree, is_missing, path_hint
+from znoded.responses.clients import LOAD, LoadCounts, LoadReport, PathLoad
 
 MEASURES = ("reads", "writes", "bytes", "events")
 SORTS = ("all", *MEASURES)
-CLIENT_FIELDS = ("session", "login", "address", "process")
 ROWS = 20
 HIDDEN = "(hidden: needs an operator's credentials)"
 NO_OPERATOR = "logins, and the clients of a PATH, are only shown to operators: give --data-dir or --auth"
@@ -46,16 +46,18 @@ class _Source:
 
     connection: Connection
     query: dict[str, Any]
-    report: Any = None
+    #: The latest report. Call `fetch` first.
+    report: LoadReport = field(init=False)
     error: str = ""
 
     def fetch(self, connection: Connection) -> None:
         admin = connection.admin
         timeout_s = self.query["interval_ms"] / 1000 + TIMEOUT_S
-        report = admin.json_if_found("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
+        report = admin.json_if_found(LOAD.with_query(urlencode(self.query)), timeout_s=timeout_s)
         if report is None:
             raise AdminError(f"{admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4")
-        for named in (report, *report["paths"]):
+        rows: list[LoadReport | PathLoad] = [report, *report["paths"]]
+        for named in rows:
             named["path"] = named["path"].removeprefix(connection.chroot) or "/"
         self.connection, self.report, self.error = connection, report, ""
 
@@ -117,7 +119,7 @@ def top(
         _print(source.report)
 
 
-def _print(report: Any) -> None:
+def _print(report: LoadReport) -> None:
     """Print one load report. In a pipe, each line starts with its kind: total, path or client."""
     paths, clients = _tables(report)
     if is_terminal():
@@ -128,29 +130,34 @@ def _print(report: Any) -> None:
         if not report["operator"]:
             warn(NO_OPERATOR)
     else:
-        print_table((), [("total", *(report["total"][each] for each in MEASURES), report["path"])])
+        print_table((), [("total", *_counts(report["total"]), report["path"])])
         print_table((), [("path", *row) for row in paths[1:]] + [("client", *row) for row in clients[1:]])
     for line in _missing(report):
         warn(line)
 
 
-def _tables(report: Any) -> tuple[list[list[Any]], list[list[Any]]]:
+def _tables(report: LoadReport) -> tuple[list[list[Any]], list[list[Any]]]:
     """Return the report's table of paths and its table of clients. Each starts with a row of headings."""
+    paths = [[*_counts(report["hidden"]), HIDDEN]] if report["hidden"] else []
+    paths += [[*_counts(row), row["path"]] for row in report["paths"]]
+    clients = [
+        [*_counts(row), row["session"], row["login"], row["address"], row["process"]] for row in report["clients"]
+    ]
+    measures = [each.upper() for each in MEASURES]
+    return [[*measures, "PATH"], *paths], [[*measures, "SESSION", "LOGIN", "ADDRESS", "PROCESS"], *clients]
 
-    def table(rows: Sequence[Any], fields: Sequence[str]) -> list[list[Any]]:
-        columns = (*MEASURES, *fields)
-        return [[each.upper() for each in columns], *([row[each] for each in columns] for row in rows)]
 
-    hidden = [{**report["hidden"], "path": HIDDEN}] if report["hidden"] else []
-    return table([*hidden, *report["paths"]], ("path",)), table(report["clients"], CLIENT_FIELDS)
+def _counts(row: LoadCounts) -> tuple[int, ...]:
+    """Return a row's counts in the order of `MEASURES`."""
+    return row["reads"], row["writes"], row["bytes"], row["events"]
 
 
-def _summary(report: Any) -> str:
-    counts = ", ".join(f"{report['total'][each]:,} {each}" for each in MEASURES)
+def _summary(report: LoadReport) -> str:
+    counts = ", ".join(f"{count:,} {name}" for count, name in zip(_counts(report["total"]), MEASURES, strict=True))
     return f"{report['path']} in {report['interval_ms'] / 1000:g} s: {counts}"
 
 
-def _missing(report: Any) -> list[str]:
+def _missing(report: LoadReport) -> list[str]:
     silent = [f"not counted: {each['name']} {each['error']}" for each in report["processes"] if each["error"]]
     return [PATH_HIDDEN, *silent] if report["path_hidden"] else silent
 
@@ -170,7 +177,7 @@ def _show_live(source: _Source, absent: str) -> None:
             source.query["sort"] = sorts.get(key, source.query["sort"])
 
 
-def _lines(report: Any, error: str, columns: int, height: int) -> list[Line]:
+def _lines(report: LoadReport, error: str, columns: int, height: int) -> list[Line]:
     """Lay out a report for the screen. Each of the two tables gets half the rows, plus any that the other leaves."""
     notes = [f"out of date, retrying: {error}"] if error else []
     if missing := _missing(report):

@@ -7,6 +7,7 @@ import click
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line
+from znoded.responses.cluster import TRANSFER_LEADER
 
 #: The timeout of a transfer request. It is longer than a member's own wait for a read and then for the new leader.
 TRANSFER_TIMEOUT_S = 20.0
@@ -18,8 +19,8 @@ TRANSFER_TIMEOUT_S = 20.0
 @admin_options
 def transfer_leader(admin: AdminClient, member: int | None, as_json: bool) -> None:
     """Make MEMBER the leader; by default the most current other voter. Needs the operator token or the superuser."""
-    query = "" if member is None else f"?to={member}"
-    response = admin.json("POST", f"/leader/transfer{query}", timeout_s=TRANSFER_TIMEOUT_S)
+    endpoint = TRANSFER_LEADER if member is None else TRANSFER_LEADER.with_query(f"to={member}")
+    response = admin.json(endpoint, timeout_s=TRANSFER_TIMEOUT_S)
     if as_json:
         print_json(response)
     else:

@@ -16,6 +16,7 @@ from znoded.cli.subtree.access_rights import who_am_i
 from znoded.common.addresses import Address
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.primitives import encode_int
+from znoded.responses.discovery import WHOAMI, Caller
 from znoded.tree.acl import SUPER
 from znoded.tree.tenants.policy import MORE_ROLES, ROLES, ROLES_REQUEST
 
@@ -28,6 +29,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
     with connection.open() as client:
         identities, roles = who_am_i(connection, client), _roles(connection, client)
         server = str(Address(*dialled_by(client)))
+    caller, listener = _at_admin_listener(connection)
     report: dict[str, Any] = {
         "profile": connection.profile and str(profile_path(connection.profile)),
         "cluster_id": connection.cluster.cluster_id or None,
@@ -36,7 +38,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
         "identities": [b":".join(each).decode(errors="replace") for each in identities if each != SUPER],
         "superuser": SUPER in identities,
         "roles": roles,
-        "admin": _at_admin_listener(connection),
+        "admin": {**(caller or {}), **listener},
     }
     if as_json:
         print_json(report)
@@ -47,7 +49,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
     rows += [("identity", each) for each in report["identities"]]
     rows += [("role", "superuser")] * report["superuser"]
     rows += [("role", f"{each['role']} of {each['path']}") for each in roles]
-    print_table((), [*rows, ("admin listener", _admin_text(report["admin"]))])
+    print_table((), [*rows, ("admin listener", _admin_text(caller, listener))])
 
 
 def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
@@ -62,14 +64,16 @@ def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
     return roles
 
 
-def _at_admin_listener(connection: Connection) -> dict[str, Any]:
+def _at_admin_listener(connection: Connection) -> tuple[Caller | None, dict[str, str]]:
+    """Return the user's identities at the admin listener, if it reports them, and its `url` or else the `error`."""
     try:
-        return {**(connection.admin.json_if_found("GET", "/whoami") or {}), "url": connection.admin.url}
+        return connection.admin.json_if_found(WHOAMI), {"url": connection.admin.url}
     except AdminError as error:
-        return {"error": error.message}
+        return None, {"error": error.message}
 
 
-def _admin_text(admin: dict[str, Any]) -> str:
-    if "identities" not in admin:
-        return str(admin.get("error") or admin["url"])
-    return f"{admin['url']}, as {'operator' if admin['operator'] else ', '.join(admin['identities']) or 'anonymous'}"
+def _admin_text(caller: Caller | None, listener: dict[str, str]) -> str:
+    if not caller or "identities" not in caller:
+        return listener.get("error") or listener["url"]
+    shown = "operator" if caller["operator"] else ", ".join(caller["identities"]) or "anonymous"
+    return f"{listener['url']}, as {shown}"

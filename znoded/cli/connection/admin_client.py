@@ -6,12 +6,13 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from http import HTTPStatus
 from http.client import HTTPResponse
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from znoded.cli.connection.admin_listener import REFUSALS, REPEATABLE_POSTS, TIMEOUT_S, Listener
 from znoded.cli.connection.admin_listener import AdminError as AdminError
 from znoded.cli.connection.credentials import authorization_of
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
+from znoded.responses.endpoint import Endpoint
 
 T = TypeVar("T")
 #: A function that yields usable listeners with their cluster ids, like `AdminDiscovery.listeners`.
@@ -62,15 +63,19 @@ class AdminClient:
         with ExitStack() as held:
             yield self._request(held, method, path, body, timeout_s, lambda _, response: held.enter_context(response))
 
-    def json(self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S) -> Any:
+    def json(self, endpoint: Endpoint[T], body: object = None, timeout_s: float = TIMEOUT_S) -> T:
         """Send a request, and return its decoded JSON response."""
-        with ExitStack() as held:
-            return self._request(held, method, path, body, timeout_s, lambda at, response: at.decode(response, path))
 
-    def json_if_found(self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S) -> Any:
+        def read(listener: Listener, response: HTTPResponse) -> T:
+            return listener.read(response, endpoint.path, endpoint.decode)
+
+        with ExitStack() as held:
+            return self._request(held, endpoint.method, endpoint.path, body, timeout_s, read)
+
+    def json_if_found(self, endpoint: Endpoint[T], body: object = None, timeout_s: float = TIMEOUT_S) -> T | None:
         """Like `json`, but return None for a 404, as when the server's release or role lacks the route."""
         try:
-            return self.json(method, path, body, timeout_s)
+            return self.json(endpoint, body, timeout_s)
         except AdminError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise

@@ -22,6 +22,8 @@ from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.output import warn
 from znoded.common.addresses import Address, is_loopback
 from znoded.process.threads import in_background
+from znoded.responses.cluster import CONF
+from znoded.responses.discovery import LISTENERS
 
 
 class NamedBy(Enum):
@@ -158,8 +160,8 @@ def _describe(listener: Listener, identity: Server) -> Server:
     """Ask an admin listener for its server's ports and the other members. If that fails, return `identity`."""
     with suppress(AdminError, AttributeError, TypeError):
         if identity.is_znoded:
-            return parse_server(json.dumps(listener.get("/cluster/listeners")).encode(), listener.host) or identity
-        settings = listener.get("/commands/conf")
+            return parse_server(json.dumps(listener.get(LISTENERS)).encode(), listener.host) or identity
+        settings = listener.get(CONF)
         ports = {"client": settings.get("client_port", -1), "client_tls": settings.get("secureClientPort", -1)}
         return Server(listeners={kind: Address(listener.host, port) for kind, port in ports.items() if port > 0})
     return identity

@@ -6,12 +6,12 @@ import json
 import socket
 import ssl
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from http import HTTPStatus
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from multiprocessing.connection import wait
-from typing import Any
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 import click
@@ -23,6 +23,10 @@ from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.cli.output import printable
 from znoded.common.addresses import Address
+from znoded.responses.discovery import CLUSTER_ID
+from znoded.responses.endpoint import Endpoint
+
+T = TypeVar("T")
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 MAX_RESPONSE_BYTES = 1 << 24
@@ -88,7 +92,7 @@ class Listener:
             else:
                 connection = HTTPSConnection(self.host, self._port, timeout=timeout_s, context=tls.context())
             try:
-                with self._send(connection, "GET", "/cluster/id", None, {}) as response:
+                with self._send(connection, CLUSTER_ID.method, CLUSTER_ID.path, None, {}) as response:
                     return connection, parse_server(response.read(MAX_RESPONSE_BYTES), self.host) or Server()
             except BaseException:
                 connection.close()
@@ -108,17 +112,18 @@ class Listener:
             return response
         reason, code = response.reason, ""
         with suppress(AdminError, KeyError, TypeError):
-            answer = self.decode(response, path)
+            answer = self.read(response, path, json.loads)
             reason, code = str(answer["error"]), str(answer.get("code", ""))
         if response.status in REFUSALS and self.authorization == "":
             reason = f"it needs your login, but has no TLS; --admin {self.url} sends the login there in clear text"
         route = path.partition("?")[0]
         raise AdminError(f"{self.url}{route} answers {response.status}: {reason}", response.status, code, reason)
 
-    def get(self, path: str, login: bool = True) -> Any:
-        """GET `path` on a new connection with a short timeout, and return the decoded JSON. Raises AdminError."""
+    def get(self, endpoint: Endpoint[T], login: bool = True) -> T:
+        """Call `endpoint` on a new connection with a short timeout, and return the decoded JSON. Raises AdminError."""
         with closing(self.connect(DIAGNOSIS_TIMEOUT_S)[0]) as connection:
-            return self.decode(self.request(connection, "GET", path, None, DIAGNOSIS_TIMEOUT_S, login), path)
+            response = self.request(connection, endpoint.method, endpoint.path, None, DIAGNOSIS_TIMEOUT_S, login)
+            return self.read(response, endpoint.path, endpoint.decode)
 
     def _send(
         self, connection: HTTPConnection, method: str, path: str, body: str | None, headers: dict[str, str]
@@ -148,10 +153,10 @@ class Listener:
                     raise error.__cause__ from None
         stream.settimeout(min(timeout_s, 3 * self._timeout_s))
 
-    def decode(self, response: HTTPResponse, path: str) -> Any:
-        """Read and close a response, and return its decoded JSON. Raises AdminError."""
+    def read(self, response: HTTPResponse, path: str, decode: Callable[[bytes], T]) -> T:
+        """Read and close a response, and return its decoded body. Raises AdminError."""
         with self._errors(path), closing(response):
-            return json.loads(response.read(MAX_RESPONSE_BYTES))
+            return decode(response.read(MAX_RESPONSE_BYTES))
 
     def _ticket(self) -> str:
         from znoded.access.kerberos import KerberosFailure, negotiate_header

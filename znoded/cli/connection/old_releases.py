@@ -13,6 +13,8 @@ from znoded.cli.connection.servers import Dial, OtherCluster, Server, query_port
 from znoded.cli.output import session_text
 from znoded.common.addresses import Address, is_loopback
 from znoded.common.kazoo_types import KazooLike
+from znoded.responses.clients import SESSIONS, SessionPage
+from znoded.responses.endpoint import Endpoint
 
 OpenSession = Callable[[], AbstractContextManager[KazooLike]]
 FIRST_WITH_PROBE = (0, 4, 0)
@@ -27,9 +29,9 @@ def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str
             raise OtherCluster(f"the other options (cluster {cluster_id})", str(address))
 
 
-def session_route(client: KazooLike) -> str:
-    """Return the admin URL path that looks up the client's session. A listener of another cluster answers 404."""
-    return f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}"
+def session_route(client: KazooLike) -> Endpoint[SessionPage]:
+    """Return the admin endpoint that looks up the client's session. A listener of another cluster answers 404."""
+    return SESSIONS.with_query(f"id={session_text((client.client_id or [0])[0]) or 0}")
 
 
 def knows_session(listener: Listener, host: Address, open_session: OpenSession) -> bool:
@@ -41,7 +43,7 @@ def knows_session(listener: Listener, host: Address, open_session: OpenSession) 
     try:
         with open_session() as client:
             route = session_route(client)
-            return route.partition("=")[2] in str(listener.get(route, login=False))
+            return route.path.partition("=")[2] in str(listener.get(route, login=False))
     except click.ClickException as error:
         if isinstance(error, AdminError) and error.code == "no_session":
             raise OtherCluster(str(host), listener.url) from error

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
 from urllib.parse import urlsplit
 
 import click
@@ -16,6 +14,7 @@ from znoded.cli.output import printable
 from znoded.common.addresses import Address, is_ip_address
 from znoded.common.feature_level import parse_release
 from znoded.common.word_client import response_chunks
+from znoded.responses.discovery import LISTENERS, ServerEntry
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
@@ -88,11 +87,11 @@ class Server:
 def parse_server(text: bytes, host: str) -> Server | None:
     """Parse a server's JSON description of itself. Return None for any other text."""
     with suppress(ValueError, TypeError, KeyError, AttributeError, RecursionError):
-        return _from_entry(json.loads(text), host)
+        return _from_entry(LISTENERS.decode(text), host)
     return None
 
 
-def _from_entry(entry: Any, host: str) -> Server:
+def _from_entry(entry: ServerEntry, host: str) -> Server:
     return Server(
         bytes.fromhex(entry["cluster_id"]).hex(),
         is_znoded=True,

@@ -268,7 +268,7 @@ class Connection:
         servers = self.cluster.servers.values()
         if self.admin.cluster_id and servers and all(each.cluster_id for each in servers):
             return
-        if self.admin.json_if_found("GET", session_route(client), timeout_s=self.timeout_s) is None:
+        if self.admin.json_if_found(session_route(client), timeout_s=self.timeout_s) is None:
             raise OtherCluster(str(Address(*dialled_by(client))), self.admin.url)
 
     # ---- the client ports

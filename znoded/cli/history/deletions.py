@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any
 from urllib.parse import urlencode
 
 import click
@@ -18,6 +17,8 @@ from znoded.cli.subtree.moment import BeyondHistory, history_reach
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
 from znoded.cli.subtree.tree_reader import PastTree, Znode, path_hint, znode_of
 from znoded.cli.suggestions import similar_name
+from znoded.responses.endpoint import Endpoint
+from znoded.responses.znodes import CHANGES, SubtreeChangePage, ZnodeFields
 
 #: The timeout for one page of a subtree's changes, for which the server may have to search its whole history.
 SUBTREE_TIMEOUT_S = 120.0
@@ -41,28 +42,29 @@ class Deletions:
         """Return the most recently deleted znode for each path within `root`."""
         found: dict[str, Znode] = {}
         with count_progress("reading", None) as advance:
-            for path, change in self._newest_first(root):
+            for path, revision, previous in self._newest_first(root):
                 if path not in found:
-                    found[path] = self._znode(path, change)
+                    found[path] = self._znode(path, revision, previous)
                     advance(1)
         return found
 
     def of_ancestors(self, paths: set[str]) -> Iterator[Znode]:
         """Yield each of `paths`, a chain of ancestors, as it was when last deleted, unless ACLs hide it."""
         left = set(paths)
-        for path, change in self._newest_first(min(paths)) if paths else ():
+        for path, revision, previous in self._newest_first(min(paths)) if paths else ():
             if path in left:
                 left.remove(path)
-                yield self._znode(path, change)
+                yield self._znode(path, revision, previous)
             if not left:
                 return
 
-    def _newest_first(self, root: str) -> Iterator[tuple[str, Any]]:
-        """Yield (path, change) for each deletion within `root` in the revision range, newest first."""
-        connection, cursor = self._connection, ""
+    def _newest_first(self, root: str) -> Iterator[tuple[str, int, ZnodeFields]]:
+        """Yield (path, revision, last state) for each deletion within `root` in the revision range, newest first."""
+        connection = self._connection
+        cursor: str | None = ""
         while cursor is not None:
             route = _route(connection, root, deleted_after=self._after, cursor=cursor)
-            page = when_available(connection, partial(self._admin.json_if_found, "GET", route, None, SUBTREE_TIMEOUT_S))
+            page = when_available(connection, partial(self._admin.json_if_found, route, None, SUBTREE_TIMEOUT_S))
             if page is None:
                 raise click.ClickException(f"{self._admin.url} is too old: --deleted-only needs znoded 0.5")
             if page["oldest_revision"] > self._after:
@@ -71,17 +73,18 @@ class Deletions:
             for change in page["changes"]:  # filter here too, since znoded 0.5 ignores `deleted_after`
                 if change["revision"] <= self._after:
                     return
-                if change["kind"] == "deleted" and not change["path"].startswith(f"{SYSTEM}/"):
-                    stat = change["previous"]["stat"]
+                previous = change["previous"] if change["kind"] == "deleted" else None
+                if previous and not change["path"].startswith(f"{SYSTEM}/"):
+                    stat = previous["stat"]
                     if stat["czxid"] != change["revision"] <= self._until and not stat["ephemeral_owner"]:
-                        yield change["path"].removeprefix(connection.chroot) or "/", change
+                        yield change["path"].removeprefix(connection.chroot) or "/", change["revision"], previous
             cursor = page["next"]
 
-    def _znode(self, path: str, change: Any) -> Znode:
-        if "acl" in change["previous"]:
-            return znode_of(path, change["previous"])
-        before = PastTree(self._connection, self._admin, change["revision"] - 1, own_hash=True)  # znoded 0.5
-        return next(before.read([path]), Znode(path, None))._replace(value=znode_of(path, change["previous"]).value)
+    def _znode(self, path: str, revision: int, previous: ZnodeFields) -> Znode:
+        if "acl" in previous:
+            return znode_of(path, previous)
+        before = PastTree(self._connection, self._admin, revision - 1, own_hash=True)  # znoded 0.5
+        return next(before.read([path]), Znode(path, None))._replace(value=znode_of(path, previous).value)
 
 
 def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> str:
@@ -90,7 +93,7 @@ def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> 
         return hint
     parent = parent_path(path)
     with suppress(click.ClickException):
-        page = admin.json("GET", _route(connection, parent, deleted_after=0))
+        page = admin.json(_route(connection, parent, deleted_after=0))
         paths = (change["path"].removeprefix(connection.chroot) for change in page["changes"])
         names = {each.rpartition("/")[2] for each in paths if each and parent_path(each) == parent}
         if name := similar_name(path.rpartition("/")[2], names):
@@ -98,6 +101,6 @@ def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> 
     return ""
 
 
-def _route(connection: Connection, root: str, **parameters: object) -> str:
+def _route(connection: Connection, root: str, **parameters: object) -> Endpoint[SubtreeChangePage]:
     query = {"path": connection.server_path(root), "fold": "false", "limit": PAGE_CHANGES, "own_hash": 1}
-    return f"/znode/changes?{urlencode(query | parameters)}"
+    return CHANGES.with_query(urlencode(query | parameters))

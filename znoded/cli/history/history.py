@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from itertools import islice
-from typing import Any
+from typing import TypeVar
 from urllib.parse import urlencode
 
 import click
@@ -30,6 +30,18 @@ from znoded.cli.output import (
 )
 from znoded.cli.subtree.tree_reader import PastTree, is_missing, stat_fields, znode_of
 from znoded.common.units import counted
+from znoded.responses.endpoint import Endpoint
+from znoded.responses.znodes import (
+    CHANGES,
+    HISTORY,
+    AuthorFields,
+    ChangeRow,
+    HistoryPage,
+    SubtreeChangePage,
+    ZnodeFields,
+)
+
+P = TypeVar("P", HistoryPage, SubtreeChangePage)
 
 _COLOURS = {"created": "green", "deleted": "red"}
 #: Labels for the causes of a change other than a client request.
@@ -79,7 +91,9 @@ def history(
     pages = _Pages(connection.admin, connection, path, min(count or PAGE_CHANGES, PAGE_CHANGES))
     changes = islice(pages.of_subtree(not no_fold) if recursive else pages.of_znode(), count)
     if as_json:
-        print_json([{**each, **{key: _fields(each[key]) for key in ("previous", "current")}} for each in changes])
+        print_json(
+            [{**each, "previous": _fields(each["previous"]), "current": _fields(each["current"])} for each in changes]
+        )
     elif diff:
         for change in changes:
             _print_diff(change)
@@ -121,13 +135,13 @@ class _Pages:
         #: The revision before the latest mass deletion that may include znodes created after that revision.
         self.incomplete_at: int | None = None
 
-    def of_znode(self) -> Iterator[Any]:
-        return self._changes("/znode/history", "hidden", "next_before", "before")
+    def of_znode(self) -> Iterator[ChangeRow]:
+        return self._changes(HISTORY, "before", lambda page: (page["hidden"], page["next_before"]))
 
-    def of_subtree(self, folds: bool) -> Iterator[Any]:
+    def of_subtree(self, folds: bool) -> Iterator[ChangeRow]:
         self._query["fold"] = "true" if folds else "false"
         try:
-            for change in self._changes("/znode/changes", "has_hidden", "next", "cursor"):
+            for change in self._changes(CHANGES, "cursor", lambda page: (page["has_hidden"], page["next"])):
                 if self.incomplete_at is None and change["count"] > 1 and not change.get("all_existed"):
                     self.incomplete_at = change["revision"] - 1
                 yield {**change, "path": change["path"].removeprefix(self._chroot) or "/"}
@@ -136,13 +150,17 @@ class _Pages:
                 raise click.ClickException(f"{self.admin.url} is too old: --recursive needs znoded 0.5") from error
             raise
 
-    def _changes(self, route: str, hidden_key: str, next_key: str, parameter: str) -> Iterator[Any]:
+    def _changes(
+        self, endpoint: Endpoint[P], parameter: str, hidden_and_next: Callable[[P], tuple[int, object]]
+    ) -> Iterator[ChangeRow]:
+        """Yield the changes of all pages. `hidden_and_next` reads a page's hidden count and the next `parameter`."""
         while True:
-            page = self.admin.json("GET", f"{route}?{urlencode(self._query)}", timeout_s=SUBTREE_TIMEOUT_S)
+            page = self.admin.json(endpoint.with_query(urlencode(self._query)), timeout_s=SUBTREE_TIMEOUT_S)
+            hidden, cursor = hidden_and_next(page)
             self.shown += len(page["changes"])
-            self.hidden += page[hidden_key]
+            self.hidden += hidden
             self.omitted += page.get("omitted", 0)
-            self.oldest, self.has_more = page["oldest_revision"], page[next_key] is not None
+            self.oldest, self.has_more = page["oldest_revision"], cursor is not None
             for change in page["changes"]:
                 author = change.setdefault("author", None)
                 self.hides_authors |= author is not None and "session" not in author
@@ -151,17 +169,17 @@ class _Pages:
                 yield change
             if not self.has_more:
                 return
-            self._query[parameter] = page[next_key]
+            self._query[parameter] = cursor
 
 
-def _fields(version: Any) -> dict[str, object] | None:
+def _fields(version: ZnodeFields | None) -> dict[str, object] | None:
     if version is None:
         return None
     znode = znode_of("", version)
     return {**value_fields(znode.value), "stat": znode.stat and stat_fields(znode.stat)}
 
 
-def _author_text(author: Any) -> str | None:
+def _author_text(author: AuthorFields | None) -> str | None:
     """Describe who or what made a change. Return None if the user may not see which client it was."""
     if author is None:
         return "unknown"
@@ -172,14 +190,14 @@ def _author_text(author: Any) -> str | None:
     return " ".join(filter(None, [*parts, login, author.get("address")]))
 
 
-def _folded_text(change: Any) -> str | None:
+def _folded_text(change: ChangeRow) -> str | None:
     if change.get("count", 1) == 1:
         return None
     where = "" if change["includes_path"] else " below it"
     return f"{change['count']} znodes{where}, {_EXISTED[change.get('all_existed')]} revision {change['revision'] - 1}"
 
 
-def _row(change: Any) -> tuple[object, ...]:
+def _row(change: ChangeRow) -> tuple[object, ...]:
     current, kind = change["current"], Coloured(change["kind"], _COLOURS.get(change["kind"], ""))
     after = (
         (current["stat"]["version"], preview(znode_of("", current).value)) if current else (None, _folded_text(change))
@@ -188,7 +206,7 @@ def _row(change: Any) -> tuple[object, ...]:
     return change["revision"], time_text(change["time_ms"]), kind, *path, *after, _author_text(change["author"])
 
 
-def _print_diff(change: Any) -> None:
+def _print_diff(change: ChangeRow) -> None:
     author = _author_text(change["author"])
     parts = (
         time_text(change["time_ms"]),
@@ -198,4 +216,6 @@ def _print_diff(change: Any) -> None:
         author and f"by {printable(author)}",
     )
     print_line("  ".join([f"revision {change['revision']}", *filter(None, parts)]), "bold")
-    print_diff(*((change[each] and znode_of("", change[each]).value) or b"" for each in ("previous", "current")))
+    print_diff(
+        *((znode_of("", each).value if each else None) or b"" for each in (change["previous"], change["current"]))
+    )

@@ -38,10 +38,10 @@ from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
+from znoded.responses.znodes import COUNTERS
 
 #: The maximum size of the paths in one request for counters. The admin listener accepts a body of 64 KiB.
 PATHS_BYTES = 60_000
-COUNTERS_ROUTE = "/znode/counters"
 ALLOW_REUSE = "--allow-sequence-reuse"
 
 
@@ -338,7 +338,7 @@ def _fetch_highest(
     count = max(1, PATHS_BYTES // max((len(json.dumps(path)) + 2 for path in full_paths), default=1))
     for start in range(0, len(paths), count):
         body = {"paths": full_paths[start : start + count], "after": after}
-        request = partial(history.json_if_found, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
+        request = partial(history.json_if_found, COUNTERS, body, connection.timeout_s)
         if (reply := when_available(connection, request)) is None:
             return {}, None
         oldest = reply["oldest_revision"]

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial, wraps
 from http import HTTPStatus
-from typing import Any
+from typing import TypeVar
 from urllib.parse import urlencode
 
 import click
@@ -17,6 +17,11 @@ from znoded.cli.connection.options import admin_options
 from znoded.cli.output import failing_on, print_json
 from znoded.migrate.checks.named import CHECKS, lines_of
 from znoded.migrate.errors import RequestFailed
+from znoded.responses.endpoint import Endpoint
+from znoded.responses.migration import VERIFY, CheckResults, RehearsalStats, Verification, Waivers
+
+T = TypeVar("T")
+W = TypeVar("W", bound=Waivers)
 
 #: The timeout for a migration step, which may walk a large tree or wait for a lock-delay.
 STEP_TIMEOUT_S = 300.0
@@ -54,23 +59,23 @@ class MigrationClient:
         except click.ClickException as error:  # the token cannot be read
             raise RequestFailed(error.message, HTTPStatus.UNAUTHORIZED) from error
 
-    def json(self, method: str, path: str) -> Any:
+    def json(self, endpoint: Endpoint[T]) -> T:
         with self._connected() as admin:
-            return admin.json(method, path)
+            return admin.json(endpoint)
 
-    def request(self, method: str, step: str = "", *, waive: Sequence[str] = (), **fields: object) -> Any:
-        """Send a request to /migration/STEP and return the JSON response. `fields` are the body of a POST."""
-        path, body = f"/migration/{step}".rstrip("/"), None
-        if method == "POST":
+    def request(self, endpoint: Endpoint[T], *, waive: Sequence[str] = (), **fields: object) -> T:
+        """Send a request with a long timeout, and return the JSON response. `fields` are the body of a POST."""
+        body, timeout_s = None, VERIFY_TIMEOUT_S if endpoint is VERIFY else STEP_TIMEOUT_S
+        if endpoint.method == "POST":
             body = fields | ({"waive": list(waive)} if waive else {})
         elif waive:
-            path += f"?{urlencode({'waive': waive}, doseq=True)}"
+            endpoint = endpoint.with_query(urlencode({"waive": waive}, doseq=True))
         with self._connected() as admin:
-            return admin.json(method, path, body, VERIFY_TIMEOUT_S if step == "verify" else STEP_TIMEOUT_S)
+            return admin.json(endpoint, body, timeout_s)
 
-    def take_step(self, step: str, waive: Sequence[str], as_json: bool = False, **fields: object) -> Any:
+    def take_step(self, step: Endpoint[W], waive: Sequence[str], as_json: bool = False, **fields: object) -> W:
         """POST a migration step and return the response. Print the problems that `waive` told the member to ignore."""
-        response = self.request("POST", step, waive=waive, **fields)
+        response = self.request(step, waive=waive, **fields)
         for line in waived_lines(response):
             click.echo(f"waived: {line}", err=as_json)
         return response
@@ -93,7 +98,7 @@ def migration_options(command: Callable[..., int | None]) -> Callable[..., int |
     return with_client
 
 
-def report(response: dict[str, Any], as_json: bool, *lines: str) -> None:
+def report(response: Mapping[str, object], as_json: bool, *lines: str) -> None:
     """Print `response` as JSON if `as_json`, else print `lines`."""
     if as_json:
         print_json(response)
@@ -101,25 +106,25 @@ def report(response: dict[str, Any], as_json: bool, *lines: str) -> None:
         click.echo("\n".join(lines))
 
 
-def failed_lines(response: dict[str, Any], fallback_key: str) -> list[str]:
-    """Format a response's failed checks. znoded 0.3 sends only ready-made lines, in the field `fallback_key`."""
-    return lines_of(response.get("failed_checks", {})) or response[fallback_key]
+def failed_lines(response: CheckResults, fallback: list[str]) -> list[str]:
+    """Format a response's failed checks. znoded 0.3 sends only ready-made lines, which are the `fallback`."""
+    return lines_of(response.get("failed_checks", {})) or fallback
 
 
-def waived_lines(response: dict[str, Any]) -> list[str]:
+def waived_lines(response: Waivers) -> list[str]:
     return lines_of(response.get("waived_checks", {}))
 
 
-def verdict_lines(response: dict[str, Any]) -> list[str]:
+def verdict_lines(response: Verification) -> list[str]:
     """Format the response of /migration/verify as lines for the operator."""
     lines = [f"{response['znodes']} znodes at zxid {response['zxid']:#x}; digest: {response['digest']}"]
-    lines += rehearsal_lines(response["rehearsal"]) if response.get("rehearsal") else []
-    lines += [f"problem: {line}" for line in failed_lines(response, "problems")]
+    lines += rehearsal_lines(stats) if (stats := response.get("rehearsal")) else []
+    lines += [f"problem: {line}" for line in failed_lines(response, response["problems"])]
     lines += [f"waived: {line}" for line in waived_lines(response)] + [f"note: {line}" for line in response["notes"]]
     return [*lines, "verification failed" if response["problems"] else "verification passed"]
 
 
-def rehearsal_lines(stats: dict[str, Any]) -> list[str]:
+def rehearsal_lines(stats: RehearsalStats) -> list[str]:
     """Format the write and client statistics that the cluster gathered by following ZooKeeper, for `migrate verify`."""
     rows = [("writes rehearsed", "none yet")]
     if stats["writes"]:

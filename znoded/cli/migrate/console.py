@@ -27,6 +27,7 @@ from znoded.migrate.in_place.peers import round_trips_s
 from znoded.migrate.in_place.plan import Plan, address_of, work_dir_of
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
+from znoded.responses.migration import Verification
 
 
 def run_migration(zoo_cfg: str, choices: start.Choices, options: Options, is_dry: bool) -> None:
@@ -165,7 +166,7 @@ class Terminal:
     def was_terminated(self) -> bool:
         return signals.was_terminated()
 
-    def show_verdict(self, verdict: dict[str, Any]) -> None:
+    def show_verdict(self, verdict: Verification) -> None:
         self.echo("\n".join(f"  {line}" for line in verdict_lines(verdict)))
 
     def show_done(self, plan: Plan, unused: list[str], *, is_supervised: bool, is_finished: bool) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from http.client import HTTPException
-from typing import Any
 
 import click
 
@@ -16,6 +15,7 @@ from znoded.member.offline_tree import read_stopped
 from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.files.convert import to_snapshot
 from znoded.migrate.files.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
+from znoded.responses.migration import FREEZE, THAW, ExportSummary
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
 
@@ -53,7 +53,7 @@ def export(
     connection = prefer_admin(connection) if live else connection
     admin, data_dir = MigrationClient(lambda: connection.admin), given_flags().get("token_dir")
     if abort:
-        response = admin.take_step("thaw", waive, as_json)
+        response = admin.take_step(THAW, waive, as_json)
         done = f"the cluster orders writes again, at zxid {response['zxid']:#x}; delete the export and every copy of it"
         report(response, as_json, done)
     elif out_dir is None:
@@ -80,8 +80,9 @@ def _export_stopped(out_dir: str, data_dir: str, as_json: bool) -> None:
             path = write_export(out_dir, zxid, to_snapshot(tree, zxid))
     except (MigrationError, StorageError, OSError) as error:
         raise click.ClickException(f"nothing was exported: {error}") from error
-    sizes = {"znodes": len(tree.nodes), "sessions": len(tree.sessions)}
-    _report_export({"path": str(path), "zxid": tree.zxid, **sizes, "report": list(export_report(tree))}, as_json)
+    lines = list(export_report(tree))
+    summary = ExportSummary(zxid=tree.zxid, znodes=len(tree.nodes), sessions=len(tree.sessions), report=lines)
+    _report_export(str(path), summary, as_json)
 
 
 def _export_live(out_dir: str, admin: MigrationClient, waive: tuple[str, ...], as_json: bool) -> None:
@@ -90,7 +91,7 @@ def _export_live(out_dir: str, admin: MigrationClient, waive: tuple[str, ...], a
         check_writable(out_dir)
     except (MigrationError, OSError) as error:
         raise click.ClickException(f"nothing was exported: {error}") from error
-    response = admin.take_step("freeze", waive, as_json)
+    response = admin.take_step(FREEZE, waive, as_json)
     zxid = response["zxid"]
     try:
         with interrupted_by_sigterm(), admin.snapshot(zxid) as chunks:
@@ -101,9 +102,9 @@ def _export_live(out_dir: str, admin: MigrationClient, waive: tuple[str, ...], a
         advice = "Start ZooKeeper without client ports, and the cluster follows it."
     else:
         advice = "Without [migrate] zoo_cfg it does not follow ZooKeeper: stop it."
-    _report_export({"path": str(path), **response}, as_json, f"The cluster is frozen: writes wait. {advice}")
+    _report_export(str(path), response, as_json, f"The cluster is frozen: writes wait. {advice}")
 
 
-def _report_export(result: dict[str, Any], as_json: bool, *advice: str) -> None:
-    done = "exported {znodes} znodes and {sessions} sessions at zxid {zxid:#x} to {path}".format_map(result)
-    report(result, as_json, done, *result["report"], _COPY, *advice)
+def _report_export(path: str, result: ExportSummary, as_json: bool, *advice: str) -> None:
+    done = f"exported {result['znodes']} znodes and {result['sessions']} sessions at zxid {result['zxid']:#x} to {path}"
+    report({"path": path, **result}, as_json, done, *result["report"], _COPY, *advice)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any
 
 import click
 
@@ -19,6 +18,7 @@ from znoded.cli.migrate.client import (
 from znoded.cli.migrate.run import run
 from znoded.cli.output import json_option
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS
+from znoded.responses.migration import CUTOVER, FINISH, FOLLOW, RETREAT, STATUS, VERIFY, MigrationStatus, StragglerRow
 
 SESSIONS_SHOWN = 10
 
@@ -41,11 +41,11 @@ migrate.add_command(run)
 @migration_options
 def status(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """Show the phase, the next step and what blocks it."""
-    response = admin.request("GET", waive=waive)
+    response = admin.request(STATUS, waive=waive)
     report(response, as_json, *_status_lines(response))
 
 
-def _status_lines(response: dict[str, Any]) -> list[str]:
+def _status_lines(response: MigrationStatus) -> list[str]:
     rows = [("phase", response["phase"]), ("zxid", f"{response['zxid']:#x}")]
     if response["phase"] != "none":
         rows.append(("link", f"{response['link']} {response['link_address']}".strip()))
@@ -65,12 +65,12 @@ def _status_lines(response: dict[str, Any]) -> list[str]:
     stragglers = response.get("stragglers", [])[:SESSIONS_SHOWN]
     rows += [("straggler", _straggler_text(each)) for each in stragglers]
     rows.append(("next step", response["next"]))
-    rows += [("blocked by", line) for line in failed_lines(response, "blockers")]
+    rows += [("blocked by", line) for line in failed_lines(response, response["blockers"])]
     rows += [("waived", line) for line in waived_lines(response)] + [("warning", line) for line in response["warnings"]]
     return [f"{name + ':':20}{text}" for name, text in rows]
 
 
-def _straggler_text(straggler: dict[str, Any]) -> str:
+def _straggler_text(straggler: StragglerRow) -> str:
     """Describe a session that blocks the cutover. Its ephemerals' paths are quoted, because clients choose them."""
     parts = [f"{straggler['session']} from {straggler['address'] or 'an unknown address'}"]
     if straggler["connected_at"]:
@@ -88,7 +88,7 @@ def _straggler_text(straggler: dict[str, Any]) -> str:
 @migration_options
 def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int:
     """Check the tree against ZooKeeper's digest, and that each member's settings suit ZooKeeper's setup and traffic."""
-    response = admin.request("GET", "verify", waive=waive)
+    response = admin.request(VERIFY, waive=waive)
     report(response, as_json, *verdict_lines(response))
     return 1 if response["problems"] else 0
 
@@ -100,7 +100,7 @@ def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int
 @migration_options
 def cutover(admin: MigrationClient, force: bool, as_json: bool, waive: tuple[str, ...]) -> None:
     """Make the znoded cluster commit writes itself from now on, instead of following ZooKeeper."""
-    response = admin.take_step("cutover", waive, as_json, force=force)
+    response = admin.take_step(CUTOVER, waive, as_json, force=force)
     done = f"the cluster orders the writes now, at zxid {response['zxid']:#x}; the switch took {response['took_ms']} ms"
     report(response, as_json, done, f"ZooKeeper would still take writes: {RETIRE_OLD_SERVERS}.")
 
@@ -111,7 +111,7 @@ def cutover(admin: MigrationClient, force: bool, as_json: bool, waive: tuple[str
 @migration_options
 def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """Before the cutover: send Curator clients back to ZooKeeper. Open ZooKeeper's client ports first."""
-    response = admin.take_step("retreat", waive, as_json)
+    response = admin.take_step(RETREAT, waive, as_json)
     report(
         response,
         as_json,
@@ -127,7 +127,7 @@ def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> No
 @migration_options
 def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[str, ...]) -> None:
     """Undo `migrate retreat`, which sent clients back to ZooKeeper. With --discard, reload ZooKeeper's tree instead."""
-    response = admin.take_step("follow", waive, as_json, discard=discard)
+    response = admin.take_step(FOLLOW, waive, as_json, discard=discard)
     if discard:
         report(response, as_json, "the cluster loads ZooKeeper's tree and follows it")
     else:
@@ -140,6 +140,6 @@ def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[st
 @migration_options
 def finish(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """End the migration. New sessions get secret passwords, so they cannot move back to ZooKeeper."""
-    response = admin.take_step("finish", waive, as_json)
+    response = admin.take_step(FINISH, waive, as_json)
     done = "the migration is finished: new sessions get secret passwords; existing ones keep theirs until they end"
     report(response, as_json, done, "Remove [migrate] from the members' configuration.")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -17,7 +16,14 @@ from znoded.common.addresses import Address
 from znoded.common.word_client import IDENTITY_REQUEST, connect
 from znoded.installer.facts import Member
 from znoded.process.threads import in_background
+from znoded.responses.cluster import CLUSTER, MemberRow
 from znoded.rollout.state import LiveMember, Membership
+
+
+class SurveyedMember(MemberRow):
+    """A row of the member list, and whether files of that member's data directory are gone."""
+
+    files_lost: bool
 
 
 class Survey:
@@ -71,15 +77,15 @@ class Survey:
             raise click.ClickException(f"no member serves{reasons}")
         return {"profile": self._profile, "hosts": hosts, "cluster_id": cluster_id}
 
-    def members(self, cluster_id: str) -> dict[int, dict[str, Any]]:
+    def members(self, cluster_id: str) -> dict[int, SurveyedMember]:
         """Return the rows of `znoded members --json` by number. Raises ClickException unless there is a leader."""
-        report = connection_of(self.flags(cluster_id)).admin.json("GET", "/cluster")
+        report = connection_of(self.flags(cluster_id)).admin.json(CLUSTER)
         rows = report.get("members", ())
         lost = {each["name"] for each in report.get("servers", ()) if each.get("metrics", {}).get("files_lost")}
         if not any(each["leads"] for each in rows):
             raise click.ClickException("the cluster has no leader")
         staying = (each for each in rows if each["phase"] != "leaving")
-        return {each["number"]: each | {"files_lost": f"member {each['number']}" in lost} for each in staying}
+        return {each["number"]: {**each, "files_lost": f"member {each['number']}" in lost} for each in staying}
 
     def membership(self, cluster_id: str) -> Membership:
         """Fetch the cluster's current members, and return them in the planner's format."""

@@ -18,6 +18,7 @@ from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.plan import Difference
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writes import Action, Plan
+from znoded.responses.znodes import REVISION, RevisionLookup
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES, MIN_SEGMENTS, SEGMENT_BYTES
 
@@ -60,14 +61,15 @@ class HistoryLimit:
 
     def keeps(self, revision: int, timeout_s: float) -> bool | None:
         """Ask the server whether its history still contains `revision`. Return None if it does not say."""
-        oldest = self._fetch_status(timeout_s).get("oldest_revision")
+        reply = self._fetch_status(timeout_s)
+        oldest = reply.get("oldest_revision") if reply else None
         return None if oldest is None else oldest <= revision
 
-    def _fetch_status(self, timeout_s: float) -> dict[str, Any]:
+    def _fetch_status(self, timeout_s: float) -> RevisionLookup | None:
         if self._listener is not None:
             with suppress(AdminError):
-                return dict(self._listener.json("GET", "/znode/revision", timeout_s=timeout_s))
-        return {}
+                return self._listener.json(REVISION, timeout_s=timeout_s)
+        return None
 
 
 def deletion_bytes(tree: LiveTree, znodes: Sequence[Znode]) -> int:

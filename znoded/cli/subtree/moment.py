@@ -14,6 +14,7 @@ import click
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.output import time_text, warn
 from znoded.common.units import duration_ms
+from znoded.responses.znodes import REVISION, RevisionLookup
 
 FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (90s, 10m)"
 _MAX_LONG = (1 << 63) - 1
@@ -146,11 +147,11 @@ class Point(NamedTuple):
 def point_of(admin: AdminClient, moment: Moment) -> Point:
     """Look up the revision and time that `moment` means. Raises ClickException for a time outside the history."""
     if moment.kind == "revision":
-        reply = admin.json_if_found("GET", f"/znode/revision?until={min(max(moment.number, 0), _MAX_LONG)}") or {}
-        if (until_ms := reply.get("until_ms")) is None:
+        reply = admin.json_if_found(REVISION.with_query(f"until={min(max(moment.number, 0), _MAX_LONG)}"))
+        if not reply or (until_ms := reply.get("until_ms")) is None:
             return Point(moment.number)
         return Point(moment.number, until_ms, f" (the state until {_time_and_age(until_ms, reply['now_ms'])})")
-    reply = admin.json_if_found("GET", f"/znode/revision?{moment.kind}={moment.number}")
+    reply = admin.json_if_found(REVISION.with_query(f"{moment.kind}={moment.number}"))
     if reply is None:
         raise click.ClickException(f"{admin.url} takes only revisions: a time needs znoded 0.5")
     if reply["revision"] is None:
@@ -195,9 +196,9 @@ def _in_both_zones(time_ms: int) -> str:
 
 def history_reach(admin: AdminClient) -> str:
     """Return a phrase that says how far back the member's history reaches. Raises AdminError."""
-    return _reach_text(admin.json("GET", "/znode/revision"))
+    return _reach_text(admin.json(REVISION))
 
 
-def _reach_text(reply: Any) -> str:
+def _reach_text(reply: RevisionLookup) -> str:
     since = time_text(reply["oldest_time_ms"] + 999)  # rounded up, so that it is valid as input
     return f"the history reaches back to {since}, revision {reply['oldest_revision']}"

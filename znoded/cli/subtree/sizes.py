@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import http.client
-import json
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
@@ -13,9 +12,7 @@ from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.tree_reader import ADMIN_REFUSALS
-
-#: A subtree's sizes, in the format of `Sizes.report`.
-Report = dict[str, Any]
+from znoded.responses.znodes import SIZES, SizeReport
 
 
 class Query(NamedTuple):
@@ -27,17 +24,17 @@ class Query(NamedTuple):
     order: str
 
 
-def fetch_sizes(connection: Connection, admin: AdminClient, query: Query) -> Report:
+def fetch_sizes(connection: Connection, admin: AdminClient, query: Query) -> SizeReport:
     """Fetch a subtree's size report from the admin listener, showing progress. Raises ClickException."""
     root = connection.server_path(query.path)
     parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
     try:
         with (
-            admin.open("GET", f"/znode/sizes?{parameters}", timeout_s=connection.timeout_s) as response,
+            admin.open(SIZES.method, SIZES.with_query(parameters).path, timeout_s=connection.timeout_s) as response,
             count_progress("Counting znodes", None) as advance,
         ):
             done = 0
-            while "progress" in (line := json.loads(response.readline(MAX_RESPONSE_BYTES))):
+            while "progress" in (line := SIZES.decode(response.readline(MAX_RESPONSE_BYTES))):
                 advance(line["progress"] - done)
                 done = line["progress"]
             start = len(connection.chroot)

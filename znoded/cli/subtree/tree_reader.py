@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial, wraps
 from http import HTTPStatus
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import quote, urlencode
 
 import click
@@ -28,13 +28,16 @@ from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path,
 from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
+from znoded.responses.endpoint import Endpoint
+from znoded.responses.znodes import CHILDREN, SUBTREE, ZNODE, StatFields, ZnodeFields
+
+T = TypeVar("T")
 
 PAGE_CHILDREN = 10_000
 #: The maximum number of mistyped path components that a "did you mean" hint corrects.
 MAX_TYPOS = 10
 #: The admin listener closes the connection at about this length of a request line.
 MAX_QUERY_CHARACTERS = 16_000
-SUBTREE_ROUTE = "/znode/subtree"
 ADMIN_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
 
 
@@ -145,7 +148,7 @@ class PastTree:
                 yield self._page[path]
                 continue
             try:
-                znode = znode_of(path, self._fetch("/znode", path))
+                znode = znode_of(path, self._fetch(ZNODE, path))
             except NoAuthError:
                 yield Znode(path, None)
             except NoNodeError:
@@ -171,7 +174,7 @@ class PastTree:
         if len(quote(self.connection.server_path(first.path))) > MAX_QUERY_CHARACTERS // 2:  # the query has two paths
             return None
         try:
-            page = self._fetch(SUBTREE_ROUTE, root, after=self.connection.server_path(first.path))
+            page = self._fetch(SUBTREE, root, after=self.connection.server_path(first.path))
         except AdminError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
@@ -180,7 +183,7 @@ class PastTree:
         chroot = self.connection.chroot
         for fields in page["znodes"]:
             path = fields["path"].removeprefix(chroot)
-            znode = self._page[path] = Znode(path, None) if fields.get("denied") else znode_of(path, fields)
+            znode = self._page[path] = Znode(path, None) if "denied" in fields else znode_of(path, fields)
             self._names.setdefault(parent_path(path), []).append(znode.name)
         return bool(page["more"])
 
@@ -190,15 +193,15 @@ class PastTree:
             return list(paged)
         names: list[str] = []
         while True:
-            page = self._fetch("/znode/children", path, limit=PAGE_CHILDREN, after=names[-1] if names else "")
+            page = self._fetch(CHILDREN, path, limit=PAGE_CHILDREN, after=names[-1] if names else "")
             names += page["children"]
             if not page["more"]:
                 return names
 
-    def _fetch(self, route: str, path: str, **parameters: object) -> Any:
+    def _fetch(self, endpoint: Endpoint[T], path: str, **parameters: object) -> T:
         query = urlencode({"path": self.connection.server_path(path), **self._options, **parameters})
         try:
-            request = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
+            request = partial(self._admin.json, endpoint.with_query(query), timeout_s=self.connection.timeout_s)
             return when_available(self.connection, request)
         except AdminError as error:
             if not error.status and len(query) > MAX_QUERY_CHARACTERS:
@@ -206,17 +209,33 @@ class PastTree:
                 raise AdminError(f"a path of {size} is beyond the limit of the admin listener") from error
             if error.code in ADMIN_REFUSALS:
                 raise ADMIN_REFUSALS[error.code] from error
-            if error.status == HTTPStatus.NOT_FOUND and route != SUBTREE_ROUTE:
+            if error.status == HTTPStatus.NOT_FOUND and endpoint is not SUBTREE:
                 raise click.ClickException(f"{self._admin.url} serves no history: --at needs znoded 0.2") from error
             raise
 
 
-def znode_of(path: str, fields: Any) -> Znode:
+def znode_of(path: str, fields: ZnodeFields) -> Znode:
     """Build a Znode from the admin listener's JSON, with its ACL and its container or TTL kind if those are given."""
-    stat = Stat(**{**fields["stat"], "ephemeral_owner": int(fields["stat"]["ephemeral_owner"] or "0", 16)})
+    stat = _stat_of(fields["stat"])
     value = None if fields["value_base64"] is None else base64.b64decode(fields["value_base64"])
     acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in fields.get("acl", ())]
     return Znode(path, stat, value, acl, 0 if fields.get("container") else fields.get("ttl_ms"))
+
+
+def _stat_of(fields: StatFields) -> Stat:
+    return Stat(
+        czxid=fields["czxid"],
+        mzxid=fields["mzxid"],
+        ctime=fields["ctime"],
+        mtime=fields["mtime"],
+        version=fields["version"],
+        cversion=fields["cversion"],
+        aversion=fields["aversion"],
+        ephemeral_owner=int(fields["ephemeral_owner"] or "0", 16),
+        data_length=fields["data_length"],
+        num_children=fields["num_children"],
+        pzxid=fields["pzxid"],
+    )
 
 
 def stat_fields(stat: Stat) -> dict[str, object]:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from http import HTTPStatus
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
@@ -23,9 +23,13 @@ from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.units import counted
+from znoded.responses.endpoint import Endpoint
+from znoded.responses.moves import FORGET, PIECE, SURVEY
 from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
+
+T = TypeVar("T")
 
 #: The HTTP response timeout. It exceeds the time that a member waits for a read and then for the commit.
 RESPONSE_TIMEOUT_S = 20.0
@@ -62,12 +66,12 @@ class AdminCluster:
         self._flag = connection.admin_option
         self._timeout_s = timeout_s
 
-    def call(self, route: str, **fields: object) -> Any:
-        response_timeout_s = SURVEY_TIMEOUT_S if route in ("survey", "piece") else RESPONSE_TIMEOUT_S
+    def call(self, endpoint: Endpoint[T], **fields: object) -> T:
+        response_timeout_s = SURVEY_TIMEOUT_S if endpoint in (SURVEY, PIECE) else RESPONSE_TIMEOUT_S
         retrier = None
         while True:
             try:
-                return self._client.json("POST", f"/tenant-move/{route}", fields, response_timeout_s)
+                return self._client.json(endpoint, fields, response_timeout_s)
             except AdminError as error:
                 if error.status not in _TRANSIENT:
                     raise self._to_move_error(error) from error
@@ -243,7 +247,7 @@ def forget(connection: Connection, name: str, as_json: bool) -> None:
         why = "its move is unfinished" if placement.is_unfinished else "its name is not blocked"
         raise click.ClickException(f"{name} has not moved away from {cluster.url}: {why}")
     connection.announce_change()
-    take_step(cluster, "forget", name, placement)
+    take_step(cluster, FORGET, name, placement)
     if as_json:
         print_json({"tenant": name, "result": "forgotten"})
     else:

@@ -11,9 +11,10 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
-from znoded.cli.subtree.sizes import Query, Report, fetch_sizes
+from znoded.cli.subtree.sizes import Query, fetch_sizes
 from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, typo_hints
 from znoded.common.units import counted
+from znoded.responses.znodes import SizeReport, SizeRow
 from znoded.tree.sizes import MAX_DEPTH, MAX_ROWS, ORDERS, Sizes
 
 TERMINAL_ROWS = 40
@@ -60,7 +61,7 @@ def du(
     return 1 if report["denied_count"] else 0
 
 
-def _measure_current(connection: Connection, query: Query) -> Report:
+def _measure_current(connection: Connection, query: Query) -> SizeReport:
     """Measure the current subtree through an admin listener, falling back to a walk over the client port."""
     if connection.admin_urls and not connection.hosts:
         with typo_hints(PastTree(connection, connection.admin, None), query.path):
@@ -78,7 +79,7 @@ def _measure_current(connection: Connection, query: Query) -> Report:
         return report if report is not None and _is_denied_too(tree, report) else _walk_sizes(tree, query)
 
 
-def _is_denied_too(tree: LiveTree, report: Report) -> bool:
+def _is_denied_too(tree: LiveTree, report: SizeReport) -> bool:
     """Return whether the paths that the admin listener's size `report` lists as denied are denied to this session too.
 
     The session may be allowed more, because of the client's address, its certificate or `--add-auth`.
@@ -87,7 +88,7 @@ def _is_denied_too(tree: LiveTree, report: Report) -> bool:
     return len(denied) == report["denied_count"] and all(each.stat is None for each in tree.read(denied))
 
 
-def _walk_sizes(tree: TreeReader, query: Query) -> Report:
+def _walk_sizes(tree: TreeReader, query: Query) -> SizeReport:
     sizes = Sizes(query.path.encode(), query.depth, query.limit, query.order)
     above = query.path.rstrip("/").count("/")
     with typo_hints(tree, query.path), count_progress("Reading znodes", None) as advance:
@@ -103,8 +104,8 @@ def _walk_sizes(tree: TreeReader, query: Query) -> Report:
     return sizes.report()
 
 
-def _print(report: Report) -> None:
-    rows = [*report["children"], report]
+def _print(report: SizeReport) -> None:
+    rows: list[SizeRow | SizeReport] = [*report["children"], report]
     if is_terminal():
         cells: list[list[object]] = [
             [f"{row['znodes']:,}", _size_text(row["bytes"]), f"{row['ephemerals']:,}", row["path"]] for row in rows

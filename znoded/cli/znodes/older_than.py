@@ -24,6 +24,7 @@ from znoded.cli.subtree.age import Age, Bounds, Witnesses
 from znoded.cli.subtree.paths import child_path, with_ancestors
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.jute.stat import Stat
+from znoded.responses.znodes import REVISION
 
 #: Limits on the search outside the subtree: total Stats, Stats per parent, and the size of a child list to fetch.
 MAX_STATS = 10_000
@@ -72,12 +73,12 @@ def _fetch_cutoff(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
     """Return the time `age_ms` ago, by the server's clock if possible, and the nearest known zxids before and after."""
     if connection.is_znoded and (admin := connection.admin_if_found()):
         with suppress(AdminError):
-            then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
+            then = admin.json(REVISION.with_query(f"age_ms={age_ms}"))
             if then["revision"] is None:
                 return then["time_ms"], Bounds(recent=then["oldest_revision"] + 1)
             return then["time_ms"], Bounds(then["revision"], then["revision"] + 1)
         with suppress(AdminError):  # the history lacks that time after a restore
-            return admin.json("GET", "/znode/revision?age_ms=0")["time_ms"] - age_ms, Bounds()
+            return admin.json(REVISION.with_query("age_ms=0"))["time_ms"] - age_ms, Bounds()
     return time.time() * 1000 - age_ms, Bounds()
 
 

@@ -10,6 +10,7 @@ import click
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.tree_reader import Znode, znode_of
+from znoded.responses.znodes import ZNODE
 
 #: The time budget for the lookups of one batch of changes. Lookups are slower than writes, and the watch must keep up.
 BUDGET_S = 2.0
@@ -36,7 +37,7 @@ class PastValues:
             return None
         query = urlencode({"path": self._connection.server_path(path), "revision": revision})
         try:
-            return znode_of(path, self._connection.admin.json("GET", f"/znode?{query}", timeout_s=BUDGET_S))
+            return znode_of(path, self._connection.admin.json(ZNODE.with_query(query), timeout_s=BUDGET_S))
         except (click.ClickException, KeyError, TypeError) as error:  # another program may have the port
             if not (isinstance(error, AdminError) and error.code in ("no_node", "no_auth", "compacted")):
                 self._retry_at_s = time.monotonic() + RETRY_S

@@ -10,7 +10,7 @@ import secrets
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
@@ -34,6 +34,7 @@ from znoded.migrate.live.link import Link
 from znoded.migrate.live.resync import Dump, Resync, copy_of, tree_of
 from znoded.migrate.live.rounds import Rounds
 from znoded.net.reactor.interface import Reactor
+from znoded.responses.migration import RehearsalStats
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
 from znoded.tree.znode import pzxid_of
@@ -339,7 +340,7 @@ class Verdict:
     digest: str
     problems: list[Problem]
     notes: list[str]
-    rehearsal: dict[str, Any] = field(default_factory=dict)
+    rehearsal: RehearsalStats | None = None
 
 
 def verify(tree: Tree, compared: Outcome, config: Config) -> Verdict:

@@ -20,6 +20,7 @@ from znoded.migrate.checks.named import CHECKS, Check, Problem
 from znoded.migrate.checks.refusals import RULES, Rules, request_bytes
 from znoded.migrate.checks.settings import differences
 from znoded.migrate.errors import quote_path
+from znoded.responses.migration import RehearsalStats, ShortTimeout, WriteLoad
 from znoded.tree.tree import Tree
 
 #: Shorter session timeouts get a warning: a ZooKeeper leader restart pauses writes for up to 12 s, plus a reconnect.
@@ -27,15 +28,7 @@ SAFE_TIMEOUT_MS = 15_000
 ADDRESSES_SHOWN = SESSIONS_SHOWN = 20
 
 
-@dataclass(slots=True)
-class Load:
-    """Statistics on the ZooKeeper writes that a member has seen. Times and rates use ZooKeeper's clock."""
-
-    writes: int = 0
-    since_ms: int = 0
-    peak_writes_per_second: int = 0
-    largest_request_bytes: int = 0
-    largest_request_path: str = ""
+_NO_WRITES = WriteLoad(writes=0, since_ms=0, peak_writes_per_second=0, largest_request_bytes=0, largest_request_path="")
 
 
 @dataclass(slots=True)
@@ -53,14 +46,14 @@ class Rehearsal:
     def __init__(self, tree: Tree, config: Config, service: Translation) -> None:
         self._tree, self._config, self._service = tree, config, service
         self._rules = Rules(config)
-        self._load = Load()
+        self._load = _NO_WRITES.copy()
         self._refused: dict[str, Refusals] = {}
         self._zxid = self._second = self._writes_in_second = 0
 
     @property
     def largest_request_bytes(self) -> int:
         """The size of the largest request that ZooKeeper has been seen to accept."""
-        return self._load.largest_request_bytes
+        return self._load["largest_request_bytes"]
 
     def note(self, txn: Txn, change: Change) -> None:
         """Count a ZooKeeper write, and record which limits would have refused it. Call this before it is applied."""
@@ -74,12 +67,12 @@ class Rehearsal:
 
     def _count(self, txn: Txn) -> None:
         load, second = self._load, txn.time_ms // 1000
-        load.writes, load.since_ms = load.writes + 1, load.since_ms or txn.time_ms
+        load["writes"], load["since_ms"] = load["writes"] + 1, load["since_ms"] or txn.time_ms
         self._second, self._writes_in_second = second, self._writes_in_second + 1 if second == self._second else 1
-        load.peak_writes_per_second = max(load.peak_writes_per_second, self._writes_in_second)
+        load["peak_writes_per_second"] = max(load["peak_writes_per_second"], self._writes_in_second)
         size_bytes = request_bytes(txn.op, txn.changes)
-        if size_bytes > load.largest_request_bytes:
-            load.largest_request_bytes, load.largest_request_path = size_bytes, _path_of(txn.changes[0])
+        if size_bytes > load["largest_request_bytes"]:
+            load["largest_request_bytes"], load["largest_request_path"] = size_bytes, _path_of(txn.changes[0])
         if size_bytes > self._config.limits.frame_bytes:
             self._refuse("frame_bytes", txn.zxid, txn.changes[0])
 
@@ -94,7 +87,7 @@ class Rehearsal:
         return {
             "problems": [(each.check.label, each.text) for each in found if isinstance(each, Problem)],
             "notes": [each for each in found if isinstance(each, str)],
-            "load": asdict(self._load),
+            "load": self._load.copy(),
             "refused": {rule: asdict(each) for rule, each in self._refused.items()},
             "connections_per_address": self._config.limits.connections_per_address,
             "connections": self._config.limits.connections,
@@ -110,7 +103,7 @@ class Result(NamedTuple):
 
     problems: list[Problem]
     notes: list[str]
-    metrics: dict[str, Any]
+    metrics: RehearsalStats
 
 
 @dataclass(slots=True)
@@ -148,7 +141,7 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
     clients = Counter(hosts[session_id] for session_id in tree.sessions if session_id in hosts)
     problems += _connection_problems(clients, len(tree.sessions), reports)
     short = sorted((each.timeout_ms, each.id) for each in tree.sessions.values() if each.timeout_ms < SAFE_TIMEOUT_MS)
-    named = [
+    named: list[ShortTimeout] = [
         {"session": f"{session_id % (1 << 64):#x}", "timeout_ms": timeout_ms, "address": hosts.get(session_id, "")}
         for timeout_ms, session_id in short[:SESSIONS_SHOWN]
     ]
@@ -157,7 +150,7 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
             f"{len(short)} sessions have timeouts below {SAFE_TIMEOUT_MS} ms. A restart of ZooKeeper's leader can "
             "pause them for 12 s, and Java and Curator clients then give up their session: raise the timeouts first"
         )
-    metrics = {
+    metrics: RehearsalStats = {
         **_merge_loads([report["load"] for report in reports.values()]),
         "refused": refused,
         "clients_by_address": dict(clients.most_common(ADDRESSES_SHOWN)),
@@ -178,9 +171,9 @@ def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, A
     return dict(sorted(counts, key=lambda each: each[1]["writes"]))
 
 
-def _merge_loads(loads: list[dict[str, Any]]) -> dict[str, Any]:
+def _merge_loads(loads: list[WriteLoad]) -> WriteLoad:
     """Merge the members' write statistics by maximum. Each has seen the same writes, but only since its own start."""
-    loads = loads or [asdict(Load())]
+    loads = loads or [_NO_WRITES]
     largest = max(loads, key=lambda load: load["largest_request_bytes"])
     return max(loads, key=lambda load: load["writes"]) | {
         "peak_writes_per_second": max(load["peak_writes_per_second"] for load in loads),

@@ -23,6 +23,7 @@ from znoded.config.old_ensemble import OldServer
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Link
 from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.responses.migration import StragglerRow
 from znoded.server.state import ServerState
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import ELSEWHERE
@@ -157,6 +158,17 @@ class Straggler:
     timeout_ms: int
     ephemerals_count: int
     ephemerals: list[str]
+
+    def to_json(self) -> StragglerRow:
+        return {
+            "session": self.session,
+            "address": self.address,
+            "connected_at": self.connected_at,
+            "opened_at": self.opened_at,
+            "timeout_ms": self.timeout_ms,
+            "ephemerals_count": self.ephemerals_count,
+            "ephemerals": self.ephemerals,
+        }
 
 
 def stragglers_of(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import asdict
 from typing import Protocol
 
 from twisted.internet.defer import Deferred, DeferredLock
@@ -13,13 +12,15 @@ from twisted.logger import Logger
 
 from znoded.common.feature_level import Level
 from znoded.http.errors import bad_request, conflict
-from znoded.http.route import Answer, Call
+from znoded.http.route import Call
 from znoded.jute.primitives import JuteError, Reader
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.live.control import StepRefused
 from znoded.migrate.live.routes import refusals
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.tls.contexts import TlsFilesError
+from znoded.responses.endpoint import Empty
+from znoded.responses.migration import InPlaceState
 from znoded.server.availability import Availability
 from znoded.tree.migration.commands import set_board
 from znoded.tree.migration.state import Board, Phase
@@ -151,11 +152,15 @@ class InPlace:
     def __init__(self, boards: BoardAccess, handover: Handover | None, stop: Callable[[], object]) -> None:
         self._boards, self._handover, self._stop = boards, handover, stop
 
-    async def read_state(self, call: Call) -> Answer:
-        cluster = await self._boards.read_state()
-        return {"cluster": cluster and asdict(cluster) | {"board": cluster.board.encode().hex()}}
+    async def read_state(self, call: Call) -> InPlaceState:
+        if (cluster := await self._boards.read_state()) is None:
+            return {"cluster": None}
+        board = cluster.board.encode().hex()
+        return {
+            "cluster": {"phase": cluster.phase, "zxid": cluster.zxid, "is_linked": cluster.is_linked, "board": board}
+        }
 
-    async def set_board(self, call: Call) -> Answer:
+    async def set_board(self, call: Call) -> Empty:
         try:
             board = Board.decode(Reader(bytes.fromhex(call.text("board").decode())))
         except (ValueError, JuteError):
@@ -164,17 +169,17 @@ class InPlace:
             self._boards.propose(board)
         return {}
 
-    async def take_ports(self, call: Call) -> Answer:
+    async def take_ports(self, call: Call) -> Empty:
         with refusals():
             await self._shared.take_ports()
         return {}
 
-    async def release_ports(self, call: Call) -> Answer:
+    async def release_ports(self, call: Call) -> Empty:
         with refusals():
             await self._shared.release_ports()
         return {}
 
-    async def stop(self, call: Call) -> Answer:
+    async def stop(self, call: Call) -> Empty:
         if self._shared.has_ports:
             raise conflict("the member serves clients; stop it with a signal")
         self._stop()

@@ -7,9 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol, TypeVar
 
 from znoded.migrate.in_place.plan import Plan
+from znoded.responses.endpoint import Endpoint
+from znoded.responses.migration import Verification, Waivers
 
 POLL_S = 0.25
 #: The interval at which an unchanged progress message is repeated, with details.
@@ -42,17 +44,21 @@ class Options:
         return True
 
 
+T = TypeVar("T")
+W = TypeVar("W", bound=Waivers)
+
+
 class Admin(Protocol):
     """A client for the admin listener of the local member. Its methods raise RequestFailed."""
 
-    def json(self, method: str, path: str) -> Any:
+    def json(self, endpoint: Endpoint[T]) -> T:
         """Send a request that the member answers at once, and return the JSON response."""
 
-    def request(self, method: str, step: str = "", *, waive: Sequence[str] = ()) -> Any:
-        """Send a request to /migration/STEP with a long timeout, and return the JSON response."""
+    def request(self, endpoint: Endpoint[T], *, waive: Sequence[str] = ()) -> T:
+        """Send a request with a long timeout, and return the JSON response."""
 
-    def take_step(self, step: str, waive: Sequence[str]) -> Any:
-        """POST to /migration/`step`, ignoring the checks in `waive`. Print ignored problems, and return the reply."""
+    def take_step(self, step: Endpoint[W], waive: Sequence[str]) -> W:
+        """POST a migration `step`, ignoring the checks in `waive`. Print ignored problems, and return the reply."""
 
     def snapshot(self, zxid: int) -> AbstractContextManager[Iterator[bytes]]:
         """Stream the tree, stopped at `zxid`, as a ZooKeeper snapshot. Reading raises OSError or HTTPException."""
@@ -74,7 +80,7 @@ class Console(Protocol):
     def was_terminated(self) -> bool:
         """Return whether the KeyboardInterrupt was caused by SIGTERM."""
 
-    def show_verdict(self, verdict: dict[str, Any]) -> None: ...
+    def show_verdict(self, verdict: Verification) -> None: ...
 
     def show_done(self, plan: Plan, unused: list[str], *, is_supervised: bool, is_finished: bool) -> None:
         """Print what to do after a migration. `unused` names the flags, like --stop-command, that were never run."""

@@ -28,6 +28,8 @@ from znoded.migrate.in_place.ports import LOOPBACK
 from znoded.migrate.in_place.processes import Process, arguments_of, ends_with_terminal, member_pid
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.in_place.work_dir import Mark, WorkDir, write_file
+from znoded.responses.cluster import MEMBERS
+from znoded.responses.migration import LOOK
 from znoded.tree.migration.state import Board
 from znoded.zab_raft.storage.files import Files
 
@@ -64,12 +66,15 @@ class Member:
     def cluster(self) -> Cluster | None:
         """Fetch the cluster's migration state by a linearizable read. None if the member cannot serve the read."""
         try:
-            fields = self._admin.json("POST", "/migration/in-place/look")["cluster"]
+            fields = self._admin.json(LOOK)["cluster"]
         except RequestFailed as error:
             if error.status in (0, HTTPStatus.SERVICE_UNAVAILABLE):
                 return None
             raise
-        return fields and Cluster(**fields | {"board": Board.decode(Reader(bytes.fromhex(fields["board"])))})
+        if not fields:
+            return None
+        board = Board.decode(Reader(bytes.fromhex(fields["board"])))
+        return Cluster(fields["phase"], fields["zxid"], fields["is_linked"], board)
 
     @property
     def _pid(self) -> int | None:
@@ -276,7 +281,7 @@ class Member:
 
     def _missing_voters(self) -> list[int]:
         """Return the disconnected voters if restarting this member would lose the quorum, else an empty list."""
-        response = self._admin.json("GET", "/members")
+        response = self._admin.json(MEMBERS)
         voters = [each for each in response["members"] if each["role"] == "voter"]
         others = [each for each in voters if each["number"] != response["member"]]
         down = [each["number"] for each in others if not each["connected"]]

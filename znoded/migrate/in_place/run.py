@@ -35,6 +35,8 @@ from znoded.migrate.in_place.steps import (
     next_step,
 )
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
+from znoded.responses import migration
+from znoded.responses.endpoint import Empty, Endpoint
 
 RETRY_S = 1.0
 #: The pause before the next machine may restart its ZooKeeper. Some ZooKeeper releases lose writes if the next server
@@ -218,7 +220,9 @@ class Run:
 
     def _blockers(self) -> list[str]:
         try:
-            return [str(line) for line in self._admin.request("GET")["failed_checks"].get(Check.LINK.label, [])]
+            return [
+                str(line) for line in self._admin.request(migration.STATUS)["failed_checks"].get(Check.LINK.label, [])
+            ]
         except RequestFailed as error:
             return [str(error)]
 
@@ -261,14 +265,14 @@ class Run:
             Action.TRY_COMMANDS: self._commands.prove,
             Action.FENCE: files.fence,
             Action.STOP_ZOOKEEPER: self._commands.retire,
-            Action.TAKE_PORTS: partial(self._command_member, "take-ports"),
-            Action.RELEASE_PORTS: partial(self._command_member, "release-ports"),
+            Action.TAKE_PORTS: partial(self._command_member, migration.TAKE_PORTS),
+            Action.RELEASE_PORTS: partial(self._command_member, migration.RELEASE_PORTS),
             Action.FORGET_PORTS: self.member.forget_ports,
             Action.CUT_OVER: self._cut_over,
             Action.SET_DATA_ASIDE: files.set_data_aside,
-            Action.FREEZE: partial(self._change_phase, "freeze"),
+            Action.FREEZE: partial(self._change_phase, migration.FREEZE),
             Action.EXPORT: partial(self._export, cluster),
-            Action.THAW: partial(self._change_phase, "thaw"),
+            Action.THAW: partial(self._change_phase, migration.THAW),
             Action.DONE: partial(self._report_done, cluster),
             Action.LEAVE: self._leave,
         }
@@ -304,8 +308,8 @@ class Run:
         self._files.check_unchanged()
         self._has_verified = False
         try:
-            verdict = self._admin.request("GET", "verify", waive=self._options.waive)
-            blocking = self._admin.request("GET", waive=self._options.waive)["failed_checks"]
+            verdict = self._admin.request(migration.VERIFY, waive=self._options.waive)
+            blocking = self._admin.request(migration.STATUS, waive=self._options.waive)["failed_checks"]
         except RequestFailed as error:
             return self._retry_later(str(error))
         if self._zookeeper()[1] not in SERVING_MODES:
@@ -336,13 +340,13 @@ class Run:
         if cluster and cluster.board.turn is not None and step.board.turn is None:
             time.sleep(SETTLE_S)
         try:
-            self._admin.json("POST", f"/migration/in-place/board?board={step.board.encode().hex()}")
+            self._admin.json(migration.SET_BOARD.with_query(f"board={step.board.encode().hex()}"))
         except RequestFailed as error:
             self._retry_later(str(error))
 
-    def _command_member(self, route: str) -> None:
+    def _command_member(self, endpoint: Endpoint[Empty]) -> None:
         try:
-            self._admin.request("POST", f"in-place/{route}")
+            self._admin.request(endpoint)
         except RequestFailed as error:
             if error.status == HTTPStatus.CONFLICT:  # a refusal, which a retry would not change
                 raise
@@ -350,7 +354,7 @@ class Run:
 
     def _cut_over(self) -> None:
         try:
-            response = self._admin.take_step("cutover", self._options.waive)
+            response = self._admin.take_step(migration.CUTOVER, self._options.waive)
         except RequestFailed as error:
             if (cluster := self.member.cluster()) is None or cluster.phase == "following":
                 by_hand = f"znoded migrate cutover --waive NAME {self._plan.admin_options}"
@@ -358,14 +362,15 @@ class Run:
         else:
             self._progress.show(f"cut over at zxid {response['zxid']:#x}; the switch took {response['took_ms']} ms")
 
-    def _change_phase(self, step: str) -> None:
+    def _change_phase(self, step: Endpoint[migration.FreezeResult | migration.ThawResult]) -> None:
         try:
             response = self._admin.take_step(step, self._options.waive)
         except RequestFailed as error:
             self._retry_later(str(error), "to pass a check, end the command and add --waive NAME, on every machine")
         else:
-            for line in response.get("report", ()):
-                self._console.echo(f"  {line}")
+            if "report" in response:
+                for line in response["report"]:
+                    self._console.echo(f"  {line}")
 
     def _export(self, cluster: Cluster | None) -> None:
         assert cluster is not None
@@ -384,7 +389,7 @@ class Run:
 
     def _leave(self) -> None:
         if self._peers.offers and self.member.is_up():
-            self._command_member("stop")
+            self._command_member(migration.STOP)
             if not self._options.wait_until(lambda: not self.member.is_up()):
                 raise MigrationError(
                     f"the member still runs {self._options.after_timeout}; stop it, and repeat the command"

@@ -34,6 +34,7 @@ from znoded.migrate.live.rounds import Rounds
 from znoded.migrate.live.status import Status, problems_of, status_of, without_hidden_paths
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.periodic import Periodic
+from znoded.responses.migration import CutoverResult, FreezeResult, RetreatResult, ThawResult, Waivers
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.tree.acl import SUPER
@@ -183,7 +184,7 @@ class Control:
             probes = (probe_behaviour(self._prober, *each, self._state.config) for each in serving.items())
             self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, probes)), strict=True))
 
-    def mask_paths(self, viewer: Viewer | None, response: dict[str, object]) -> dict[str, object]:
+    def mask_paths(self, viewer: Viewer | None, response: Mapping[str, object]) -> dict[str, object]:
         """Return a status or verify response, hiding the znode paths that lie below a znode `viewer` may not read."""
         shown: dict[str, object] = without_hidden_paths(response, self._tree, viewer)
         return shown
@@ -239,7 +240,7 @@ class Control:
             raise StepRefused(refusal, judgement)
         return surveyed, judgement
 
-    async def cutover(self, force: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
+    async def cutover(self, force: bool = False, waive: Collection[Check] = ()) -> CutoverResult:
         """Make the cluster take over the ordering of writes from ZooKeeper.
 
         `force` skips all safety checks, `waive` some. The cutover normally sends a marker txn through ZooKeeper, to
@@ -270,7 +271,7 @@ class Control:
         took_ms = round((self._reactor.seconds() - began_s) * 1000)
         return {"zxid": self._tree.zxid, "took_ms": took_ms, "waived_checks": judgement.waived}
 
-    async def retreat(self, waive: Collection[Check] = ()) -> dict[str, object]:
+    async def retreat(self, waive: Collection[Check] = ()) -> RetreatResult:
         """Send clients back to ZooKeeper: disconnect them, and list its addresses in /zookeeper/config for Curator."""
         migration = await self._require_phase(Phase.FOLLOWING)
         servers = [server for server in self._ports.servers if server.clients]
@@ -284,7 +285,7 @@ class Control:
         await self._show_config(migration, config_text(servers, self._tree.zxid))
         return {"addresses": [server.clients[0] for server in servers], "waived_checks": judgement.waived}
 
-    async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
+    async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> Waivers:
         """Stop sending clients back to ZooKeeper: make /zookeeper/config list the cluster's members again.
 
         With `discard`, instead drop the cluster's tree and load ZooKeeper's again.
@@ -301,12 +302,12 @@ class Control:
         await self._show_config(migration, None)
         return {}
 
-    async def finish(self, waive: Collection[Check] = ()) -> dict[str, object]:
+    async def finish(self, waive: Collection[Check] = ()) -> Waivers:
         """End the migration and stop monitoring ZooKeeper's servers. This is only possible after the cutover."""
         await self._require_phase(Phase.OWN)
         return await self._run_step("finish", waive, Command.MIGRATION_FINISH, None)
 
-    async def freeze(self, waive: Collection[Check] = ()) -> dict[str, object]:
+    async def freeze(self, waive: Collection[Check] = ()) -> FreezeResult:
         """Stop writes for an export to ZooKeeper. May be repeated while writes are stopped.
 
         First wait for all lock-delays, which keep a lock reserved for a while after its holder's session expires.
@@ -335,9 +336,14 @@ class Control:
             await self._catch_up()
         self._require(Phase.FROZEN, "the cluster changed meanwhile and is not frozen; try again")
         zxid, report = tree.zxid, await self._offload(partial(export_report, copy_of(tree)))
-        sizes = {"znodes": len(tree.nodes), "sessions": len(tree.sessions)}
-        follows = self._follower is not None
-        return {"zxid": zxid, **sizes, "report": report, "follows": follows, "waived_checks": judgement.waived}
+        return {
+            "zxid": zxid,
+            "znodes": len(tree.nodes),
+            "sessions": len(tree.sessions),
+            "report": report,
+            "follows": self._follower is not None,
+            "waived_checks": judgement.waived,
+        }
 
     def snapshot(self, zxid: int) -> Iterator[bytes]:
         """Yield the tree as chunks of a ZooKeeper snapshot. Raises StepRefused unless writes stay paused at `zxid`."""
@@ -348,11 +354,11 @@ class Control:
             yield chunk
         raise StepRefused(f"the cluster is not frozen at zxid {zxid:#x}")
 
-    async def thaw(self, waive: Collection[Check] = ()) -> dict[str, object]:
+    async def thaw(self, waive: Collection[Check] = ()) -> ThawResult:
         """Resume writes after an export to ZooKeeper. The operator must be sure that no ZooKeeper served that data."""
         migration = await self._require_phase(Phase.FROZEN)
         outcome = None if migration.was_finished else Phase.OWN
-        return await self._run_step("thaw", waive, Command.MIGRATION_THAW, outcome) | {"zxid": self._tree.zxid}
+        return {**await self._run_step("thaw", waive, Command.MIGRATION_THAW, outcome), "zxid": self._tree.zxid}
 
     # ---- reading the state and proposing commands
 
@@ -408,7 +414,7 @@ class Control:
         if (self._migration.own_config is None) != (text is None):
             raise StepRefused("the cluster changed meanwhile; try again")
 
-    async def _run_step(self, step: str, waive: Collection[Check], op: int, outcome: Phase | None) -> dict[str, object]:
+    async def _run_step(self, step: str, waive: Collection[Check], op: int, outcome: Phase | None) -> Waivers:
         """Run the checks for `step`, propose `op`, and raise StepRefused unless the phase is then `outcome`.
 
         `op` has no effect if the migration's phase or the connection to ZooKeeper changes during the checks.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict
 from typing import Any
 
 from twisted.logger import Logger
@@ -16,6 +15,7 @@ from znoded.http.errors import RouteError, bad_request, conflict, not_found, out
 from znoded.http.route import Call, Reply, json_reply
 from znoded.migrate.checks.named import Check, UnknownCheck, checks_named, judge, lines_of
 from znoded.migrate.live.control import Control, OutcomeUnknown, StepRefused
+from znoded.responses.migration import Verification
 
 log = Logger()
 
@@ -42,7 +42,7 @@ class Migration:
         viewer = _viewer_of(call)
         with refusals():
             status = await self._control.status(viewer, _waived_in_query(call))
-        return json_reply(self._control.mask_paths(viewer, asdict(status)), indent=2)
+        return json_reply(self._control.mask_paths(viewer, status.to_json()), indent=2)
 
     async def verify(self, call: Call) -> Reply:
         """Compare the cluster's tree and settings with ZooKeeper's, and report the problems found."""
@@ -50,8 +50,17 @@ class Migration:
             waived = _waived_in_query(call)
             verdict = await self._control.verify()
         judgement = judge(verdict.problems, waived)
-        checks = {"problems": judgement.blockers, "failed_checks": judgement.failed, "waived_checks": judgement.waived}
-        return json_reply(self._control.mask_paths(_viewer_of(call), asdict(verdict) | checks), indent=2)
+        response: Verification = {
+            "zxid": verdict.zxid,
+            "znodes": verdict.znodes,
+            "digest": verdict.digest,
+            "problems": judgement.blockers,
+            "notes": verdict.notes,
+            "rehearsal": verdict.rehearsal,
+            "failed_checks": judgement.failed,
+            "waived_checks": judgement.waived,
+        }
+        return json_reply(self._control.mask_paths(_viewer_of(call), response), indent=2)
 
     async def step(self, call: Call) -> Reply:
         """Run the migration step that the route names (a key of `STEPS`), with arguments from the JSON body."""

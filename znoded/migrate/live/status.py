@@ -16,6 +16,7 @@ from znoded.migrate.checks.probe import UNIDENTIFIED
 from znoded.migrate.checks.session_locator import Straggler
 from znoded.migrate.checks.survey import Report, SurveyResult
 from znoded.migrate.live.old_servers import retreat_targets
+from znoded.responses.migration import MigrationStatus
 from znoded.tree.acl import SUPER
 from znoded.tree.migration.state import Phase
 from znoded.tree.paths import parent_of
@@ -79,6 +80,29 @@ class Status:
         self.blockers += judgement.blockers
         self.failed_checks |= judgement.failed
         self.waived_checks |= judgement.waived
+
+    def to_json(self) -> MigrationStatus:
+        return {
+            "phase": self.phase,
+            "zxid": self.zxid,
+            "step": self.step,
+            "next": self.next,
+            "blockers": self.blockers,
+            "warnings": self.warnings,
+            "link": self.link,
+            "link_address": self.link_address,
+            "lag_txns": self.lag_txns,
+            "sessions": self.sessions,
+            "sessions_elsewhere_count": self.sessions_elsewhere_count,
+            "sessions_elsewhere": self.sessions_elsewhere,
+            "stragglers": [each.to_json() for each in self.stragglers],
+            "last_foreign_write_ms": self.last_foreign_write_ms,
+            "open_ports": self.open_ports,
+            "stray_writes": self.stray_writes,
+            "passwords_guessable": self.passwords_guessable,
+            "failed_checks": self.failed_checks,
+            "waived_checks": self.waived_checks,
+        }
 
 
 def status_of(tree: Tree, surveyed: SurveyResult | None, is_configured: bool, waived: Collection[Check]) -> Status:

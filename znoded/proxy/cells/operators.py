@@ -13,11 +13,12 @@ from twisted.internet.interfaces import IReactorTime
 
 from znoded.admin.listeners import OperatorListeners, server_sources, zookeeper_collector
 from znoded.http.errors import not_found
-from znoded.http.route import Answer, Call, Reply, redirect
+from znoded.http.route import Call, Reply, redirect
 from znoded.metrics.metric import Metric, MetricSource
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.router import Router
+from znoded.responses.cluster import CellList
 from znoded.status.prometheus import MetricCollector
 
 #: The longest time after startup for which a cell that is loading its first snapshot keeps the proxy unready.
@@ -81,7 +82,7 @@ class Cells:
         self._started_s = clock.seconds()
         self._was_ready = False
 
-    async def show(self, call: Call) -> Answer:
+    async def show(self, call: Call) -> CellList:
         """Return each cluster's state, the default cluster's name, and the tenants that exist in several clusters."""
         cells, conflicts = self.default.upstream_status.cells(), sorted(self._router.conflicts)
         return {"default": self.default.name, "cells": cells, "conflicts": conflicts}

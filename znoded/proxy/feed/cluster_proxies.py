@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed.wire import ProxyStatus, decode_statuses
+from znoded.responses.cluster import ProxyRow
 
 REPORT_MS = 1_000
 #: A member's proxy list expires after this many missed reports in a row.
@@ -59,6 +60,19 @@ class ClusterProxies:
         return lists
 
 
-def listed_proxies(statuses: Iterable[ProxyStatus], member: int | None) -> list[dict[str, object]]:
+def listed_proxies(statuses: Iterable[ProxyStatus], member: int | None) -> list[ProxyRow]:
     """Return the rows for `/proxies`, sorted by name. `member` is the number of the member that the proxies follow."""
-    return [{**status._asdict(), "member": member} for status in sorted(statuses)]
+    return [
+        {
+            "name": status.name,
+            "address": status.address,
+            "version": status.version,
+            "connections": status.connections,
+            "lag_ms": status.lag_ms,
+            "via": status.via,
+            "laxer": status.laxer,
+            "warning": status.warning,
+            "member": member,
+        }
+        for status in sorted(statuses)
+    ]

@@ -1,0 +1,37 @@
+"""The endpoints that the commands call, against the server's table of routes. mypy checks each side by itself."""
+
+import importlib
+import pkgutil
+from typing import get_args, get_type_hints
+
+import pytest
+
+from znoded import responses
+from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
+from znoded.http.download import Download
+from znoded.http.route import Reply
+from znoded.migrate.live.control import Control
+from znoded.migrate.live.routes import Migration
+from znoded.responses.endpoint import Endpoint
+
+MODULES = [
+    importlib.import_module(f"znoded.responses.{each.name}") for each in pkgutil.iter_modules(responses.__path__)
+]
+TYPES = {
+    getattr(module, name): get_args(hint)[0] for module in MODULES for name, hint in get_type_hints(module).items()
+}
+HANDLERS = {(route.method, route.path): route.handler for route in (*ROUTES, *CELLS_ROUTES)}
+
+
+@pytest.mark.parametrize("endpoint", TYPES, ids=lambda each: f"{each.method} {each.path}")
+def test_an_endpoint_is_a_route_whose_handler_returns_its_type(endpoint):
+    """A handler that encodes its response itself, to indent or to stream it, names the type in its body."""
+    path = "/commands/*" if endpoint.path.startswith("/commands/") else endpoint.path
+    handler = HANDLERS[endpoint.method, path]
+    builder = getattr(Control, endpoint.name) if handler is Migration.step else handler
+    assert get_type_hints(builder)["return"] in (TYPES[endpoint], Reply, Download)
+
+
+def test_a_query_is_not_part_of_the_name():
+    endpoint = Endpoint("GET", "/znode/history").with_query("path=/a/b")
+    assert (endpoint.method, endpoint.path, endpoint.name) == ("GET", "/znode/history?path=/a/b", "history")
