@@ -22,7 +22,7 @@ MUTANTS = [
     Mutant("undo-releases-a-login", "subtree/undo.py", " and not is_held_back", ""),
     Mutant("undo-is-never-corrected", "subtree/undo.py", "self._correct(writer) and fits", "False"),
     Mutant("new-parent-locks-its-creator-out", "subtree/new_acls.py", "CREATE | DELETE | READ", "0"),
-    Mutant("load-writes-before-it-protects", "znodes/load.py", "*closing, *values", "*values, *closing"),
+    Mutant("load-writes-before-it-protects", "znodes/load.py", "*closing, *writes", "*writes, *closing"),
     Mutant("writer-ignores-the-frame-limit", "subtree/writer.py", "self._limit.allows_batch(batch_bytes)", "True"),
     Mutant("writer-claims-what-others-deleted", "subtree/writer.py", "is_mixed and not self.plan.is_guarded", "False"),
 ]
