@@ -106,7 +106,8 @@ class MemberConnections(TypedDict):
     member: int
     problem: str | None
     connections: NotRequired[int]
-    api_connections: NotRequired[int]
+    #: None if the member does not serve the HTTP API.
+    api_connections: NotRequired[int | None]
     #: A sample of the sessions that can be moved, each with what it holds: "nothing", "ephemerals" or "locks".
     movable: NotRequired[dict[str, str]]
 

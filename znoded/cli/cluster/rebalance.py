@@ -128,7 +128,7 @@ class _Run:
     def _excess(
         self, members: Members, kind: Literal["connections", "api_connections"] = "connections"
     ) -> dict[int, int]:
-        counts = {number: row[kind] for number, row in members.items() if row.get(kind) is not None}
+        counts = {number: count for number, row in members.items() if (count := row.get(kind)) is not None}
         return excess(counts, self._plan.tolerance)
 
     def spread(self, shows_steps: bool) -> None:
