@@ -1,6 +1,7 @@
 """When a leader applies its edited file, and how it rewrites a stale one, with a scripted replica."""
 
 import os
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -87,15 +88,14 @@ def test_a_stale_zoo_cfg_gets_the_members_and_keeps_its_client_address(own, keep
     assert FileRecord(".").read() == (dict(enumerate(written, 1)), set(), VERSION)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, the read of a pipe is not interrupted")
 def test_zoo_cfg_is_rewritten_in_a_thread_and_recorded_afterwards(monkeypatch):
     os.mkfifo("zoo.cfg")
     with blocking_threads(monkeypatch) as reactor:
         Start([1], f"{ONE}\n{TWO}", reconfig=True)
-        reactor.from_threads.get()()
-        assert list(FileRecord(".").read().members) == [1], "a pipe without a writer is given up"
-        os.unlink("zoo.cfg")
-        Path("zoo.cfg").write_text(ONE)
-        Start([1], f"{ONE}\n{TWO}", reconfig=True)
+        assert list(FileRecord(".").read().members) == [1], "the pipe has no writer, so nothing is rewritten yet"
+        Path("new.cfg").write_text(ONE)
+        os.replace("new.cfg", "zoo.cfg")
         reactor.from_threads.get()()
         assert list(FileRecord(".").read().members) == [1, 2]
 
