@@ -5,7 +5,7 @@ latency. The other members form a healthy quorum.
 
 - clients do not notice a sick member: after a settling time, writes and reads are as fast as the healthy quorum allows,
   whichever server a client started at, and no session is lost. Clients that are deliberately left on the sick member
-  may be slow
+  may be slow, and so may those of a member that its slow disk has brought to its backlog limit
 - sick member is named: it is not the leader, and the leader reports it, and no other member, as unfit until it
   recovers. A member that is only distant is not reported, and may lead if a priority or the operator prefers it
 - preferred member leads: without faults, a voter of the highest priority becomes the leader
@@ -25,6 +25,7 @@ from tests.simulation.windows import has_narrow_window
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import CreateFlags, Op
 from znoded.tree import memory
+from znoded.zab_raft.core.progress import Mode
 
 #: The share of runs that end so.
 ODDS = 0.2
@@ -115,6 +116,29 @@ class TimedClient(Client):
             self.errors.add(call.error)
 
 
+class BacklogLag:
+    """Notices when a follower lags because it has reached its backlog limit, at which it drops new entries.
+
+    The lag lasts until the leader streams entries to it again, which takes several of the follower's log writes.
+    """
+
+    def __init__(self, simulation, machine):
+        self._simulation, self._machine = simulation, machine
+        self._dropped_index = 0
+        #: When it last lagged for that reason.
+        self.seen_s = -1.0
+
+    def observe(self):
+        running, leader = self._machine.replica._running, self._simulation.leader()
+        if running.backpressure.refuses_entries:
+            self._dropped_index = running.node.last_index + 1
+        if self._dropped_index:
+            self.seen_s = self._simulation.world.now_s
+            progress = leader and leader.replica._running.node.progress.get(running.node.id)
+            if progress and progress.mode is Mode.REPLICATE and progress.match_index >= self._dropped_index:
+                self._dropped_index = 0
+
+
 class SickMembers:
     """Makes a member sick, and checks the clients' latencies and the leader's report.
 
@@ -192,17 +216,27 @@ class SickMembers:
         simulation._await("clients at all servers", lambda: all(each.has_written_and_read for each in clients.values()))
         self.sicken(machine, sickness)
         simulation.features.catch_up.write(0.25)
-        simulation.let_pass(SETTLE_S)
+        lag = BacklogLag(simulation, machine)
+        observe = lag.observe if sickness == "slow disk" else lambda: None
+        simulation.let_pass(SETTLE_S, until=observe)
         for client in clients.values():
             client.took_s.clear()
             client.errors.clear()
-        simulation.let_pass(WATCH_S)
+        watched_from_s = simulation.world.now_s
+        simulation.let_pass(WATCH_S, until=observe)
         if has_narrow_window(simulation.seed) and self._is_preferred_from_afar(machine, sickness):
             # A write takes a long round trip for each client at its member.
             simulation.let_pass(2 * WATCH_S, until=lambda: all(each.has_written_and_read for each in clients.values()))
         routes = [self._route_of(each) for each in clients.values()]
+        delayed = []
         for client, route in zip(clients.values(), routes, strict=True):
-            self._check_client(client, machine, sickness, self._turns(route, routes))
+            if lag.seen_s > watched_from_s and route == [machine.number]:
+                delayed.append(client)
+            else:
+                self._check_client(client, machine, sickness, self._turns(route, routes))
+                client.close()
+        for client in delayed:
+            self._check_delayed_client(client, machine, sickness)
             client.close()
         named, words = self.named(), SICKNESSES[sickness]
         require(not machine.leads or self._is_preferred_from_afar(machine, sickness), NAMED, f"it leads: {sickness}")
@@ -236,11 +270,15 @@ class SickMembers:
             return max(1, sum(route[-2] in each for each in routes) / 2)
         return 1
 
+    def _check_delayed_client(self, client, machine, sickness):
+        """A client of a member at its backlog limit waits for that member's disk, but must be served."""
+        self._simulation.reached["slow disk at its backlog limit"] += 1
+        self._simulation.let_pass(2 * WATCH_S, until=lambda: client.has_written_and_read and client.is_connected)
+        _check_served(client, _who(client, machine, sickness))
+
     def _check_client(self, client, machine, sickness, turns):
-        simulation = self._simulation
-        who = f"client {client.number} beside member {machine.number} ({sickness})"
-        require(client.sessions == 1, NOT_NOTICED, f"{who} lost its session")
-        require(client.has_written_and_read and client.is_connected, NOT_NOTICED, f"{who} is not served")
+        simulation, who = self._simulation, _who(client, machine, sickness)
+        _check_served(client, who)
         is_there = client.line.machine_number == machine.number
         require(sickness != "little CPU" or client.connections == 1, NOT_NOTICED, f"{who} was moved")
         if (is_there and sickness in ("far away", "little CPU")) or self._is_preferred_from_afar(machine, sickness):
@@ -250,3 +288,12 @@ class SickMembers:
         for kind, took_s in client.took_s.items():
             is_fast = median(took_s) < bound_s * (turns if kind == "write" else 1) and max(took_s) < 10 * bound_s
             require(is_fast, NOT_NOTICED, f"a {kind} of {who} takes {median(took_s):.3f} s, up to {max(took_s):.3f} s")
+
+
+def _who(client, machine, sickness):
+    return f"client {client.number} beside member {machine.number} ({sickness})"
+
+
+def _check_served(client, who):
+    require(client.sessions == 1, NOT_NOTICED, f"{who} lost its session")
+    require(client.has_written_and_read and client.is_connected, NOT_NOTICED, f"{who} is not served")
