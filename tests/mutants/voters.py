@@ -58,6 +58,7 @@ MUTANTS = [
     ),
     Mutant("standing-goes-back", "membership/standing.py", "node.durably_applied_index < stored.at", "False"),
     Mutant("two-voters-wait-for-each-other", "replica/startup/startup.py", "partner=partner", "partner=None"),
+    Mutant("partner-never-learns-of-its-promotion", "core/raft.py", "self._tell_partner_of_commit()", "pass"),
     Mutant("partner-needs-no-log", "core/raft.py", "min(self.floor, self._partner.committed)", "LogEnd()"),
     Mutant("anybody-is-the-partner", "core/raft.py", " and self._partner.member == candidate", ""),
     Mutant(

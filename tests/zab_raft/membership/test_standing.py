@@ -91,6 +91,29 @@ def test_two_voters_go_on_when_the_damaged_one_had_the_longer_log(quick_path: Pa
     cell.write(2)
 
 
+def test_two_voters_go_on_when_only_the_damaged_one_knows_that_the_other_was_promoted(quick_path: Path) -> None:
+    cell = Cell(quick_path, members=2).start()
+    change(cell, 1, "1", "2L")
+    written = cell.write(1, 3)
+    cell[2].kill()
+    change(cell, 1, "1", "2")
+    cell.run(0.1)
+    promoted_at = cell[1].replica.last_index + 1
+    cell[1].log_thread.held = True
+    cell[2].start()
+    cell.run_until(lambda: cell[1].replica._running.node.progress[2].match_index == promoted_at)
+    cell[2].cut_power()
+    cell[1].log_thread.release()
+    cell.run_until(lambda: cell[1].replica.configuration.voters == {1, 2})
+    cell.run(0.1)
+    cell[1].kill()
+    damage(cell[1])
+    assert cell[2].start().replica.configuration.voters == {1}
+    cell[1].start()
+    cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
+    cell.write(2)
+
+
 @pytest.mark.parametrize(("candidate", "lacks", "is_granted"), [(2, 0, True), (2, 1, False), (3, 0, False)])
 def test_only_the_partner_is_excused_and_only_for_what_followed_the_change_to_two_voters(
     quick_path: Path, candidate: int, lacks: int, is_granted: bool

@@ -164,6 +164,7 @@ class Raft:
             self.campaign()
             if not self.tally:
                 self.become_follower(self.term, NOBODY)  # a member that may not campaign must still forget the leader
+                self._tell_partner_of_commit()
         self._repeat_read_request()
 
     def campaign(self) -> None:
@@ -338,6 +339,16 @@ class Raft:
             VoteRequest(self.id, voter, term, pre_vote, transfer, *last, *committed)
             for voter in sorted(self.configuration.all_voters - {self.id})
         ]
+
+    def _tell_partner_of_commit(self) -> None:
+        """While under repair, tell the other of two voters what was committed, in a pre-vote that is never counted.
+
+        That voter may have stored its promotion without knowing that it is committed. Then it would never campaign.
+        """
+        if self._partner and self.is_below_floor:
+            member, committed = self._partner
+            last = self.log.last_index, self.log.last_term
+            self.send(VoteRequest(self.id, member, self.term + 1, True, False, *last, committed.index, committed.term))
 
     def _on_vote_request(self, request: VoteRequest) -> None:
         # Learners respond too: a learner may not know yet that it was promoted, and the quorum may need its vote.
