@@ -1,10 +1,12 @@
 """The commands and settings of the task pages fit the cluster that `znoded init` makes."""
 
 import re
+import sys
 from textwrap import dedent
 
 import pytest
 
+from tests.access.gssapi_stand_in import Gssapi
 from tests.cli.running import Znoded
 from tests.docs.shell_blocks import ShellBlocks
 from tests.support.server_process import ROOT
@@ -92,7 +94,8 @@ def test_a_tenant_moves_between_clusters_with_different_cas(machine):
 
 
 @pytest.mark.parametrize("page", ["kerberos", "scheduled-backups", "systemd", "upgrades", "workers"])
-def test_the_settings_reach_a_bundle(tmp_path, page):
+def test_the_settings_reach_a_bundle(tmp_path, monkeypatch, page):
+    monkeypatch.setitem(sys.modules, "gssapi", Gssapi())
     (block,) = re.findall(r"```toml\n(.*?)```", (ROOT / f"docs/operate/{page}.md").read_text(), re.DOTALL)
     Znoded().ok("init", tmp_path, "--hosts", "zk1.example", "--proxies", "proxy1.example")
     with (tmp_path / "cluster.toml").open("a") as file:
