@@ -5,6 +5,7 @@ tests/interop has the real library.
 
 import json
 import os
+from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -38,6 +39,7 @@ def signed(message):
 
 
 class Gssapi:
+    __spec__ = ModuleSpec("gssapi", None)
     exceptions = SimpleNamespace(GSSError=GSSError, GeneralError=GeneralError)
     MechType = SimpleNamespace(kerberos=KERBEROS)
     NameType = SimpleNamespace(kerberos_principal="principal", hostbased_service="service")
