@@ -86,6 +86,9 @@ class Storms:
         world.note(f"storm: {fault} at {victim.number}, whose clients go to {target.number}")
         simulation.reached[f"storm after a {fault}"] += 1
         cost_before_s, handshakes.cost_s, began_s = handshakes.cost_s, COST_S, world.now_s
+        # Right after a freeze, the leader cannot tell a new request from one that waited in a socket during it.
+        since_resume_s = began_s - max(each.resumed_s for each in simulation._running())
+        is_after_freeze = simulation.reached["freeze"] and since_resume_s < TICK_MS / 1000
         early.die()
         self._strike(fault, victim)
         world.at(0.01, "dies with its server", dead.die)
@@ -100,7 +103,7 @@ class Storms:
         simulation._await("backlog", lambda: any(each.is_idle and each.line not in lines for each in waiting))
         handshakes.wasted.clear()
         self._flood_after(are_back, target)  # strangers keep the backlog up
-        if is_target_healthy():
+        if is_target_healthy() and not is_after_freeze:
             self._require_end(early, began_s, EXPIRY_S, "sessions end in time")
         if is_target_healthy():
             simulation.reached["death during a storm"] += 1
