@@ -4,12 +4,14 @@ import base64
 import json
 import os
 import sys
+import threading
 from dataclasses import replace
 
 import pytest
 
 from tests.access.callers import Connection, Request, basic
 from tests.access.gssapi_stand_in import PROOF, Gssapi, signed, ticket
+from tests.support.blocking_threads import blocking_threads
 from znoded.access.auth import AuthFailed, sasl_step
 from znoded.access.kerberos import KerberosFailure, accept_negotiate, negotiate_header, prepare
 from znoded.access.operator import OperatorAccess
@@ -132,6 +134,25 @@ def test_negotiate_takes_a_ticket_for_an_http_principal_once(kerberos):
     for reason, credentials in refused.items():
         with pytest.raises(KerberosFailure, match=reason):
             accept_negotiate(credentials, kerberos)
+
+
+@pytest.mark.parametrize(("timeout_ms", "takes_s", "expected"), [(100, 600, "timed out"), (3_600_000, 3, "ann")])
+def test_a_slow_login_waits_until_its_timeout(kerberos, gssapi, monkeypatch, timeout_ms, takes_s, expected):
+    config, ended, credentials = replace(kerberos, timeout_ms=timeout_ms), threading.Event(), gssapi.Credentials
+
+    def slow_credentials(**arguments):
+        ended.wait(takes_s)
+        return credentials(**arguments)
+
+    gssapi.Credentials = slow_credentials
+    with blocking_threads(monkeypatch):
+        try:
+            outcome = accept_negotiate(negotiate(ANN), config)[0].decode()
+        except KerberosFailure as failure:
+            outcome = str(failure)
+        finally:
+            ended.set()
+    assert outcome.startswith(expected)
 
 
 def test_a_command_sends_the_users_ticket_for_the_host(gssapi):

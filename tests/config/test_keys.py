@@ -176,7 +176,7 @@ def read(name, field, value):
 def documented_default(name):
     if name in DEFAULTS:
         return absolute(DEFAULTS[name])
-    if name.startswith(("tls.", "auth.kerberos.", "proxy.cells.", "proxy.routes.")):
+    if name not in COLUMN and name.startswith(("tls.", "auth.kerberos.", "proxy.cells.", "proxy.routes.")):
         return None
     text, words = COLUMN[name].partition(" (")[0].strip("`"), {"": MISSING, "absent": None, "empty": ()}
     value = words[text] if text in words else json.loads(text)

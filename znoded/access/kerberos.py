@@ -29,9 +29,6 @@ NO_LAYER = 1
 OFFER = bytes((NO_LAYER, 0, 0, 0))
 #: Microsoft's OID for Kerberos, which Windows offers first.
 WINDOWS_KERBEROS = "1.2.840.48018.1.2.2"
-#: The longest wait for the library. It is just less than the silence after which a client with the shortest default
-#: session timeout leaves, so a slow login fails only where it would have cost other clients their connections.
-LIBRARY_TIMEOUT_S = 2.5
 
 T = TypeVar("T")
 
@@ -132,7 +129,7 @@ def _bounded(call: BlockingCall[Any], config: KerberosConfig, work: Callable[[st
     except OSError as error:
         raise KerberosFailure(f"the Kerberos keytab {config.keytab} cannot be read: {error.strerror}") from error
     try:
-        return cast(T, call.within(LIBRARY_TIMEOUT_S, work, keytab))
+        return cast(T, call.within(config.timeout_ms / 1000, work, keytab))
     except TimeoutError as error:
         raise KerberosFailure(error.strerror) from error
     except KerberosFailure as failure:

@@ -93,6 +93,9 @@ class KerberosConfig:
     auth_to_local: str = key(values.text, "DEFAULT")
     remove_host: bool = key(values.boolean, False)
     remove_realm: bool = key(values.boolean, False)
+    #: How long a login may block the server. The default is just less than the silence after which a client with the
+    #: shortest default session timeout leaves, so a slow login costs other clients no connection.
+    timeout_ms: int = key(values.integer(100, 3_600_000, "ms"), 2_500)
 
     def name_of(self, principal: str, default_realm: str) -> str:
         """Map a client's principal to its identity name. Raises ValueError if ZooKeeper could not parse it either.

@@ -258,6 +258,7 @@ TABLE: dict[str, Row | None] = {
     "auth.kerberos": Row("the JAAS file", Check.LOGINS, _if_lost, "no Kerberos login would work", kind=Kind.LOCATION),
     "auth.kerberos.keytab": None,
     "auth.kerberos.krb5_conf": None,
+    "auth.kerberos.timeout_ms": None,  # ZooKeeper has no such setting
     "auth.kerberos.principal": Row("principal", Check.LOGINS, _if_another_service, "clients need a ticket for it"),
     "auth.kerberos.default_realm": Row("java.security.krb5.realm", Check.LOGINS, _if_set, _NAMES),
     "auth.kerberos.auth_to_local": Row("security.auth_to_local", Check.LOGINS, _always, _NAMES, "DEFAULT"),
