@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from tests.budgets.counted_server import CALLS, TICK, map_calls
-from tests.budgets.lockstep import Lockstep, is_asleep
+from tests.budgets.lockstep import Lockstep, are_asleep
 from tests.jute.factory import i4, multi, request, string
 from tests.support import codec
 from tests.support.server_process import TWISTD, ServerProcess, free_port
@@ -112,18 +112,24 @@ class Meter:
         return system_calls
 
 
-def _start(cluster: LocalCluster[CountedServer]) -> None:
-    """Start the servers, and move their clocks until they serve."""
+def _wait_until_idle(cluster: LocalCluster[CountedServer]) -> None:
+    """Wait until a tick is safe. One during an fsync would look like a slow disk, which the members report for long."""
 
     def is_idle() -> bool:
         for server in cluster:
             server.check_alive()
-        return all(is_asleep(server.pid) for server in cluster)
+        return are_asleep([server.pid for server in cluster])
+
+    wait_until(is_idle, "the servers never become idle", ignoring=OSError)
+
+
+def _start(cluster: LocalCluster[CountedServer]) -> None:
+    """Start the servers, and move their clocks until they serve."""
 
     def tick() -> None:
         for server in cluster:
             os.kill(server.pid, TICK)
-            wait_until(is_idle, "the servers never become idle", ignoring=OSError)
+            _wait_until_idle(cluster)
 
     def serves_after_a_tick() -> bool:
         tick()
@@ -161,6 +167,7 @@ def metered(directory: Path, size: int, prelude: str = "") -> Iterator[Meter]:
         for client in clients.values():
             client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             client.socket.setblocking(False)
+        _wait_until_idle(cluster)  # only a quorum has stored the create yet
         yield Meter(servers, stack.enter_context(closing(Lockstep([server.pid for server in servers]))), clients)
 
 

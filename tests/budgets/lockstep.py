@@ -45,13 +45,18 @@ def system_call_names() -> dict[int, str]:
     return {int(number): name for name, number in re.findall(r"#define __NR(?:3264)?_(\w+) (\d+)", macros)}
 
 
-def is_asleep(pid: int) -> bool:
-    """Whether all threads of a process sleep. Raises OSError if one of them just ends."""
-    return all(_state(path.read_bytes()) == b"S" for path in Path(f"/proc/{pid}/task").glob("*/stat"))
+def are_asleep(pids: Sequence[int]) -> bool:
+    """Whether all threads of the processes sleep at the same moment. Raises OSError if one of them just ends.
 
+    It looks twice, since a thread may wake one that was already looked at, and then sleep.
+    """
 
-def _state(stat: bytes) -> bytes:
-    return stat.rpartition(b") ")[2][:1]
+    def states_and_switches() -> list[list[bytes]]:
+        files = (path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/status"))
+        return [re.findall(rb"(?:State|ctxt_switches):\s+(\w+)", path.read_bytes()) for path in files]
+
+    threads = states_and_switches()
+    return all(state == b"S" for state, *_ in threads) and threads == states_and_switches()
 
 
 class Thread:
@@ -71,7 +76,7 @@ class Thread:
     def is_ready(self) -> bool:
         """Wait while it runs or waits for the disk. Returns False if it then sleeps or has ended."""
         while not self._is_stopped and not self._has_ended:
-            state = _state(os.pread(self._stat, 100, 0))
+            state = os.pread(self._stat, 100, 0).rpartition(b") ")[2][:1]
             if state == b"S":
                 break
             if state == b"t":
