@@ -28,7 +28,7 @@ NOT_FOUND = {
         pre-vote-raises-the-term leader-without-a-quorum-goes-on proposals-during-a-transfer timeout-now-from-anybody
         removed-member-is-heard votes-tell-nothing-of-the-commit rejections-tell-nothing-of-the-commit
         new-member-costs-the-quorum pre-vote-is-granted-during-the-back-off pace-never-fades old-pause-counts
-        transfer-ignores-slow-disks late-vote-is-lost elections-do-not-back-off
+        transfer-ignores-slow-disks late-vote-is-lost elections-do-not-back-off partner-never-learns-of-its-promotion
     """,
     "it only costs time, messages or memory": """
         applied-entries-have-no-limit snapshot-from-before-the-log-is-sent no-append-after-a-heartbeat-for-the-commit
