@@ -388,6 +388,33 @@ def test_apply_does_not_prune_what_the_dump_could_not_read(scene, dump, top):
     assert len(scene.run("apply", "/p", top, "--prune", *ANN).out["delete"]) == 2
 
 
+@pytest.mark.parametrize("glob", ["d", "d/*", "b", "*"])
+def test_apply_does_not_prune_what_the_dump_excluded(scene, dump, top, glob):
+    def pruned(*options):
+        return scene.run("apply", "/p", top, "--prune", "--allow-empty", "--dry-run", *options).out["delete"]
+
+    scene.put({"/p/a": "1", "/p/d/b": "2"})
+    dump("--exclude", glob)
+    assert (pruned(), bool(pruned("--assume-complete"))) == ([], True)
+    dump()
+    shutil.rmtree(top / "d")
+    assert len(pruned()) == 2
+
+
+def test_apply_prunes_beside_what_the_dump_excluded_and_warns_only_without_the_pattern(scene, dump, top):
+    scene.put({"/p/a": "1", "/p/b": "2", "/p/locks/1": ""})
+    dump("--exclude", "locks/*")
+    scene.put({"/p/locks/2": ""})
+    before = stamps(top)
+    dump("--exclude", "locks/*")
+    assert stamps(top) == before
+    (top / "b").unlink()
+    done = scene.znoded("apply", "/p", top, "--prune")
+    assert ("/p/locks (left out by dump --exclude)" in done.err, "/p/b" in done.out) == (True, True)
+    assert scene.znoded.ok("ls", "/p/locks").split() == ["1", "2"]
+    assert scene.znoded("apply", "/p", top, "--prune", "--exclude", "locks/*").err == ""
+
+
 def test_an_excluded_subtree_is_not_read_and_a_mistyped_pattern_is_named(scene, top):
     scene.put({"/p/a\u200db": "1", "/p/huge/x": ""})
     done = scene.znoded("dump", "/p", "--directory", top.name, "--exclude", "huge", "--exclude", "tpyo", "-n")

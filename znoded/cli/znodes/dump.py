@@ -44,10 +44,12 @@ def dump(
     tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, omit_denied: bool, **options: Any
 ) -> None:
     """Write a subtree as JSON, for `znoded load`. With --at it is a consistent snapshot."""
-    if options["directory"] and output == "-" and not no_acl:
+    if options["directory"] and (output != "-" or no_acl):
+        raise click.UsageError("--directory cannot be used with --output or --no-acl")
+    if options["directory"]:
         _dump_files(tree, path, skip_denied=skip_denied or omit_denied, **options)
     elif options["directory"] is not None or options["globs"] or options["prune"] or options["dry_run"]:
-        raise click.UsageError("--exclude, --prune and --dry-run need --directory DIR; --output and --no-acl forbid it")
+        raise click.UsageError("--exclude, --prune and --dry-run need --directory DIR")
     else:
         with _open_output(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
             write_dump(file, path, _znodes_to_dump(tree, path, no_acl, skip_denied, omit_denied, advance))
@@ -60,17 +62,21 @@ def _dump_files(
     exclusions = Exclusions(root, globs, directory)
 
     def make_plan() -> tuple[Directory, FilePlan]:
-        walk, znodes = Walk(tree, root, full=True, system=False), dict[str, Znode]()
+        walk, znodes, excluded = Walk(tree, root, full=True, system=False), dict[str, Znode](), set[str]()
         for znode, names in walk:
-            znodes[znode.path.removeprefix(prefix) or "/"] = znode
-            names[:] = [name for name in names if not exclusions.covers(child_path(znode.path, name))]
+            znodes[parent := znode.path.removeprefix(prefix) or "/"] = znode
+            skipped = {name for name in names if exclusions.covers(child_path(znode.path, name))}
+            names[:] = [name for name in names if name not in skipped]
+            # For `locks/*`, the parent stands for its children, which come and go.
+            is_whole = exclusions.covers_children(znode.path.rstrip("/"))
+            excluded |= {parent} if is_whole else {child_path(parent, name) for name in skipped}
         read_one(tree, root, full=True)  # a root that is unreadable, or was deleted meanwhile, is not an empty one
         if not flags["skip_denied"] and walk.denied:
             raise RequestFailed(walk.denied[0], NoAuthError(), "permission denied; give --auth, or --skip-denied")
         source = connection.cluster.cluster_id or sorted(map(str, connection.addresses)), connection.chroot + prefix
         origin, state = sha256(repr(source).encode()).hexdigest()[:16], scan_directory(top, znodes)
         prunable = {name for name in state.found if prune and not exclusions.covers(prefix + name)}
-        return state, plan_files(znodes, state, prunable, _protected_by_roles(tree, znodes), origin)
+        return state, plan_files(znodes, excluded, state, prunable, _protected_by_roles(tree, znodes), origin)
 
     try:
         if not dry_run and not os.path.isdir(top):  # plan first, so that a refusal creates nothing

@@ -20,7 +20,16 @@ from znoded.cli.retries import Retrier
 from znoded.cli.subtree.access_rights import has_no_other_readers
 from znoded.cli.subtree.paths import child_path, parent_path, with_ancestors
 from znoded.cli.subtree.plan import Refusal, State, stat_of, without_subtrees
-from znoded.cli.znodes.source_directory import DENIED, NULL, PARTIAL, RECORD, Record, read_record, record_bytes
+from znoded.cli.znodes.source_directory import (
+    DENIED,
+    EXCLUDED,
+    NULL,
+    PARTIAL,
+    RECORD,
+    Record,
+    read_record,
+    record_bytes,
+)
 from znoded.common.atomic_file import atomic_file
 from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, lock_file
 
@@ -53,7 +62,9 @@ class FilePlan(NamedTuple):
     record: Record
 
 
-def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: set[str], origin: str) -> FilePlan:
+def plan_files(
+    znodes: State, excluded: set[str], directory: Directory, prunable: set[str], secret: set[str], origin: str
+) -> FilePlan:
     """Plan the file changes of a dump from `origin`, a cluster and path. Names in `secret` get private files."""
     found, shared, old = directory
     stored = {name: znode for name, znode in znodes.items() if znode.stat and not znode.stat.ephemeral_owner}
@@ -79,8 +90,8 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
     write = sorted({name for name in wanted if wanted[name] != staying.get(name)} | (private & shared & values.keys()))
     leave |= {
         name: "edited since, or dumped from another path or cluster"
-        for _, _, name in old
-        if name in stale and name in staying
+        for _, mark, name in old
+        if mark != EXCLUDED and name in stale and name in staying
     }
     leave |= {name: "the value of a directory" for name in wanted if name not in values and stored[name].value}
 
@@ -89,6 +100,7 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
     written_before = {name for by, _, name in old if by == origin and name in values}
     record |= {(origin, wanted[name], name) for name in written_before.union(write)}
     record |= {(origin, DENIED, name) for name in znodes if not znodes[name].stat}
+    record |= {(origin, EXCLUDED, name) for name in excluded}
     record |= {(origin, NULL, name) for name, value in values.items() if value is None}
     return FilePlan(sorted(found.keys() - staying)[::-1], write, values, private, sorted(leave.items()), record)
 
@@ -96,7 +108,7 @@ def plan_files(znodes: State, directory: Directory, prunable: set[str], secret: 
 def scan_directory(top: str, znodes: State) -> Directory:
     """Look at the names of `znodes` and of earlier dumps in `top`, following no link. Raises Refusal or OSError."""
     record = read_record(top)
-    names = {*znodes, f"/{RECORD}", *with_ancestors(name for _, _, name in record or ())}
+    names = {*znodes, f"/{RECORD}", *with_ancestors(name for _, mark, name in record or () if mark != EXCLUDED)}
     found, shared, directories = {"/": DIRECTORY}, set[str](), ["/"] if os.path.lexists(top) else []
     for parent in directories:
         for entry in list(os.scandir(Path(top + parent))):

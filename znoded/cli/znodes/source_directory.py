@@ -29,9 +29,11 @@ MAX_READS = 10
 MOUNT_LINK = "..data"
 _MOUNT_VERSION = re.compile(r"\.\.\d{4,}_\d[\d_.]*")
 #: `dump --directory` lists what it wrote in RECORD. A file has the name PARTIAL until it is complete.
-RECORD, PARTIAL, NULL, DENIED = ".znoded-dump", ".znoded-dump.partial", "null", "denied"
+RECORD, PARTIAL = ".znoded-dump", ".znoded-dump.partial"
+NULL, DENIED, EXCLUDED = "null", "denied", "excluded"
+_LEFT_OUT_BY = {DENIED: "--skip-denied", EXCLUDED: "--exclude"}
 _RECORD_HEADER = "znoded-dump-record 1"
-#: Lines of (hash of the cluster and path, checksum, name). In place of a checksum, NULL or DENIED marks a znode.
+#: Lines of (hash of the cluster and path, checksum, name). NULL, DENIED or EXCLUDED may replace the checksum.
 Record = set[tuple[str, str, str]]
 
 
@@ -101,8 +103,8 @@ class _Reader:
         #: Symlink -> target when read, for the links that a volume update replaces.
         self._versions = {directory: self._top}
         self._links: set[str] = set()
-        #: Real path -> what a dump's record marks it as.
-        self._marks: dict[str, str] = {}
+        #: (real path, what a dump's record marks it as)
+        self._marks: set[tuple[str, str]] = set()
         self._resolved: dict[str, tuple[str, os.stat_result]] = {}
         self._listings: dict[str, dict[str, str]] = {}
         self._values: dict[str, bytes] = {}
@@ -126,8 +128,9 @@ class _Reader:
             if len(self._entries) > MAX_ZNODES or self._total_bytes > MAX_BYTES:
                 limits = f"{MAX_ZNODES} files or {MAX_BYTES} bytes"
                 raise Refusal(f"{self._directory} has more than {limits}", "apply its parts")
-        for file in (file for file, mark in self._marks.items() if mark == DENIED):
-            self._gaps[self._path_of(file)] = "left out by dump --skip-denied"
+        for file, mark in self._marks:
+            if mark in _LEFT_OUT_BY and not self._exclusions.covers_children(path := self._path_of(file) or "/"):
+                self._gaps[path] = f"left out by dump {_LEFT_OUT_BY[mark]}"
         entries = {path: self._entries[path] for path in sorted(self._entries, key=tree_order)}
         aliases = list(self._names_by_inode.values())
         return Source(entries, dict(sorted(self._gaps.items())), self._ignored, aliases, self._checkout.warnings)
@@ -176,7 +179,7 @@ class _Reader:
         if not self._assume_complete and (reason := self._checkout.placeholder(real, value)):
             self._gaps[path] = reason
             return
-        self._entries[path] = Entry(visit.path, None if self._marks.get(real) == NULL and not value else value)
+        self._entries[path] = Entry(visit.path, None if (real, NULL) in self._marks and not value else value)
         if (original := self._path_of(real)) != path or status.st_nlink > 1:
             self._names_by_inode[status.st_dev, status.st_ino] |= {path, original}
 
@@ -212,8 +215,8 @@ class _Reader:
         self._links.update(filter(os.path.islink, files.values()))
         files = self._volume_files(directory, files) if MOUNT_LINK in files else files
         record = read_record(directory)
-        marked = [(name, mark) for _, mark, name in record or () if mark in (NULL, DENIED)]
-        self._marks |= {os.path.normpath(directory + name): mark for name, mark in marked}
+        marked = [(name, mark) for _, mark, name in record or () if mark in (NULL, *_LEFT_OUT_BY)]
+        self._marks |= {(os.path.normpath(directory + name), mark) for name, mark in marked}
         return {name: file for name, file in files.items() if name != RECORD or record is None}
 
     def _volume_files(self, directory: str, files: dict[str, str]) -> dict[str, str]:
