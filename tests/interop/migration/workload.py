@@ -92,7 +92,19 @@ class Workload:
                 for each, writes, turns in before
             )
 
-        wait_until(all_went_on, f"all clients to go on after {step}")
+        def progress():
+            lines = [f"all clients to go on after {step}"]
+            for each, writes, turns in before:
+                lines.append(
+                    f"{each.name}, session {each.session:#x}, is {each.client.state}: saw {each.steps_seen[-1:]}, "
+                    f"{len(each.acknowledged) - writes} writes and {each.turns - turns} turns since"
+                )
+            paths = [f"/turns/{name}" for name in client.get_children_async("/turns").get(timeout=DEADLINE_S)]
+            return "\n".join(
+                [*lines, *(f"{path}: {client.exists_async(path).get(timeout=DEADLINE_S)}" for path in paths)]
+            )
+
+        wait_until(all_went_on, progress)
 
     def longest_pause_s(self, since_s):
         """Between two acknowledgements of one writer."""
