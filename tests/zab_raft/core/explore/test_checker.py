@@ -1,6 +1,7 @@
 """The model checker finds planted bugs, visits every state, and cannot pass by accident."""
 
 import copy
+import signal
 import subprocess
 import sys
 from dataclasses import replace
@@ -86,8 +87,13 @@ def test_a_counterexample_is_a_shortest_one():
 
 
 def test_the_command_stops_at_a_counterexample(capsys):
-    with planted(CORE.folder, BUGS["forgotten-vote"]), pytest.raises(SystemExit, match="1"):
-        run(["crashed-voter", "rivals"], jobs=1)
+    # The pool ends its forks with SIGTERM. With the handler of this process's reactor, they would stay.
+    handler = signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    try:
+        with planted(CORE.folder, BUGS["forgotten-vote"]), pytest.raises(SystemExit, match="1"):
+            run(["crashed-voter", "rivals"], jobs=1)
+    finally:
+        signal.signal(signal.SIGTERM, handler)
     output = capsys.readouterr().out
     assert "counterexample" in output
     assert "rivals" not in output
