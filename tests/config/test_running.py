@@ -87,7 +87,7 @@ def test_a_changed_jaas_file_is_read_again(tmp_path: Path) -> None:
     users = options.config.auth.sasl_users
     assert dict(users) == {"app": "secret", "ops": "other"}
     Path(path).with_name("jaas.conf").write_text(DIGEST_JAAS.replace("user_app", "user_new"))
-    wait_until(lambda: dict(users) == {"new": "secret", "ops": "other"})
+    wait_until(lambda: users == {"new": "secret", "ops": "other"})
     Path(path).with_name("jaas.conf").write_text("Server {")
     time.sleep(CHECK_INTERVAL_S)
     assert users["new"] == "secret"

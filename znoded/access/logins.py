@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from znoded.common.login_schemes import SASL
@@ -81,3 +81,7 @@ class _Users(Mapping[str, str]):
 
     def __len__(self) -> int:
         return len(self._users.current())
+
+    def items(self) -> ItemsView[str, str]:
+        """Return the users of one version of the file. Copy these: a reload can come in the middle of `dict(self)`."""
+        return self._users.current().items()

@@ -10,9 +10,11 @@ from twisted.internet.task import Clock
 
 from tests.support.server_process import ROOT
 from znoded import proxy_service, service
+from znoded.access.logins import with_reloaded_users
 from znoded.config import parse
 from znoded.daemon.common_features import Workers
 from znoded.daemon.member import assemble_member
+from znoded.net import reloaded
 from znoded.net.mailbox import Mailbox
 from znoded.proxy.workers import pool
 from znoded.proxy.workers.messages import Heartbeat
@@ -52,6 +54,15 @@ def test_the_cpu_time_of_workers_counts_as_that_of_their_member(tmp_path, monkey
     for cpu_s in (0.5, 0.25):
         workers._pool.received(None, Heartbeat([], [], 0, cpu_s))
     assert workers.cpu_s() == 1.75
+
+
+def test_workers_get_the_sasl_users_of_one_version_of_a_file_that_keeps_changing(tmp_path, monkeypatch):
+    versions = [{f"app{number}": "a", f"ops{number}": "o"} for number in range(9)]
+    configs = (parse({"auth": {"sasl_users": users}}) for users in versions)
+    monkeypatch.setattr(reloaded, "CHECK_INTERVAL_S", 0)
+    monkeypatch.setattr(reloaded, "_stamp", lambda _path: object())
+    config = with_reloaded_users(next(configs), [f"{tmp_path}/znoded.toml"], lambda: next(configs))
+    assert pool.Pool(Clock(), config)._current_settings().sasl_users in versions[2:]
 
 
 def test_a_sender_takes_back_the_sockets_that_were_not_received():

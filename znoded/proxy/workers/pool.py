@@ -231,7 +231,7 @@ class Pool:
 
     def _current_settings(self) -> Settings:
         inherited = [settings_of(each.state.config) for each in self._cells]
-        return Settings(dict(self._config.auth.sasl_users), inherited, threshold.name)
+        return Settings(dict(self._config.auth.sasl_users.items()), inherited, threshold.name)
 
     # ---- events from the workers
 
