@@ -28,6 +28,7 @@ COMMITS = {
     "0.6": "23dd34316117",
     "0.7": "173d1e071cff",
     "0.8": "caddf532ee13",
+    "0.9": "50ac0794061e",
 }
 #: The releases that this version takes to a higher feature level.
 EARLIER = [version for version in COMMITS if level_of(version) < CURRENT]

@@ -162,6 +162,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         ("0.7", True),
         ("0.8", False),
         ("0.8", True),
+        ("0.9", False),
+        ("0.9", True),
     ],
     ids=[
         "0.1 leader last",
@@ -178,6 +180,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         "0.7 leader first",
         "0.8 leader last",
         "0.8 leader first",
+        "0.9 leader last",
+        "0.9 leader first",
     ],
     indirect=["release"],
 )
