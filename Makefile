@@ -52,7 +52,8 @@ AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.
 # The libraries and the client commands.
 SERVER_ONLY := migrate/console.py backup/recover.py backup/replacement.py backup/restore.py
 ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py common/forks.py common/platforms.py) \
-	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py))
+	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py)) \
+	znoded/deploy/init znoded/deploy/rollout
 
 # Without bytecode on disk, each pytest worker and each server that a test starts compiles its imports again.
 unexport PYTHONDONTWRITEBYTECODE

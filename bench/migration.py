@@ -22,9 +22,9 @@ from bench.cell import MEMBERS, Cluster, ZnodedMember, ZooKeeperMember
 from bench.driver import CACHE, BackgroundLoad, DriverError, Result, load
 from bench.fetch_zookeeper import find_jars
 from bench.server import LOOPBACK, ServerError, four_letter_word
+from znoded.admin.responses.migration import CUTOVER
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.migrate.client import MigrationClient
-from znoded.responses.migration import CUTOVER
 
 WRITES_PER_S_GOAL, PAUSE_MS_GOAL = 5_000, 500
 CONNECTIONS, DEPTH = 30, 16

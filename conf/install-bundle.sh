@@ -24,7 +24,7 @@ fi
 # The installer's Python modules follow. They are in this file so that it works before znoded is installed.
 code=$(mktemp -d)
 trap 'rm -r "$code"' EXIT
-mkdir -p "$code/znoded/common" "$code/znoded/installer"
+mkdir -p "$code/znoded/common" "$code/znoded/deploy/installer"
 @MODULES@
 PATH=$PATH:/usr/sbin "$python" -ISB "$code" \
     "$NAME" "$(dirname "$0")" "$PROGRAM" "$ETC" "$STATE" "$LOGS" "$BACKUPS" "$UNIT" "$LINK" "$STAGE" "$@"

@@ -10,13 +10,12 @@ PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
     {"common"},
-    {"jute", "net", "config", "metrics", "installer", "responses"},
-    {"tree", "watches", "zab_raft", "process", "rollout"},
+    {"jute", "net", "config"},
+    {"tree", "watches", "zab_raft", "process"},
     {"access"},
     {"status"},
-    {"http"},
     {"server"},
-    {"api", "backup"},
+    {"api"},
     {"tenants"},
     {"admin"},
     {"proxy"},
@@ -26,7 +25,7 @@ LAYERS = [
     {"service", "proxy_service"},
     {"cli"},
     {"command"},
-    {"__main__", "container"},
+    {"__main__", "deploy"},
 ]
 #: The public libraries, which import nothing of the server.
 LIBRARIES = {"client", "recipes", "fencing", "testing"}

@@ -37,7 +37,7 @@ OTHER_TEST_FOLDERS = {
     "bench", "docs", "examples",  # the repository's other folders
 }  # fmt: skip
 
-PURE_PACKAGES = {"jute", "rollout", "tree", "watches"}
+PURE_PACKAGES = [PACKAGE / name for name in ("jute", "deploy/planner", "tree", "watches")]
 IMPURE_MODULES = {
     "asyncio", "concurrent", "datetime", "io", "multiprocessing", "os", "pathlib", "random", "secrets", "select",
     "selectors", "shutil", "signal", "socket", "subprocess", "sys", "tempfile", "threading", "time", "twisted", "uuid",
@@ -93,7 +93,7 @@ def test_a_package_imports_only_the_packages_below_it() -> None:
 
 
 def test_a_library_imports_no_helper_of_the_server() -> None:
-    helpers = {"fair_queue", "feature_level", "login_schemes", "path_index", "write_window"}
+    helpers = {"fair_queue", "feature_level", "histogram", "login_schemes", "metric", "path_index", "write_window"}
 
     def server_helpers(path):
         return helpers & {module.stem for module in modules_imported_by(path)}
@@ -184,7 +184,7 @@ def test_the_server_does_not_import_the_raft_replica() -> None:
 
 def test_the_front_end_imports_no_feature() -> None:
     """It knows them only as `Hooks`. The layers keep the same out of server/."""
-    features = {"api", "backup", "tenants", "admin", "proxy", "member", "migrate", "daemon"}
+    features = {"api", "tenants", "admin", "proxy", "member", "migrate", "daemon"}
     assert not features & MAY_IMPORT["server"]
     assert not features & set(map(package_of, modules_imported_by(PACKAGE / "daemon" / "front_end.py")))
 
@@ -250,7 +250,7 @@ def test_a_pure_package_touches_nothing_outside_its_arguments() -> None:
         yield from IMPURE_MODULES & {name.split(".")[0] for name in imports_of(path)}
         yield from IMPURE_BUILTINS & {node.id for node in nodes_of(path) if isinstance(node, ast.Name)}
 
-    assert not findings([path for path in SOURCES if package_of(path) in PURE_PACKAGES], impurities)
+    assert not findings([path for path in SOURCES if set(path.parents) & {*PURE_PACKAGES}], impurities)
 
 
 #: How a second copy of a shared part would read, and the files that may have that text.

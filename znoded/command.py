@@ -26,10 +26,10 @@ COMMANDS_BY_TASK = {
     "Run servers": {
         "serve": "znoded.cli.server.serve:serve",
         "proxy": "znoded.cli.server.serve:proxy",
-        "init": "znoded.cli.server.init:init",
-        "rollout": "znoded.cli.rollout.rollout:rollout",
+        "init": "znoded.deploy.init.init:init",
+        "rollout": "znoded.deploy.rollout.rollout:rollout",
         "check-config": "znoded.cli.server.check_config:check_config",
-        "certs": "znoded.cli.server.certs:certs",
+        "certs": "znoded.deploy.init.certs:certs",
         "pre-stop": "znoded.cli.cluster.pre_stop:pre_stop",
     },
     "Read znodes": {

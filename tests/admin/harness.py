@@ -9,13 +9,13 @@ from twisted.internet.task import Clock
 
 from tests.api.harness import HttpClient
 from znoded.access.operator import OperatorAccess
+from znoded.admin.listener.gate import Gate
+from znoded.admin.listener.limits import UNREAD_BYTES, OperatorSite
+from znoded.admin.listener.route import RunsOn
+from znoded.admin.listener.router import Router
 from znoded.config import parse
 from znoded.config.memory import buffer_bytes
 from znoded.daemon.admin_routes import ROUTES, front_end_handlers
-from znoded.http.gate import Gate
-from znoded.http.limits import UNREAD_BYTES, OperatorSite
-from znoded.http.route import RunsOn
-from znoded.http.router import Router
 from znoded.status.prometheus import MetricCollector
 
 SUPER = "super:test"

@@ -13,13 +13,13 @@ from twisted.internet.defer import Deferred, fail, succeed
 
 from tests.admin.harness import Admin, response
 from tests.status.fakes import Connection, Server
-from znoded.admin.listeners import Metrics
-from znoded.admin.status import Status
-from znoded.backup.routes import Backup
+from znoded.admin.listener.listeners import Metrics
+from znoded.admin.listener.route import RunsOn
+from znoded.admin.routes.status import Status
+from znoded.common.metrics.metric import PARENT, counter, gauge, info
 from znoded.config import HARMLESS_WORDS
-from znoded.http.route import RunsOn
+from znoded.member.backup.routes import Backup
 from znoded.member.routes import Members
-from znoded.metrics.metric import PARENT, counter, gauge, info
 from znoded.status.four_letter_words import Words
 from znoded.status.prometheus import MetricCollector, server_metrics
 

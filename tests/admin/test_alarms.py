@@ -6,7 +6,7 @@ import pytest
 
 from tests.admin.harness import SUPER, Admin
 from tests.api.harness import ApiHarness
-from znoded.http.reads import LEADER_TIMEOUT_S
+from znoded.api.reads import LEADER_TIMEOUT_S
 
 ALARMS = [{"subject": "member 3", "log_index": 77, "time_ms": ANY}]
 

@@ -10,11 +10,11 @@ from twisted.internet.task import Clock
 from tests.admin.harness import SUPER, Admin
 from tests.tree.past import kept, store
 from tests.tree.world import EPHEMERAL, OPEN, create, delete, only, set_data
-from znoded.admin import changes, subtree_changes
-from znoded.admin.changes import Changes
-from znoded.admin.subtree_changes import MAX_COMPLETED, MAX_PAUSE_MS, SubtreeChanges
+from znoded.admin.routes import changes, subtree_changes
+from znoded.admin.routes.changes import Changes
+from znoded.admin.routes.subtree_changes import MAX_COMPLETED, MAX_PAUSE_MS, SubtreeChanges
+from znoded.api.reads import LARGE_PAGES, Reads
 from znoded.common.feature_level import Level
-from znoded.http.reads import LARGE_PAGES, Reads
 from znoded.tree.acl import digest_id
 from znoded.tree.history.log import BLOCK_CHANGES
 from znoded.tree.jumps import Gap, Jumps

@@ -11,7 +11,7 @@ from twisted.internet.testing import StringTransport
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET
 
-from znoded.http.limits import BODY_BYTES, STALLED_S, OperatorSite
+from znoded.admin.listener.limits import BODY_BYTES, STALLED_S, OperatorSite
 from znoded.net.http.channel import REQUEST_TIMEOUT_S
 
 CONNECTIONS = 4

@@ -10,8 +10,8 @@ from kazoo.security import make_acl, make_digest_acl
 
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection.admin_client import AdminError, admin_client
-from znoded.responses.endpoint import Endpoint
 
 
 @contextmanager

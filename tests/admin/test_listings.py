@@ -6,9 +6,9 @@ from tests.admin.harness import SUPER, Admin
 from tests.api.harness import ApiHarness, b64
 from tests.jute.factory import i4, request, string
 from tests.server.harness import create
-from znoded.admin import subtree, znodes
+from znoded.admin.routes import subtree, znodes
 from znoded.admin.ui import views
-from znoded.http import reads
+from znoded.api import reads
 from znoded.jute.ops import Op
 
 HIDDEN = [f"/r/b/{name}" for name in ("1", "1/x", "2", "3", "4")]

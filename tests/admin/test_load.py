@@ -10,7 +10,7 @@ from tests.admin.harness import Admin, response
 from tests.jute.factory import acl, i4, multi, request, string, vector
 from tests.server.harness import OPEN_ACL, create, get_data, ping, set_data
 from tests.tenants.harness import TenantHarness, identity
-from znoded.admin import load
+from znoded.admin.routes import load
 from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.status.cluster_survey import Reply

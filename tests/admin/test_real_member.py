@@ -14,7 +14,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.support.words import word
-from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
+from znoded.admin.listener.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
 from znoded.testing.process import START_TIMEOUT_S
 
 

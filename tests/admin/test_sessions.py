@@ -5,8 +5,8 @@ import pytest
 from tests.admin.harness import SUPER, Admin
 from tests.api.harness import ApiHarness
 from tests.server.harness import auth, create
-from znoded.admin import sessions
-from znoded.http.reads import LEADER_TIMEOUT_S
+from znoded.admin.routes import sessions
+from znoded.api.reads import LEADER_TIMEOUT_S
 from znoded.tree.migration.state import Migration, Phase
 
 

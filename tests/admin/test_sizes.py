@@ -8,7 +8,7 @@ from tests.admin.harness import Admin
 from tests.jute.factory import i4, request, string
 from tests.server.harness import create
 from tests.tenants.harness import TenantHarness, identity
-from znoded.admin import sizes
+from znoded.admin.routes import sizes
 from znoded.jute.ops import Op
 
 NAMES = [b"/w/%02d" % number for number in range(30)]

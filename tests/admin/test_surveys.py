@@ -7,8 +7,8 @@ from twisted.internet.defer import succeed
 
 from tests.admin.harness import SUPER, Admin
 from tests.api.harness import ApiHarness
-from znoded.admin import client_addresses, cluster_report, sessions
-from znoded.admin.cluster_report import ClusterReport
+from znoded.admin.routes import client_addresses, cluster_report, sessions
+from znoded.admin.routes.cluster_report import ClusterReport
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Reply
 
 

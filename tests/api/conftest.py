@@ -9,8 +9,8 @@ from twisted.logger import LogEvent, capturedLogs
 
 from tests.api.calls import WallClock
 from tests.api.harness import ApiHarness
+from znoded.api import reads as slices
 from znoded.api.locks import queues
-from znoded.http import reads as slices
 from znoded.net.reactor import interface
 from znoded.tree.history import history
 

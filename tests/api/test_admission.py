@@ -12,6 +12,7 @@ from tests.api.calls import headers, put, result, send, stall_log, start, turns_
 from tests.api.harness import ApiHarness, Connection, Peer
 from tests.api.streams import MIB
 from tests.server.harness import Transport
+from znoded.api import reads
 from znoded.api.allowance import Allowance, LargeCall
 from znoded.api.errors import ApiError
 from znoded.api.keys import operations, subtree_delete
@@ -19,7 +20,6 @@ from znoded.api.locks import lock_operations, locks
 from znoded.api.transport import multiplexer, request
 from znoded.api.transport.reservations import Reservations
 from znoded.api.watches import replay
-from znoded.http import reads
 from znoded.tenants import api_rules
 
 

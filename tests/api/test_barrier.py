@@ -6,8 +6,8 @@ import pytest
 
 from tests.api.calls import put, result, send, stall_log, start, write
 from tests.api.follower import FollowersApi
-from znoded.http.reads import READ_LANE
-from znoded.http.turns import WAKE_LANE
+from znoded.api.reads import READ_LANE
+from znoded.net.http.turns import WAKE_LANE
 from znoded.net.reactor.scheduler import scheduler_of
 
 

@@ -6,9 +6,9 @@ from twisted.internet.defer import CancelledError, Deferred
 from tests.admin.harness import Admin
 from tests.api.follower import FollowersApi
 from tests.api.harness import ApiHarness
+from znoded.admin.listener import router
 from znoded.api.transport.dispatch import Api
 from znoded.api.watches.streams import Stream
-from znoded.http import router
 from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S, scheduled, scheduler_of
 
 COUNT = 40

@@ -10,7 +10,7 @@ from tests.admin.harness import Admin
 from tests.api.harness import b64
 from tests.api.metered import MeteredHarness, Socket
 from tests.api.streams import MIB, events, leaders, watch
-from znoded.admin import changes
+from znoded.admin.routes import changes
 from znoded.api.schema import DOCUMENT, STREAMS
 from znoded.api.transport.dispatch import BY_QUERY
 from znoded.api.watches import feed, hits, replay

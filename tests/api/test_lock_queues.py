@@ -11,8 +11,8 @@ import pytest
 from tests.api.calls import delete, failures, put, send, start, unreadable, write
 from tests.api.harness import b64
 from tests.api.streams import leaders
+from znoded.api import reads
 from znoded.api.locks import lock_operations, locks, queues
-from znoded.http import reads
 from znoded.tree.history.history import History
 from znoded.tree.moves.state import Placement
 

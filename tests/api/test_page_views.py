@@ -14,10 +14,10 @@ from znoded.access.auth import AuthFailed
 from znoded.access.operator import OperatorAccess
 from znoded.access.viewer import Viewers
 from znoded.admin.ui.tree import WINDOW
+from znoded.api.reads import SLICE
 from znoded.cli.lock.locks import _queue
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.config import parse
-from znoded.http.reads import SLICE
 from znoded.recipes.names import Queue, holder
 from znoded.tree.acl import SUPER, digest_id
 from znoded.tree.znode import parsed_stat

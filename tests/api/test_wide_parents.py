@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 from tests.api.harness import ApiHarness, HttpClient, b64
 from tests.api.streams import leaders
 from tests.tree.past import range_at
+from znoded.api import reads as slices
 from znoded.api.locks import lock_operations, queues
 from znoded.api.locks.queues import contender_of
-from znoded.http import reads as slices
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.proposals import expire_session
 from znoded.tree.znode import czxid_of

@@ -15,7 +15,7 @@ import pytest
 from twisted.logger import capturedLogs
 
 from tests.backup.member import Member
-from znoded.backup import backups
+from znoded.member.backup import backups
 
 #: Each new session would parse the description of S3 again.
 shared_session = cache(boto3.Session)

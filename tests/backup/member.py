@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from twisted.logger import formatEvent
 
 from tests.support.inline_reactor import InlineReactor
-from znoded.backup.backups import Backups
+from znoded.member.backup.backups import Backups
 from znoded.tree.tables import META
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import BackupExists
@@ -47,7 +47,7 @@ class Member:
         return [
             formatEvent(each)
             for each in self.events
-            if (each["log_level"].name, each["log_namespace"][:13]) == (level, "znoded.backup")
+            if (each["log_level"].name, each["log_namespace"][:20]) == (level, "znoded.member.backup")
         ]
 
     def confirm_reads(self, then):

@@ -9,8 +9,8 @@ import pyrage
 import pytest
 
 from tests.support.naming import Naming
-from znoded.backup import age
-from znoded.backup.store import BackupError
+from znoded.member.backup import age
+from znoded.member.backup.store import BackupError
 
 KEY, OTHER = (pyrage.x25519.Identity.generate() for _ in range(2))
 PLAIN = random.Random(0).randbytes(age.MAX_HEADER_BYTES + 100_000)

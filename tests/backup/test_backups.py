@@ -11,8 +11,8 @@ import pytest
 from twisted.internet.defer import execute
 
 from tests.zab_raft.replica.harness import Cell
-from znoded.backup import backups as module
-from znoded.backup.backups import Backups, NoQuorum
+from znoded.member.backup import backups as module
+from znoded.member.backup.backups import Backups, NoQuorum
 from znoded.tree.tree import Tree
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 

@@ -16,9 +16,9 @@ from tests.backup.member import CLUSTER_ID, INDEX, START_S, TERM, ZXID
 from tests.support.inline_reactor import result_of
 from tests.support.naming import Naming
 from znoded import __version__
-from znoded.backup import backups
-from znoded.backup.routes import Backup
-from znoded.http.errors import RouteError
+from znoded.member.backup import backups
+from znoded.member.backup.routes import Backup
+from znoded.net.http.errors import RouteError
 from znoded.tree.tables import META
 from znoded.zab_raft.errors import BackupExists, CheckpointFailed
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveReader, ArchiveWriter

@@ -10,8 +10,8 @@ import pyrage
 import pytest
 
 from tests.support.naming import Naming
-from znoded.backup import age, s3
-from znoded.backup.store import BackupError, Stored
+from znoded.member.backup import age, s3
+from znoded.member.backup.store import BackupError, Stored
 
 PART_BYTES = 5 << 20
 

@@ -14,8 +14,8 @@ from tests.migrate.files.clients import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from znoded.backup.store import Stored, backups_among
 from znoded.command import main
+from znoded.member.backup.store import Stored, backups_among
 
 
 def new_key(path):
@@ -82,7 +82,7 @@ def test_check_config_refuses_what_would_stop_the_member(tmp_path, capsys, monke
     assert check(f'destination = "/backups"\nage_recipients = ["{mistyped}"]') == 1
     assert "invalid age public key" in capsys.readouterr().err
     monkeypatch.setitem(sys.modules, "boto3", None)
-    monkeypatch.delitem(sys.modules, "znoded.backup.s3", raising=False)
+    monkeypatch.delitem(sys.modules, "znoded.member.backup.s3", raising=False)
     assert check('destination = "s3://backups"\ns3_endpoint = "http://127.0.0.1:1"') == 1
     assert "znoded[backup]" in capsys.readouterr().err
 

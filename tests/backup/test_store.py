@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.backup.extras import open_store
-from znoded.backup.store import Stored, backups_among
+from znoded.member.backup.extras import open_store
+from znoded.member.backup.store import Stored, backups_among
 
 NAME = "znoded-20270115T080203Z-0123abcd-7000000000000a1f.backup"
 

@@ -11,9 +11,9 @@ from twisted.internet.defer import ensureDeferred
 from tests.backup.member import START_S, ZXID
 from tests.support.inline_reactor import result_of
 from tests.support.naming import Naming
-from znoded.backup import schedule
-from znoded.backup.store import Stored, backups_among
 from znoded.config.schema import BackupConfig
+from znoded.member.backup import schedule
+from znoded.member.backup.store import Stored, backups_among
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveReader
 

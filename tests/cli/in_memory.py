@@ -21,9 +21,9 @@ from kazoo.protocol.states import KeeperState
 from tests.admin.harness import Admin
 from tests.api.harness import ApiHarness, HttpClient
 from znoded.access.operator import OperatorAccess
+from znoded.admin.listener.route import RunsOn
 from znoded.cli.connection.kazoo_handler import Handler
 from znoded.daemon.admin_routes import front_end_handlers
-from znoded.http.route import RunsOn
 from znoded.jute.ops import Op
 from znoded.status.prometheus import MetricCollector
 from znoded.status.server_status import ServerStatus

@@ -13,7 +13,7 @@ from tests.container.file_system import root as root
 from tests.migrate.zookeeper_files import unpack
 from tests.support.server_process import ROOT
 from znoded.common.volume import KEEP_LOG_FILE
-from znoded.container import ContainerError, probes, start
+from znoded.deploy.container import ContainerError, probes, start
 from znoded.zab_raft.storage.directory import DataDirectory
 
 THREE = "server.1=zoo1:2888:3888{0} server.2={1}:2888:3888{0}\n server.3=zoo3:2888:3888{0}\n"

@@ -18,7 +18,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from tests.support.words import word
-from znoded.metrics.histogram import Histogram
+from znoded.common.metrics.histogram import Histogram
 from znoded.process.json_log import json_line
 from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
 from znoded.status.slow_log import SlowLog, TimedOperation

@@ -25,7 +25,6 @@ from tests.migrate import zookeeper_files as files
 from tests.migrate.files.histories import ACLS, PATHS, dump, snappy, valid_history
 from tests.replay.generator import Generator
 from tests.support.pki import PASSWORD, Pki
-from znoded.backup.store import BackupError
 from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.subtree.dump_format import BadDump, read_dump
@@ -34,6 +33,7 @@ from znoded.common.feature_level import UpgradeNeeded
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.txns import decode_txn
+from znoded.member.backup.store import BackupError
 from znoded.member.offline_tree import read_copy, read_stopped
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot, to_tree

@@ -3,8 +3,8 @@
 import re
 
 from tests.support.server_process import ROOT
+from znoded.admin.listener.route import RunsOn
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
-from znoded.http.route import RunsOn
 
 PROCESSES = {"all": RunsOn.ALL, "server": RunsOn.SERVER, "member": RunsOn.CLUSTER_MEMBER, "proxy": RunsOn.PROXY}
 

@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 
 from tests.admin.harness import Admin
 from tests.tree.past import kept
-from znoded.admin.znodes import Znodes
-from znoded.http.reads import LEADER_TIMEOUT_S, RETRY_S, Reads
+from znoded.admin.routes.znodes import Znodes
+from znoded.api.reads import LEADER_TIMEOUT_S, RETRY_S, Reads
 
 
 @pytest.fixture

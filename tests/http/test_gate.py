@@ -8,7 +8,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.admin.harness import SUPER, Admin
 from tests.api.harness import ApiHarness
-from znoded.backup.routes import Backup
+from znoded.member.backup.routes import Backup
 from znoded.tree.acl import digest_id
 
 LOOPBACK, NETWORK = "127.0.0.1", "192.0.2.1"

@@ -11,8 +11,8 @@ from tests.api.streams import events, watch
 from tests.jute.factory import acl, i4, i8, request, string, strings, vector
 from tests.server.harness import auth
 from tests.tree.world import only
+from znoded.api import reads
 from znoded.api.watches.lines import MAX_LIVE_LEVELS
-from znoded.http import reads
 from znoded.jute.ops import Op
 from znoded.server.delivery import set_watches
 from znoded.tree.acl import digest_id

@@ -8,7 +8,7 @@ from tests.admin.harness import Admin, response
 from tests.api.harness import ApiHarness, b64
 from tests.api.streams import events, watch
 from tests.jute.factory import acl, i4, request, string, vector
-from znoded.http.reads import SLICE
+from znoded.api.reads import SLICE
 from znoded.jute.ops import Op
 from znoded.tree.acl import digest_id
 from znoded.tree.history.rights import STEP_READS

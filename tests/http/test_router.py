@@ -10,11 +10,11 @@ from tests.admin import harness
 from tests.admin.harness import SUPER, SUPER_DIGEST, Admin
 from tests.http.access_rules import DOWNLOADS, may_call
 from znoded.access.operator import TOKEN_FILE
+from znoded.admin.listener.gate import EDIT_PATH
+from znoded.admin.listener.limits import BODY_BYTES
+from znoded.admin.listener.route import RunsOn
 from znoded.config import parse
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
-from znoded.http.gate import EDIT_PATH
-from znoded.http.limits import BODY_BYTES
-from znoded.http.route import RunsOn
 from znoded.tree.acl import digest_id
 
 LOGINS = {"anonymous": "", "any password": "app:guess", "SASL user": "app:secret", "superuser": SUPER}

@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 
-from znoded.http.turns import Turns
+from znoded.net.http.turns import Turns
 
 
 class Callers:

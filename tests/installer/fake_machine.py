@@ -6,8 +6,8 @@ from io import BytesIO
 from pathlib import Path
 from subprocess import CompletedProcess
 
-from znoded.installer.__main__ import main
-from znoded.installer.system import Paths
+from znoded.deploy.installer.__main__ import main
+from znoded.deploy.installer.system import Paths
 
 CONFIGURATION = """member = 1
 data_dir = "data"

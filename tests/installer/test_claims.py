@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.installer import claims
-from znoded.installer.claims import Claims
-from znoded.installer.facts import Claim, InstallError
-from znoded.installer.system import Paths
+from znoded.deploy.installer import claims
+from znoded.deploy.installer.claims import Claims
+from znoded.deploy.installer.facts import Claim, InstallError
+from znoded.deploy.installer.system import Paths
 
 
 @pytest.fixture

@@ -8,11 +8,10 @@ from dataclasses import asdict
 import pytest
 
 from tests.cli.server.directory import add, run, update
-from znoded.cli.rollout.decoding import decode
-from znoded.installer import inspection
-from znoded.installer.changes import check_identity
-from znoded.installer.configuration import ports_of
-from znoded.installer.facts import (
+from znoded.deploy.installer import inspection
+from znoded.deploy.installer.changes import check_identity
+from znoded.deploy.installer.configuration import ports_of
+from znoded.deploy.installer.facts import (
     Data,
     InstallError,
     Machine,
@@ -22,7 +21,8 @@ from znoded.installer.facts import (
     members_text,
     parse_members,
 )
-from znoded.installer.system import Paths
+from znoded.deploy.installer.system import Paths
+from znoded.deploy.rollout.decoding import decode
 from znoded.zab_raft.storage.directory import Meta, Origin
 
 

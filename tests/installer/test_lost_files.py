@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from znoded.installer.changes import Options, plan_changes
-from znoded.installer.facts import Configuration, Data, Files, InstallError, Machine, Member, Record
+from znoded.deploy.installer.changes import Options, plan_changes
+from znoded.deploy.installer.facts import Configuration, Data, Files, InstallError, Machine, Member, Record
 
 FILES = Files(Configuration(members=(Member(1, "host:2888"),)))
 EMPTY = Data(exists=True)

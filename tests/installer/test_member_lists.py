@@ -2,8 +2,17 @@
 
 import pytest
 
-from znoded.installer.changes import Options, plan_changes
-from znoded.installer.facts import Configuration, Data, Files, InstallError, Machine, Member, Record, members_text
+from znoded.deploy.installer.changes import Options, plan_changes
+from znoded.deploy.installer.facts import (
+    Configuration,
+    Data,
+    Files,
+    InstallError,
+    Machine,
+    Member,
+    Record,
+    members_text,
+)
 
 
 def members(numbers):

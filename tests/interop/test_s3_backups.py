@@ -16,8 +16,8 @@ from tests.docs.shell_blocks import ShellBlocks
 from tests.migrate.files.clients import connected
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.backup import s3
-from znoded.backup.store import backups_among
+from znoded.member.backup import s3
+from znoded.member.backup.store import backups_among
 
 KEY, SECRET = "test-key", "test-secret"
 

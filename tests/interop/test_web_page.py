@@ -22,7 +22,7 @@ from tests.support.pki import Pki
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.tenants.harness import identity
-from znoded.admin.changes import MAX_LISTED
+from znoded.admin.routes.changes import MAX_LISTED
 from znoded.recipes import FencedLock
 from znoded.zab_raft.membership.changes import MemberStatus
 

@@ -10,13 +10,13 @@ from tests.jute.factory import frame, i8, request, string, strings
 from tests.member.counters import COUNTERS
 from tests.member.follower import TICK_MS, FollowerHarness
 from tests.server.harness import Client, close, create, exists, ping
+from znoded.common.metrics.metric import monitor_values
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import ConnectRequest
 from znoded.jute.stat import STAT
 from znoded.member.membership import configured_membership
-from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S
 from znoded.server.requests import read_coalescing as moderation

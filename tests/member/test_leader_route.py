@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.task import Clock
 
 from tests.admin.harness import SUPER, Admin
-from znoded.http.reads import LEADER_TIMEOUT_S, Reads
+from znoded.api.reads import LEADER_TIMEOUT_S, Reads
 from znoded.member.routes import Leader
 
 

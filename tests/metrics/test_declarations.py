@@ -11,8 +11,8 @@ import pytest
 
 from tests.server.harness import ServerHarness
 from tests.support.server_process import ROOT
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import PARENT, POOLED, SUM, Kind, monitor_values
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import PARENT, POOLED, SUM, Kind, monitor_values
 
 DECLARING = {"gauge", "counter", "durations", "sizes"}
 
@@ -28,7 +28,7 @@ class Declared(NamedTuple):
 def declared():
     found = []
     for path in (ROOT / "znoded").rglob("*.py"):
-        if "from znoded.metrics.metric import" not in (source := path.read_text()):
+        if "from znoded.common.metrics.metric import" not in (source := path.read_text()):
             continue
         for call in ast.walk(ast.parse(source)):
             if isinstance(call, ast.Call) and (kind := getattr(call.func, "id", "")) in DECLARING:

@@ -22,7 +22,7 @@ OVERLOAD = [
     Mutant("heavy-window-is-fixed", "zab_raft/replica/loop/throttle.py", "min(window_bytes, W", "max(window_bytes, W"),
 ]
 PAGES = [
-    Mutant("split-revision-is-cut-short", "admin/changes.py", "(key) < before:", "(key) < page.last_revision:"),
+    Mutant("split-revision-is-cut-short", "admin/routes/changes.py", "(key) < before:", "(key) < page.last_revision:"),
 ]
 SIMULATED = [
     Mutant(

@@ -7,7 +7,7 @@ from tests.mutants.mutant import Mutant
 READ, BACKUP = "cli/subtree/consistent_read.py", "cli/backup/backup.py"
 
 MUTANTS = [
-    Mutant("backup-needs-no-quorum", "backup/backups.py", " and not allows_stale:", " and False:"),
+    Mutant("backup-needs-no-quorum", "member/backup/backups.py", " and not allows_stale:", " and False:"),
     Mutant("command-saves-a-stale-backup", BACKUP, "if not allow_stale:", "if False:"),
     Mutant("rescue-replaces-a-newer-backup", BACKUP, ".zxid) > header.zxid:", ".zxid) < 0:"),
     Mutant("dump-reads-several-revisions", READ, "admin, live.sync())", "admin, None)"),
@@ -35,7 +35,7 @@ MUTANTS = [
     ),
     Mutant(
         "unreadable-inventory-looks-empty",
-        "cli/server/inventory.py",
+        "deploy/init/inventory.py",
         'raise BadInventory(f"{name} is not a YAML mapping")',
         "return {}",
     ),

@@ -9,7 +9,7 @@ from tests.planner.directory import CRASHES, SERVES_NOBODY, Line, number_of
 from tests.planner.edits import add_member
 from tests.planner.installer import uninstall
 from tests.planner.world import Disk, Host, Seat
-from znoded.installer.facts import Claim, Member, parse_members
+from znoded.deploy.installer.facts import Claim, Member, parse_members
 
 if TYPE_CHECKING:
     from tests.planner.operator import Operator

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 from zlib import crc32
 
-from znoded.installer.facts import VOTER, Deployment, Member, members_text
+from znoded.deploy.installer.facts import VOTER, Deployment, Member, members_text
 
 #: Values of `Settings.tuning` that pass every check. The server exits at its start, or runs and serves no client.
 CRASHES, SERVES_NOBODY = "crashes", "serves nobody"

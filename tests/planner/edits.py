@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tests.planner.directory import CRASHES, SERVES_NOBODY, Line, machine_of
-from znoded.installer.facts import LEARNER, VOTER
+from znoded.deploy.installer.facts import LEARNER, VOTER
 
 if TYPE_CHECKING:
     from tests.planner.operator import Operator

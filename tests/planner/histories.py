@@ -10,8 +10,8 @@ from tests.planner.invariants import footprint
 from tests.planner.operator import PREPARATIONS, Operator
 from tests.planner.playbook import Flags
 from tests.planner.world import Seat, StepFailed, World, is_majority
-from znoded.installer.facts import LEARNER, Deployment, InstallError, Member
-from znoded.rollout.steps import Action
+from znoded.deploy.installer.facts import LEARNER, Deployment, InstallError, Member
+from znoded.deploy.planner.steps import Action
 
 EPISODES = 2
 

@@ -6,8 +6,8 @@ from functools import lru_cache
 
 from tests.planner.directory import Bundle, Config, Directory, Keys, checksum, number_of
 from tests.planner.world import Disk, Host, StepFailed, World
-from znoded.installer.changes import Mode, Options, plan_changes
-from znoded.installer.facts import (
+from znoded.deploy.installer.changes import Mode, Options, plan_changes
+from znoded.deploy.installer.facts import (
     HISTORY,
     Configuration,
     Data,

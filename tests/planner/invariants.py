@@ -7,7 +7,7 @@ from typing import NamedTuple
 from tests.planner.directory import Directory, Keys, machine_of, number_of
 from tests.planner.playbook import Run
 from tests.planner.world import EMPTY, Cluster, World
-from znoded.rollout.steps import Action, Step
+from znoded.deploy.planner.steps import Action, Step
 
 
 class Application(NamedTuple):

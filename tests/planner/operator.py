@@ -12,8 +12,8 @@ from tests.planner.directory import Directory, Keys, Line
 from tests.planner.invariants import Application, StepCheck, footprint, verify_finished, verify_trees
 from tests.planner.playbook import WAITS, Flags, Run
 from tests.planner.world import Cluster, Host, StepFailed, World
-from znoded.installer.facts import InstallError
-from znoded.rollout.steps import Action, Step
+from znoded.deploy.installer.facts import InstallError
+from znoded.deploy.planner.steps import Action, Step
 
 MAX_ATTEMPTS = 12
 #: These change no server and no cluster.

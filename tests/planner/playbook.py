@@ -9,12 +9,12 @@ from random import Random
 from tests.planner.directory import Directory, number_of
 from tests.planner.installer import install, read_facts, uninstall
 from tests.planner.world import Cluster, Host, Seat, StepFailed, World
-from znoded.installer.changes import Mode, Options
-from znoded.installer.facts import VOTER, Claim, Deployment, Peek
-from znoded.rollout.backups import LATEST, kept_name
-from znoded.rollout.planner import plan
-from znoded.rollout.state import LiveMember, Membership, Server, State
-from znoded.rollout.steps import Action, Step
+from znoded.deploy.installer.changes import Mode, Options
+from znoded.deploy.installer.facts import VOTER, Claim, Deployment, Peek
+from znoded.deploy.planner.backups import LATEST, kept_name
+from znoded.deploy.planner.planner import plan
+from znoded.deploy.planner.state import LiveMember, Membership, Server, State
+from znoded.deploy.planner.steps import Action, Step
 
 MAX_PLANS = 6
 WAITS = (Action.WAIT_LEADER, Action.WAIT_ROLE, Action.WAIT_SERVING, Action.WAIT_HEALTHY)

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from znoded.installer.facts import LEARNER, Claim, InstallError, Member, Peek
-from znoded.rollout.claims import check_quorum, outside_limit, with_claims
-from znoded.rollout.state import LiveMember, Server, State
-from znoded.rollout.steps import Action, Step
+from znoded.deploy.installer.facts import LEARNER, Claim, InstallError, Member, Peek
+from znoded.deploy.planner.claims import check_quorum, outside_limit, with_claims
+from znoded.deploy.planner.state import LiveMember, Server, State
+from znoded.deploy.planner.steps import Action, Step
 
 A, B, C, D = SERVERS = tuple(Server(f"member-{n}", (), Member(n, f"m{n}:2888")) for n in (1, 2, 3, 4))
 STATE = State(SERVERS, {}, run="this")

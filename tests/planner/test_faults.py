@@ -14,11 +14,11 @@ from tests.planner.invariants import footprint
 from tests.planner.operator import Operator
 from tests.planner.playbook import Flags, Run
 from tests.planner.world import EMPTY, RESTORED, StepFailed, World
-from znoded.installer.changes import Options
-from znoded.installer.facts import LEARNER, VOTER, InstallError
-from znoded.rollout.planner import plan
-from znoded.rollout.state import LiveMember
-from znoded.rollout.steps import Action
+from znoded.deploy.installer.changes import Options
+from znoded.deploy.installer.facts import LEARNER, VOTER, InstallError
+from znoded.deploy.planner.planner import plan
+from znoded.deploy.planner.state import LiveMember
+from znoded.deploy.planner.steps import Action
 
 
 def deployed(members: int = 3, proxies: int = 1) -> Operator:

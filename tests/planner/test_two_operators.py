@@ -10,8 +10,8 @@ from tests.planner import advice, edits, histories
 from tests.planner.operator import Operator
 from tests.planner.playbook import Flags
 from tests.planner.world import StepFailed, World
-from znoded.installer.facts import LEARNER, Claim, InstallError
-from znoded.rollout.steps import Action
+from znoded.deploy.installer.facts import LEARNER, Claim, InstallError
+from znoded.deploy.planner.steps import Action
 
 SEEDS = range(150)
 

@@ -11,7 +11,7 @@ from itertools import count
 
 from tests.planner.directory import CRASHES, SERVES_NOBODY, Config, Keys, machine_of, number_of
 from znoded.common.bootstrap_marks import BOOTSTRAP
-from znoded.installer.facts import VOTER, Claim, Member
+from znoded.deploy.installer.facts import VOTER, Claim, Member
 
 EMPTY, RESTORED = "empty", "restored"
 

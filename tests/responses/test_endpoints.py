@@ -6,16 +6,16 @@ from typing import get_args, get_type_hints
 
 import pytest
 
-from znoded import responses
+from znoded.admin import responses
+from znoded.admin.listener.download import Download
+from znoded.admin.listener.route import Reply
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
-from znoded.http.download import Download
-from znoded.http.route import Reply
 from znoded.migrate.live.control import Control
 from znoded.migrate.live.routes import Migration
-from znoded.responses.endpoint import Endpoint
 
 MODULES = [
-    importlib.import_module(f"znoded.responses.{each.name}") for each in pkgutil.iter_modules(responses.__path__)
+    importlib.import_module(f"znoded.admin.responses.{each.name}") for each in pkgutil.iter_modules(responses.__path__)
 ]
 TYPES = {
     getattr(module, name): get_args(hint)[0] for module in MODULES for name, hint in get_type_hints(module).items()

@@ -6,7 +6,7 @@ import pytest
 
 from tests.member.follower import FollowerHarness
 from tests.server.harness import ServerHarness, auth, close, create, get_children, get_data, ping, set_data
-from znoded.metrics.metric import monitor_values
+from znoded.common.metrics.metric import monitor_values
 from znoded.server.delivery import delivery
 
 

@@ -7,10 +7,10 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from tests.server.harness import ServerHarness, create
-from znoded.admin.sessions import session_text
+from znoded.admin.routes.sessions import session_text
 from znoded.daemon.server import reads_of
-from znoded.http.errors import RouteError
 from znoded.member.routes import Rebalance
+from znoded.net.http.errors import RouteError
 from znoded.server.availability import DRAINING
 
 EPHEMERAL, EPHEMERAL_SEQUENTIAL = 1, 3

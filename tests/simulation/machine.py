@@ -23,12 +23,12 @@ from tests.simulation.snapshot_streams import SnapshotStreams, VerifyingPool
 from tests.simulation.world import Process, ProcessReactor, World
 from tests.zab_raft.core.history import History, require
 from tests.zab_raft.core.simulated_member import Disk as Durable
-from znoded.backup.backups import Backups
 from znoded.common.feature_level import CURRENT, Level
 from znoded.config import Config
 from znoded.daemon.front_end import FrontEnd
 from znoded.daemon.member import assemble_member
 from znoded.member import replication
+from znoded.member.backup.backups import Backups
 from znoded.member.file_membership import FileMembership
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.replication import replica_options

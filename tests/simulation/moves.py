@@ -28,12 +28,12 @@ from tests.simulation.tenants import has_tenant
 from tests.simulation.world import Process
 from tests.tenants.moves.cells import SUPER, MemoryCell, Report
 from tests.zab_raft.core.history import require
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.routes import moves as tenant_moves
+from znoded.api.reads import Reads
+from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.common.feature_level import Level
-from znoded.http.errors import RouteError
-from znoded.http.reads import Reads
-from znoded.responses.endpoint import Endpoint
-from znoded.tenants import routes as tenant_moves
-from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
+from znoded.net.http.errors import RouteError
 from znoded.tree.commands import Command as StoredCommand
 from znoded.tree.moves.state import Phase, decode_sessions
 from znoded.tree.tree import Tree

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from znoded.common.metrics.metric import Metric
 from znoded.config import Config, Limits
-from znoded.metrics.metric import Metric
 from znoded.status.server_view import Ensemble, Peer
 from znoded.status.stats import RequestStats
 from znoded.watches.table import Watches

@@ -11,11 +11,11 @@ import pytest
 
 import znoded
 from tests.status.fakes import ENSEMBLE, Connection, Live, Server
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import PARENT, counter, durations, gauge, info
 from znoded.config.schema import WordsConfig
 from znoded.config.values import FOUR_LETTER_WORDS
 from znoded.jute.ops import Op
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import PARENT, counter, durations, gauge, info
 from znoded.status.four_letter_words import TELNET_CLOSE, Words
 from znoded.status.process import version_text
 from znoded.status.stats import RequestStats

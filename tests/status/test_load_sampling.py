@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.admin.load import fold_paths
+from znoded.admin.routes.load import fold_paths
 from znoded.status.load import recording, sampler
 from znoded.status.load.recording import Recording
 from znoded.status.load.rows import downsample

@@ -10,8 +10,8 @@ from prometheus_client.registry import Collector
 from twisted.internet.task import Clock
 
 from tests.status.fakes import Server
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import PARENT, counter, durations, gauge, info
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import PARENT, counter, durations, gauge, info
 from znoded.process.garbage_collection import GarbageCollection
 from znoded.status.process import INTERVAL_S, StallMonitor, garbage_metrics
 from znoded.status.prometheus import QUANTILE_WINDOW_S, MetricCollector, ZooKeeperCollector, server_metrics

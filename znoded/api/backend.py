@@ -11,11 +11,11 @@ from znoded.api import errors
 from znoded.api.calls import Call
 from znoded.api.errors import api_errors
 from znoded.api.items import Fields, text_of
+from znoded.api.reads import READ_LANE, Reads, ZnodeReader
 from znoded.api.waiting import WAIT_TIMEOUT_S, Waiting
-from znoded.http.reads import READ_LANE, Reads, ZnodeReader
-from znoded.http.turns import WAKE_LANE
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
+from znoded.net.http.turns import WAKE_LANE
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
 from znoded.server.availability import Availability

@@ -7,9 +7,9 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from znoded.http.errors import RouteError
-from znoded.http.reads import history_errors
+from znoded.api.reads import history_errors
 from znoded.jute.errors import ErrorCode
+from znoded.net.http.errors import RouteError
 from znoded.tree.acl import READ
 from znoded.tree.history.history import Compacted, FutureRevision
 from znoded.tree.history.segment import Unreadable

@@ -7,7 +7,7 @@ import hmac
 
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.http.reads import READ_LANE
+from znoded.api.reads import READ_LANE
 from znoded.jute.primitives import LONG
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import LiveSession

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.api import errors
-from znoded.http.turns import WAKE_LANE
+from znoded.net.http.turns import WAKE_LANE
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled, scheduler_of
 from znoded.server.hooks import Observers, TreeObserver

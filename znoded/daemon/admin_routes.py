@@ -9,17 +9,23 @@ from typing import Any
 from prometheus_client.registry import Collector
 
 from znoded.access.operator import OperatorAccess
-from znoded.admin.alarms import AlarmRoutes
-from znoded.admin.changes import Changes
-from znoded.admin.cluster_report import ClusterReport
-from znoded.admin.discovery import DiscoveryRoutes
-from znoded.admin.listeners import Metrics
-from znoded.admin.load import LoadReports
-from znoded.admin.sessions import Sessions, expire_error
-from znoded.admin.sizes import SubtreeSizes
-from znoded.admin.status import ReadinessCheck, Status
-from znoded.admin.subtree import Subtree
-from znoded.admin.subtree_changes import SubtreeChanges
+from znoded.admin.listener.gate import EDIT_PATH, Access, Gate
+from znoded.admin.listener.listeners import Metrics
+from znoded.admin.listener.route import Route, RunsOn
+from znoded.admin.listener.router import Router
+from znoded.admin.routes.alarms import AlarmRoutes
+from znoded.admin.routes.changes import Changes
+from znoded.admin.routes.cluster_report import ClusterReport
+from znoded.admin.routes.discovery import DiscoveryRoutes
+from znoded.admin.routes.load import LoadReports
+from znoded.admin.routes.moves import STEPS as MOVE_STEPS
+from znoded.admin.routes.moves import Moves
+from znoded.admin.routes.sessions import Sessions, expire_error
+from znoded.admin.routes.sizes import SubtreeSizes
+from znoded.admin.routes.status import ReadinessCheck, Status
+from znoded.admin.routes.subtree import Subtree
+from znoded.admin.routes.subtree_changes import SubtreeChanges
+from znoded.admin.routes.znodes import Znodes
 from znoded.admin.ui.cluster import ClusterView
 from znoded.admin.ui.edits import Edits
 from znoded.admin.ui.locks import LockViews
@@ -27,15 +33,11 @@ from znoded.admin.ui.page import Page
 from znoded.admin.ui.tenants import TenantViews
 from znoded.admin.ui.tree import TreeViews
 from znoded.admin.ui.views import page_error
-from znoded.admin.znodes import Znodes
 from znoded.api.locks.locks import Locks
-from znoded.backup.routes import Backup
 from znoded.config import Config
 from znoded.daemon.front_end import FrontEnd
 from znoded.daemon.server import Server, api_backend
-from znoded.http.gate import EDIT_PATH, Access, Gate
-from znoded.http.route import Route, RunsOn
-from znoded.http.router import Router
+from znoded.member.backup.routes import Backup
 from znoded.member.health import RolloutReadiness
 from znoded.member.routes import Leader, Members, Rebalance
 from znoded.migrate.in_place.handover import InPlace
@@ -44,8 +46,6 @@ from znoded.migrate.live.routes import Migration, migration_error
 from znoded.proxy.cells.operators import Cells
 from znoded.status.commands import BY_NAME
 from znoded.tenants.metrics import usage_of
-from znoded.tenants.routes import STEPS as MOVE_STEPS
-from znoded.tenants.routes import Moves
 
 PROBE, STATUS, CLIENT, OPERATOR = Access.PROBE, Access.STATUS, Access.CLIENT, Access.OPERATOR
 ALL, SERVER, CLUSTER_MEMBER, PROXY = RunsOn.ALL, RunsOn.SERVER, RunsOn.CLUSTER_MEMBER, RunsOn.PROXY

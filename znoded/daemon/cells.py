@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
+from znoded.common.metrics.metric import Metric
 from znoded.config import Config
 from znoded.config.several_cells import cell_config, default_cell
 from znoded.daemon.admin_routes import cells_router
@@ -26,7 +27,6 @@ from znoded.daemon.features import Feature, drain_features, metrics_of, start_fe
 from znoded.daemon.proxy import Proxy, assemble_proxy
 from znoded.daemon.server import Hosting, api_backend
 from znoded.daemon.service import Process
-from znoded.metrics.metric import Metric
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.proxy.cells.api import SharedSite

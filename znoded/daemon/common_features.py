@@ -12,14 +12,14 @@ from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 
 from znoded.access import kerberos
 from znoded.access.revocation_files import start_revocations
-from znoded.admin.listeners import OperatorListeners
+from znoded.admin.listener.listeners import OperatorListeners
+from znoded.admin.listener.router import Router
 from znoded.api.transport.site import ApiSite
 from znoded.config import Config
 from znoded.daemon.features import Feature
 from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.server import Hosting, Server, api_backend
 from znoded.daemon.service import Process
-from znoded.http.router import Router
 from znoded.net.listen import Listener, reached_at
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed.listener import listen_for_proxies

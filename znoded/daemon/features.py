@@ -8,7 +8,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 
-from znoded.metrics.metric import MetricSource
+from znoded.common.metrics.metric import MetricSource
 
 
 def _nothing() -> None:

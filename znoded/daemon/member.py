@@ -11,10 +11,8 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
-from znoded.admin.listeners import OperatorListeners
-from znoded.backup.backups import Backups
-from znoded.backup.routes import Backup
-from znoded.backup.schedule import Schedule
+from znoded.admin.listener.listeners import OperatorListeners
+from znoded.admin.routes.moves import Moves
 from znoded.config import Config
 from znoded.config.loopback import loopback_warning
 from znoded.daemon.admin_routes import front_end_handlers, member_router
@@ -33,6 +31,9 @@ from znoded.daemon.other_data import other_data, unimported_metric
 from znoded.daemon.server import Hosting, Server, reads_of
 from znoded.daemon.service import Process
 from znoded.member.application import Leadership, costs_of, flow_of
+from znoded.member.backup.backups import Backups
+from znoded.member.backup.routes import Backup
+from znoded.member.backup.schedule import Schedule
 from znoded.member.empty_tree_guard import EmptyTreeGuard
 from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
@@ -63,7 +64,6 @@ from znoded.server.sessions.new_sessions import propose_session
 from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
 from znoded.status.slow_log import measured_operations
-from znoded.tenants.routes import Moves
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.options import Environment

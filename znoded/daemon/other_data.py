@@ -9,11 +9,11 @@ from contextlib import suppress
 from functools import partial
 from glob import escape, glob
 
+from znoded.common.metrics.metric import PARENT, Metric, gauge
 from znoded.config import Config
 from znoded.config.zookeeper_data import IMPORT_RECORD, find_zookeeper_data
 from znoded.member.empty_tree_guard import OtherData
 from znoded.member.offline_tree import may_have_writes
-from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.migrate.files.first_start import steps_to_import
 from znoded.migrate.files.importer import zookeeper_may_have_writes
 from znoded.net.blocking import query_disk

@@ -10,7 +10,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from znoded.admin.listeners import OperatorListeners
+from znoded.admin.listener.listeners import OperatorListeners
 from znoded.config import Config
 from znoded.daemon.admin_routes import proxy_router
 from znoded.daemon.common_features import (

@@ -10,14 +10,14 @@ from typing import Any, Generic
 from twisted.internet.defer import Deferred
 
 from znoded.access.requirements import inspect_sockets
-from znoded.admin.client_addresses import ClientAddresses
-from znoded.admin.cluster_report import ClusterReport
-from znoded.admin.sessions import LOGINS_TOPIC, MAX_LOGIN_SESSIONS, logins_of
+from znoded.admin.routes.client_addresses import ClientAddresses
+from znoded.admin.routes.cluster_report import ClusterReport
+from znoded.admin.routes.sessions import LOGINS_TOPIC, MAX_LOGIN_SESSIONS, logins_of
 from znoded.admin.ui.edits import Edits
 from znoded.api.backend import Backend as ApiBackend
+from znoded.api.reads import Reads
 from znoded.api.waiting import WAIT_TIMEOUT_S, Waiting
 from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
-from znoded.http.reads import Reads
 from znoded.migrate.live.listener import MigrationListener
 from znoded.net.backlog import backlog_of
 from znoded.net.reactor.interface import Reactor

@@ -18,12 +18,12 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from znoded.admin.status import ReadinessCheck, readiness_reply
+from znoded.admin.listener.route import Call, Reply
+from znoded.admin.routes.status import ReadinessCheck, readiness_reply
 from znoded.config import Config
-from znoded.http.errors import bad_request
-from znoded.http.route import Call, Reply
 from znoded.member.empty_tree_guard import EmptyTreeGuard
 from znoded.net.blocking import BlockingCall
+from znoded.net.http.errors import bad_request
 from znoded.net.http.remote_readiness import REVISION_HEADER, State, readiness_at
 from znoded.net.http.remote_readiness import Readiness as RemoteReadiness
 from znoded.net.reactor.interface import Reactor

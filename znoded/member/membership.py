@@ -16,7 +16,7 @@ from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import wall_ms
-from znoded.responses.cluster import MemberList, MemberRow, NoMemberList
+from znoded.status.rows import MemberList, MemberRow, NoMemberList
 from znoded.tree.proposals import accepted_reconfig, new_membership, refused_reconfig
 from znoded.tree.reconfig import BY_FILES, CheckedReconfig, check_request, check_rights, original
 from znoded.tree.tree import Tree

@@ -6,8 +6,8 @@ import shutil
 from collections.abc import Iterator
 
 from znoded.common.feature_level import CURRENT
+from znoded.common.metrics.metric import PARENT, Metric, counter, durations, gauge, info
 from znoded.config.schema import BackupConfig
-from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info
 from znoded.net.blocking import query_disk
 from znoded.server.metrics import batch_delay, digest_metrics
 from znoded.zab_raft.replica.fitness.ranking import CAUSES

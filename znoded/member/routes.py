@@ -8,16 +8,17 @@ from typing import Any
 
 from twisted.logger import Logger
 
-from znoded.admin.sessions import session_text
-from znoded.http.errors import RouteError, bad_request, conflict, outcome_unknown, unavailable
-from znoded.http.reads import RETRY_S, Reads
-from znoded.http.route import Call, Reply, json_reply
+from znoded.admin.listener.route import Call, Reply, json_reply
+from znoded.admin.responses.clients import ConnectionCounts, MemberConnections, MovedConnections, Reconnects
+from znoded.admin.responses.cluster import LeaderTransfer, ServerLines
+from znoded.admin.routes.sessions import session_text
+from znoded.api.reads import RETRY_S, Reads
 from znoded.member.operator_changes import Cause, ChangeFailed, OperatorChanges
-from znoded.responses.clients import ConnectionCounts, MemberConnections, MovedConnections, Reconnects
-from znoded.responses.cluster import LeaderTransfer, MemberList, NoMemberList, ServerLines
+from znoded.net.http.errors import RouteError, bad_request, conflict, outcome_unknown, unavailable
 from znoded.server.shedding import COUNT, SHED
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.cluster_survey import Reply as SurveyReply
+from znoded.status.rows import MemberList, NoMemberList
 from znoded.tree.sessions import AT_A_PROXY, as_long, attach_member
 from znoded.zab_raft.replica.replica import Replica
 

@@ -9,17 +9,16 @@ from contextlib import suppress
 from twisted.internet.address import IPv4Address, IPv6Address
 
 from znoded.common.addresses import Address
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import Metric
 from znoded.jute.primitives import Reader
 from znoded.member.membership import members_report
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import Metric
 from znoded.net.blocking import query_disk
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed, sync_metrics
-from znoded.responses.cluster import Overview, ProxyRow
-from znoded.responses.endpoint import Empty
 from znoded.server.hooks import TreeObserver
+from znoded.status.rows import Empty, Overview, ProxyRow
 from znoded.status.server_view import AvailabilityView, Ensemble, ListenersView, Peer, StateView
 from znoded.tree import reconfig
 from znoded.zab_raft.replica.replica import Replica

@@ -22,7 +22,7 @@ from typing import TextIO
 
 from twisted.logger import Logger
 
-from znoded.metrics.metric import SUM, Metric, counter, gauge
+from znoded.common.metrics.metric import SUM, Metric, counter, gauge
 from znoded.net.blocking import has_stop_signal
 
 #: A queue takes entries until it holds this much. Each counts as its text and `ENTRY_BYTES`.

@@ -6,7 +6,7 @@ answer. While the upstream is late, reads are held back.
 
 from __future__ import annotations
 
-from znoded.metrics.histogram import Histogram
+from znoded.common.metrics.histogram import Histogram
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.reads import Reads
 from znoded.server.state import ServerState

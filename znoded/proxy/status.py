@@ -9,19 +9,19 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from znoded import __version__
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info, zookeeper_only
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import PARENT, Metric, counter, durations, gauge, info, zookeeper_only
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed.cluster_proxies import listed_proxies
 from znoded.proxy.feed.feed import Feed, sync_metrics
 from znoded.proxy.feed.wire import ProxyStatus, index_of
 from znoded.proxy.upstream import Upstream
-from znoded.responses.cluster import CellRow, Overview, OwnProxy, ProxyRow
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.connection import NEW
 from znoded.server.metrics import digest_metrics
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S, Readiness
 from znoded.server.state import ServerState
+from znoded.status.rows import CellRow, Overview, OwnProxy, ProxyRow
 from znoded.status.server_status import first_port
 from znoded.status.server_view import ListenersView, StateView
 

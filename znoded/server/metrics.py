@@ -10,9 +10,9 @@ from dataclasses import fields
 from typing import Any
 
 from znoded.access.requirements import requirements
+from znoded.common.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
 from znoded.config import Limits
 from znoded.config.fields import OnProxy, declared_as
-from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
 from znoded.net.backlog import Backlog
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.admission import Admission

@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 from znoded.access.tls import settings_of
 from znoded.common.input_files import read_pem_or_der
+from znoded.common.metrics.metric import PARENT, Metric, gauge
 from znoded.config import Config
-from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.net.blocking import BlockingCall
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.deadlines import NOTICE_S, Deadline, deadline, is_znoded_ca

@@ -8,8 +8,8 @@ from typing import Any
 
 from twisted.internet.interfaces import ISSLTransport
 
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import POOLED, SUM, Kind, Metric, MetricSource, counter, durations, gauge
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import POOLED, SUM, Kind, Metric, MetricSource, counter, durations, gauge
 from znoded.net.tls.deadlines import Deadline
 from znoded.status.load.namespaces import Namespaces
 from znoded.status.server_view import ConnectionsView, ConnectionView

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from znoded.common.addresses import Address
+from znoded.common.metrics.metric import monitor_values
 from znoded.common.word_traits import WORDS, Word
-from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports
 from znoded.status.four_letter_words import OP_NAMES, Words

@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 
 from znoded.common.addresses import Address, host_of
 from znoded.config.values import bind_address
-from znoded.responses.discovery import ServerEntry
 from znoded.status.cluster_survey import ClusterSurvey
+from znoded.status.rows import ServerEntry
 from znoded.status.server_status import ServerStatus
 
 TOPIC = "listeners"

@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from znoded.common.addresses import Address
+from znoded.common.metrics.metric import monitor_values
 from znoded.common.word_client import IDENTITY_REQUEST, MEMBERS_REQUEST
 from znoded.common.word_traits import WORDS
 from znoded.config.values import EVERY_WORD
 from znoded.jute.op_traits import OPS
-from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports
 from znoded.status.directory import Directory

@@ -12,7 +12,7 @@ from urllib.parse import unquote
 from rich.filesize import decimal
 
 from znoded.common.units import counted, rough_duration
-from znoded.responses.cluster import ServerRow
+from znoded.status.rows import ServerRow
 
 DAY_S = 86_400
 #: Warn when the tree uses this fraction of its memory capacity or of its keyspace limit.

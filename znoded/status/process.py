@@ -13,8 +13,8 @@ from datetime import UTC, datetime
 
 import znoded
 from znoded.common.feature_level import BUILD_ID
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import PARENT, Metric, counter, durations, gauge
 from znoded.net.blocking import BlockingCall
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic

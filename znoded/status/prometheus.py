@@ -10,8 +10,8 @@ from prometheus_client.metrics_core import Metric as Family
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
-from znoded.metrics.histogram import BOUNDS_S, Histogram
-from znoded.metrics.metric import PARENT, Kind, Metric, MetricSource, Summary, gauge
+from znoded.common.metrics.histogram import BOUNDS_S, Histogram
+from znoded.common.metrics.metric import PARENT, Kind, Metric, MetricSource, Summary, gauge
 from znoded.status.server_status import ServerStatus
 
 PREFIX = "znoded_"

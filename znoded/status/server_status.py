@@ -9,8 +9,8 @@ from typing import Any
 from twisted.internet.address import IPv4Address, IPv6Address
 
 from znoded.common.addresses import Address
+from znoded.common.metrics.metric import PARENT, Metric, MetricSource, gauge, info
 from znoded.config import Config
-from znoded.metrics.metric import PARENT, Metric, MetricSource, gauge, info
 from znoded.status.clients import Clients
 from znoded.status.process import descriptor_metrics, version_text
 from znoded.status.server_view import AvailabilityView, BackendView, ListenersView, StateView

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence, Sized
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from znoded.common.metrics.histogram import Histogram
+from znoded.common.metrics.metric import Metric
 from znoded.config import Config
-from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import Metric
-from znoded.responses.cluster import Overview, ProxyRow
+from znoded.status.rows import Overview, ProxyRow
 from znoded.status.stats import RequestStats
 from znoded.tree.tree import Tree
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
+from znoded.common.metrics.histogram import Histogram
 from znoded.config import Config
-from znoded.metrics.histogram import Histogram
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.status.stats import ServerStats

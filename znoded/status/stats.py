@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from znoded.metrics.histogram import Histogram
+from znoded.common.metrics.histogram import Histogram
 
 
 class RequestStats:

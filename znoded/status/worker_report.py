@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from znoded.common.metrics.metric import Metric
 from znoded.common.word_traits import WORDS
-from znoded.metrics.metric import Metric
 from znoded.net.tls.deadlines import Deadline
 from znoded.status.load.namespaces import Usage
 from znoded.status.stats import RequestStats

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from heapq import nlargest
 from typing import NamedTuple
 
-from znoded.metrics.metric import PARENT, SUM, Metric, counter, gauge
+from znoded.common.metrics.metric import PARENT, SUM, Metric, counter, gauge
 from znoded.tenants.tenancy import Tenancy
 from znoded.tree.tenants.state import Tenant
 from znoded.tree.tree import Tree

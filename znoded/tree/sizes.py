@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
-
-from znoded.responses.znodes import SizeReport, SizeRow
+from typing import Literal, TypedDict, final
 
 #: The sort keys for rows. Ties are broken by the other two keys, and then by the path.
 ORDERS: tuple[Literal["bytes", "znodes", "ephemerals"], ...] = ("bytes", "znodes", "ephemerals")
@@ -17,6 +15,29 @@ MAX_PATHS_BYTES = 2 * 1024 * 1024
 
 #: A subtree's three sums, negated and in sort key order, and its path.
 _Row = tuple[int, int, int, bytes]
+
+
+class SizeRow(TypedDict, total=False):
+    """The size of one subtree. All keys are present, but they are added one by one, with the sort key first."""
+
+    path: str
+    znodes: int
+    bytes: int
+    ephemerals: int
+
+
+@final
+class SizeReport(TypedDict):
+    """The size of a subtree, with its largest subtrees in `children`, and the znodes that could not be read."""
+
+    path: str
+    znodes: int
+    bytes: int
+    ephemerals: int
+    children: list[SizeRow]
+    omitted: int
+    denied: list[str]
+    denied_count: int
 
 
 class Sizes:

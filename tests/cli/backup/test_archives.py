@@ -7,9 +7,9 @@ import pytest
 
 from tests.cli.running import Znoded
 from tests.support.naming import Naming
-from znoded.backup.store import BackupError, Stored
 from znoded.cli.backup.source import BackupSource, open_archive
 from znoded.cli.backup.znodes import BackupTree
+from znoded.member.backup.store import BackupError, Stored
 from znoded.member.offline_tree import seed_from_import
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.tree import Tree

@@ -22,8 +22,8 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_for_text, wait_until
 from tests.zab_raft.members import JournalMember
-from znoded.backup.routes import DOWNLOADS_LIMIT
 from znoded.command import main
+from znoded.member.backup.routes import DOWNLOADS_LIMIT
 from znoded.member.offline_tree import read_stopped
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import Origin, read_meta

@@ -12,9 +12,9 @@ from tests.support.pki import Pki
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from znoded.admin.client_addresses import MAX_SESSIONS
+from znoded.admin.responses.cluster import CLUSTER
+from znoded.admin.routes.client_addresses import MAX_SESSIONS
 from znoded.cli.connection.admin_client import admin_client
-from znoded.responses.cluster import CLUSTER
 from znoded.status.survey_messages import ANSWER_BYTES, MAX_QUERY_BYTES
 
 

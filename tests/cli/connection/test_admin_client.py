@@ -5,12 +5,12 @@ import ssl
 import click
 import pytest
 
+from znoded.admin.responses.cluster import ALARMS
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection import admin_listener
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_listener import Listener
 from znoded.cli.connection.credentials import authorization_of
-from znoded.responses.cluster import ALARMS
-from znoded.responses.endpoint import Endpoint
 
 
 def client_of(*servers, authorization=None, option="--admin"):

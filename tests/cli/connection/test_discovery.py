@@ -15,6 +15,10 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import Pki
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+from znoded.admin.responses.clients import LOAD
+from znoded.admin.responses.cluster import ALARMS, CLEAR_ALARMS
+from znoded.admin.responses.discovery import CLUSTER_ID, LISTENERS, WHOAMI
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection import admin_listener, discovery, zk_client
 from znoded.cli.connection.admin_client import AdminError, admin_client
 from znoded.cli.connection.admin_discovery import NamedBy
@@ -22,10 +26,6 @@ from znoded.cli.connection.options import connection_of
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
 from znoded.common.addresses import Address
-from znoded.responses.clients import LOAD
-from znoded.responses.cluster import ALARMS, CLEAR_ALARMS
-from znoded.responses.discovery import CLUSTER_ID, LISTENERS, WHOAMI
-from znoded.responses.endpoint import Endpoint
 from znoded.testing import Cluster
 from znoded.tree.reads import ROLES_PAGE_TENANTS
 

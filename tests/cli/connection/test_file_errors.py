@@ -13,8 +13,8 @@ from cryptography.x509 import load_pem_x509_certificate
 
 from tests.cli.running import Znoded
 from znoded.cli.connection.tls_settings import Store, TlsSettings
-from znoded.cli.server.cluster_directory import read_cluster
 from znoded.config.values import bind_addresses
+from znoded.deploy.init.cluster_directory import read_cluster
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import PASSWORD, Pki
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.admin.changes import MAX_LISTED
+from znoded.admin.routes.changes import MAX_LISTED
 from znoded.cli.cluster.status import _latency
 from znoded.cli.connection.zk_client import Connection
 from znoded.jute.ops import Op

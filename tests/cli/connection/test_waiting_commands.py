@@ -16,8 +16,8 @@ from tests.cli.running import MAIN, Znoded
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess
 from tests.support.waiting import wait_until
+from znoded.admin.responses.discovery import LISTENERS
 from znoded.cli.connection.zk_client import Connection
-from znoded.responses.discovery import LISTENERS
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="znoded lock needs Linux")
 ACTIVE = "/service/active__lock__0000000000"

@@ -194,7 +194,7 @@ def test_the_past_is_read_in_pages(scene, monkeypatch):
 
 
 def test_a_revert_reads_pages_alone_and_finds_what_a_walk_finds(scene, monkeypatch):
-    monkeypatch.setattr("znoded.admin.subtree.PAGE_ZNODES", 2)
+    monkeypatch.setattr("znoded.admin.routes.subtree.PAGE_ZNODES", 2)
     then = scene.put({"/a/b/c": "1", "/a/b-c/d": "2", "/a/b.": "3", "/a/hidden/x": "", "/a/hidden": ("", "bob")})
     scene.put({"/a/b/c": "4", "/a/b-c/d": "5", "/a/b.": "6"})
     command = "revert", "/a", "--to", then, "--skip-denied", "-n"

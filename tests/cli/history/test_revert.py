@@ -18,6 +18,7 @@ from tests.cli.history.reverting import backup_of, before, create_all, get, now,
 from tests.cli.running import Znoded, connected
 from tests.cli.scene import multi
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.servers import Server
 from znoded.cli.history import deletions, revert
@@ -25,7 +26,6 @@ from znoded.cli.subtree import history_limit, tree_reader, writer
 from znoded.cli.subtree.writer import Writer
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
-from znoded.responses.endpoint import Endpoint
 from znoded.tree.acl import OPEN_ACL
 
 READ_ONLY = [make_acl("world", "anyone", read=True)]

@@ -6,11 +6,11 @@ import pytest
 
 from tests.cli.in_memory import START_MS
 from tests.cli.scripted import marks, numbers, refusal
+from znoded.admin.responses.migration import STATUS
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.migrate.client import MigrationClient
 from znoded.migrate.checks.named import CHECKS
 from znoded.migrate.errors import RequestFailed
-from znoded.responses.migration import STATUS
 
 CHECK = next(iter(CHECKS))
 WAIVED = {"zxid": 0x51, "waived_checks": {"a": ["<waived>"]}}

@@ -5,11 +5,11 @@ from dataclasses import asdict, replace
 from types import SimpleNamespace
 
 from tests.cli.running import Znoded
+from znoded.admin.responses.cluster import CLUSTER
 from znoded.cli.connection.servers import Server
-from znoded.cli.rollout.targets import Target
 from znoded.common.addresses import Address
-from znoded.installer.facts import Member
-from znoded.responses.cluster import CLUSTER
+from znoded.deploy.installer.facts import Member
+from znoded.deploy.rollout.targets import Target
 
 ID, OTHER_ID = "aa11", "bb22"
 A, B, C = MEMBERS = tuple(

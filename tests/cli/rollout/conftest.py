@@ -4,7 +4,7 @@ import pytest
 
 from tests.cli.in_memory import at_once
 from tests.cli.rollout.cluster import Cluster
-from znoded.cli.rollout import survey
+from znoded.deploy.rollout import survey
 
 
 @pytest.fixture

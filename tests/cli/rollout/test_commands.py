@@ -11,9 +11,9 @@ import click
 import pytest
 
 from tests.cli.server.directory import add, contents, edit, run, update
-from znoded.cli.rollout import local_steps
-from znoded.cli.server.cluster_directory import deleted_servers, read_cluster
-from znoded.cli.server.generated_files import checksum
+from znoded.deploy.init.cluster_directory import deleted_servers, read_cluster
+from znoded.deploy.init.generated_files import checksum
+from znoded.deploy.rollout import local_steps
 
 HERE = Path()
 
@@ -212,4 +212,4 @@ def test_a_deleted_server_gets_the_installer_of_this_release(capsys):
     Path("member-2/install.sh").write_text("an old script")
     packed = output(f"pack . {output('begin . . admin.toml', capsys)['version']}", capsys)
     with tarfile.open(fileobj=io.BytesIO(base64.b64decode(packed["bundles"]["member-2"]))) as archive:
-        assert b"znoded.installer" in archive.extractfile("member-2/install.sh").read()
+        assert b"znoded.deploy.installer" in archive.extractfile("member-2/install.sh").read()

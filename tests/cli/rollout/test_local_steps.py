@@ -8,9 +8,9 @@ import pytest
 
 from tests.cli.rollout.cluster import DELETED, ID, MEMBERS, OTHER_ID, PROXY, A, B, C
 from znoded.cli.connection.servers import Server
-from znoded.cli.rollout import local_steps
-from znoded.installer.facts import Deployment, Member
-from znoded.installer.inspection import read_deployment
+from znoded.deploy.installer.facts import Deployment, Member
+from znoded.deploy.installer.inspection import read_deployment
+from znoded.deploy.rollout import local_steps
 
 
 @pytest.fixture(autouse=True)

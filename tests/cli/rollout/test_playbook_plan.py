@@ -9,14 +9,14 @@ import pytest
 
 from tests.cli.rollout.cluster import DELETED, ID, OTHER_ID, PROXY, A, B, C
 from znoded.cli.connection import servers
-from znoded.cli.rollout.decoding import decode
-from znoded.cli.rollout.local_steps import LocalStep
-from znoded.cli.rollout.playbook_plan import Request, playbook_plan
-from znoded.cli.rollout.targets import Targets
-from znoded.installer.changes import Changes, Options
-from znoded.installer.facts import Claim, Configuration, Deployment, Files, InstallError, Machine, Peek
-from znoded.rollout.state import LiveMember, Server, State
-from znoded.rollout.steps import Action, Plan, Step
+from znoded.deploy.installer.changes import Changes, Options
+from znoded.deploy.installer.facts import Claim, Configuration, Deployment, Files, InstallError, Machine, Peek
+from znoded.deploy.planner.state import LiveMember, Server, State
+from znoded.deploy.planner.steps import Action, Plan, Step
+from znoded.deploy.rollout.decoding import decode
+from znoded.deploy.rollout.local_steps import LocalStep
+from znoded.deploy.rollout.playbook_plan import Request, playbook_plan
+from znoded.deploy.rollout.targets import Targets
 
 OLD = Files(Configuration(settings=("kept = 1", "old = 2"), peer="was:2888", client_ports=(2281, 2181)))
 NEW = Files(Configuration(settings=("kept = 1", "new = 3")))
@@ -39,7 +39,7 @@ PLAN = Plan((), ID, "bob", {A.name: Options(), PROXY.name: Options()}, {}, ())
 
 @pytest.fixture
 def planner(monkeypatch):
-    monkeypatch.setattr("znoded.cli.rollout.playbook_plan.plan", planner := Mock(return_value=PLAN))
+    monkeypatch.setattr("znoded.deploy.rollout.playbook_plan.plan", planner := Mock(return_value=PLAN))
     return planner
 
 

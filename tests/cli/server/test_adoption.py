@@ -8,8 +8,8 @@ import pytest
 
 from tests.cli.server.directory import edit
 from tests.config.messages import mentions
-from znoded.cli.server.adoption import derive_cluster_file, listed_servers, read_configs
-from znoded.cli.server.pki import Pki, write_file
+from znoded.deploy.init.adoption import derive_cluster_file, listed_servers, read_configs
+from znoded.deploy.init.pki import Pki, write_file
 
 PKI = Pki(Path())
 FIRST, SECOND, PROXY = (f"{name}/znoded.toml" for name in ("member-1", "member-2", "proxy-1"))

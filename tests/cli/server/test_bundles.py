@@ -11,9 +11,9 @@ import pytest
 import yaml
 
 from tests.support.server_process import ROOT
-from znoded.cli.server import bundles
-from znoded.cli.server.cluster_file import Cluster, parse_cluster
 from znoded.config.schema import MemberConfig
+from znoded.deploy.init import bundles
+from znoded.deploy.init.cluster_file import Cluster, parse_cluster
 
 LEARNER = {"peer": "inner:2999", "client": "front:2281", "role": "learner", "zone": "y", "priority": 70}
 DESCRIPTION = {
@@ -232,11 +232,11 @@ def test_lists_of_servers_have_the_first_port_of_each_that_has_one():
 def test_the_installer_carries_its_modules():
     text = bundles.installer("member-3", lambda _: "@MODULES@")
     modules = {name: source for name, _, source in re.findall(r"(?s)cat >\"\$code/(.*?)\" <<'(\w+)'\n(.*?)\2\n", text)}
-    modules["znoded/installer/__main__.py"] = modules.pop("__main__.py")
+    modules["znoded/deploy/installer/__main__.py"] = modules.pop("__main__.py")
     assert modules == {name: (ROOT / name).read_text() for name in modules}
     assert {f"{name.replace('.', '/')}.py" for name in re.findall(r"(?m)^from (znoded\S+) import", text)} <= {
         *modules,
-        "znoded/installer.py",
+        "znoded/deploy/installer.py",
     }
 
 

@@ -6,8 +6,8 @@ import stat
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
-from znoded.cli.server.pki import Pki
 from znoded.command import main
+from znoded.deploy.init.pki import Pki
 
 
 def shake_hands(directory, server, client, host):

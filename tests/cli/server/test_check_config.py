@@ -10,8 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 from znoded.cli.server import machine_checks
-from znoded.cli.server.pki import Pki
 from znoded.command import main
+from znoded.deploy.init.pki import Pki
 from znoded.service import Options
 from znoded.zab_raft.storage.directory import Meta
 

@@ -13,11 +13,11 @@ import yaml
 
 from tests.cli.server.directory import add, contents, edit
 from tests.config.messages import mentions
-from znoded.cli.server import cluster_directory
-from znoded.cli.server.cluster_directory import make_keys, plan_update, read_cluster, update
-from znoded.cli.server.generated_files import GeneratedFiles
-from znoded.cli.server.pki import Pki, write_file
-from znoded.cli.server.preview import preview
+from znoded.deploy.init import cluster_directory
+from znoded.deploy.init.cluster_directory import make_keys, plan_update, read_cluster, update
+from znoded.deploy.init.generated_files import GeneratedFiles
+from znoded.deploy.init.pki import Pki, write_file
+from znoded.deploy.init.preview import preview
 
 pytestmark = pytest.mark.usefixtures("in_cluster_directory")
 HERE = Path()

@@ -6,8 +6,8 @@ import click
 import pytest
 
 from tests.config.messages import mentions
-from znoded.cli.server.cluster_directory import read_cluster
-from znoded.cli.server.cluster_file import Server, parse_cluster, with_added
+from znoded.deploy.init.cluster_directory import read_cluster
+from znoded.deploy.init.cluster_file import Server, parse_cluster, with_added
 
 OPERATORS, MEMBER = 'operators = ["ops"]\n', 'members.3.host = "a"\n'
 

@@ -9,8 +9,8 @@ import pytest
 from tests.cli.server.directory import contents
 from tests.config.messages import mentions
 from tests.support.server_process import ROOT
-from znoded.cli.server.bundles import installer, read_template
-from znoded.cli.server.generated_files import GeneratedFiles, update_installer
+from znoded.deploy.init.bundles import installer, read_template
+from znoded.deploy.init.generated_files import GeneratedFiles, update_installer
 
 RELEASE_0_6 = "3efb299d"
 CONFLICT = None

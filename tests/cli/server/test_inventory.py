@@ -2,7 +2,7 @@
 
 import pytest
 
-from znoded.cli.server.inventory import BadInventory, Inventory, parse_inventory
+from znoded.deploy.init.inventory import BadInventory, Inventory, parse_inventory
 
 
 @pytest.mark.parametrize(

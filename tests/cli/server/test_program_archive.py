@@ -8,7 +8,7 @@ import zipfile
 import click
 import pytest
 
-from znoded.cli.server.program_archive import packed_program
+from znoded.deploy.init.program_archive import packed_program
 
 OWN, OTHER = "znoded-0.7.0-py3-none-any.whl", "zope.interface-7.0-1-cp311-abi3-manylinux1_x86_64.linux_x86_64.whl"
 

@@ -9,9 +9,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from tests.support.bundles import Operator
 from tests.support.pki import Pki as OtherCa
-from znoded.cli.server.pki import Pki
 from znoded.command import main
 from znoded.common.platforms import lock_file
+from znoded.deploy.init.pki import Pki
 from znoded.net.tls.revocation import read_lists
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from tests.cli.server.directory import add, contents, edit, run, update
 from tests.rollout.manual import CHANGES, GIT_USER, blocks
-from znoded.cli.server import pki
-from znoded.cli.server.preview import preview
+from znoded.deploy.init import pki
+from znoded.deploy.init.preview import preview
 
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
 HERE, HISTORY = Path(), Path("member-1/history")

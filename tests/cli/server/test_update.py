@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 
 from tests.cli.server.directory import add, contents, edit, peers, run, update
 from tests.support.server_process import ROOT
-from znoded.cli.server import pki
 from znoded.command import main
 from znoded.config import load_toml
+from znoded.deploy.init import pki
 
 HERE = Path()
 

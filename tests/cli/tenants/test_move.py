@@ -8,10 +8,10 @@ from tests.admin.harness import SUPER
 from tests.cli import in_memory
 from tests.cli.running import Znoded
 from tests.cli.scripted import marks, rows
+from znoded.admin.routes.moves import Moves
 from znoded.cli.tenants.move import Report
 from znoded.daemon.admin_routes import front_end_handlers
 from znoded.daemon.server import reads_of
-from znoded.tenants.routes import Moves
 
 LOGIN = "--auth", f"digest:{SUPER}"
 
@@ -33,7 +33,7 @@ def is_writable(server):
 @pytest.fixture
 def source(memory_network, monkeypatch):
     monkeypatch.setattr(in_memory, "front_end_handlers", handlers_with_moves)
-    monkeypatch.setattr("znoded.tenants.routes.TIME_SLICE_S", 3600)
+    monkeypatch.setattr("znoded.admin.routes.moves.TIME_SLICE_S", 3600)
     server = memory_network.start()
     assert at(server, "tenant", "set", "shop").status == at(server, "create", "/shop/a", "value").status == 0
     return server

@@ -13,11 +13,11 @@ from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import disconnected
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
+from znoded.admin.responses.znodes import REVISION
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import recursive_watch
 from znoded.cli.znodes.watch import Watcher
-from znoded.responses.znodes import REVISION
 from znoded.testing import Cluster
 
 

@@ -16,6 +16,7 @@ import pytest
 from tests.support.ports import free_ports
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection.admin_client import AdminError, admin_client
 from znoded.command import main
 from znoded.migrate.in_place.handover import PORTS_TAKEN
@@ -25,7 +26,6 @@ from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import Process
 from znoded.migrate.in_place.steps import Action, Step
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
-from znoded.responses.endpoint import Endpoint
 
 COMMANDS = ["--restart-command", "false", "--stop-command", "false"]
 

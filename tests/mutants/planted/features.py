@@ -49,7 +49,9 @@ BUGS = by_name(
         "bucket = None",
     ),
     Mutant("a-frozen-tenant-is-writable", "tree/tree.py", "check_frozen(self, perm, path)", "pass"),
-    Mutant("a-move-does-not-wait-for-locks", "tenants/mover.py", "while here.phase is Phase.RELEASED:", "while False:"),
+    Mutant(
+        "a-move-does-not-wait-for-locks", "cli/tenants/mover.py", "while here.phase is Phase.RELEASED:", "while False:"
+    ),
     Mutant("a-move-does-not-raise-the-zxid", MOVES, "tree.move_zxid(max(tree.zxid, step.zxid + 1))", "return"),
     # Otherwise the target cluster would refuse the znodes for their zxids.
     Mutant("a-move-does-not-raise-the-zxid", MOVES, " or last_zxid_of(item.node) >= placement.start_zxid", ""),

@@ -10,9 +10,9 @@ from tests.admin.harness import response
 from tests.api.harness import HttpClient
 from tests.proxy.cells.in_memory import DEFAULT, TABLE, TO_B, TO_TENANT, Front, Server, steps_of_a_move
 from tests.server.harness import create
+from znoded.admin.listener.limits import UNREAD_BYTES, OperatorSite
 from znoded.daemon.admin_routes import cells_router
 from znoded.daemon.server import api_backend
-from znoded.http.limits import UNREAD_BYTES, OperatorSite
 from znoded.proxy.cells.api import SharedSite
 from znoded.proxy.cells.operators import ByCell, Cells
 from znoded.status.prometheus import MetricCollector

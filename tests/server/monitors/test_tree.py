@@ -4,8 +4,8 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.harness import ServerHarness, create, set_data
+from znoded.common.metrics.metric import monitor_values
 from znoded.jute.errors import ErrorCode
-from znoded.metrics.metric import monitor_values
 from znoded.server.monitors import tree as tree_monitor
 from znoded.server.monitors.tree import REPEAT_MS, SEQUENCE_WARNING, TreeMonitor
 from znoded.status.prometheus import ZooKeeperCollector

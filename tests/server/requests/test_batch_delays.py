@@ -8,9 +8,9 @@ import pytest
 
 from tests.member.follower import FollowerHarness
 from tests.server.harness import ServerHarness, ping
+from znoded.common.metrics.metric import monitor_values
 from znoded.config import parse
 from znoded.member.replication import replica_options
-from znoded.metrics.metric import monitor_values
 from znoded.server.requests import read_coalescing
 
 

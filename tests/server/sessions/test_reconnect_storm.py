@@ -11,8 +11,8 @@ from tests.jute.factory import frame, i4, i8, request, string, strings
 from tests.member.follower import FollowerHarness
 from tests.net.sockets import connected
 from tests.server.harness import ServerHarness, create, ping, set_data
+from znoded.common.metrics.metric import monitor_values
 from znoded.jute.ops import Op
-from znoded.metrics.metric import monitor_values
 from znoded.server.limiter import MIN_WINDOW_WRITES
 from znoded.server.sessions import new_sessions
 from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in

@@ -10,12 +10,12 @@ from twisted.internet.defer import ensureDeferred
 
 from tests.admin.harness import Admin
 from tests.api.harness import ApiHarness, b64
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.routes.moves import Moves
+from znoded.api.reads import Reads
 from znoded.api.transport.site import ApiSite
+from znoded.cli.tenants.mover import Aborter, Mover, StepRefused
 from znoded.daemon.server import api_backend
-from znoded.http.reads import Reads
-from znoded.responses.endpoint import Endpoint
-from znoded.tenants.mover import Aborter, Mover, StepRefused
-from znoded.tenants.routes import Moves
 from znoded.tree.moves.state import Placement, tenant_of
 from znoded.tree.tables import take_everything
 

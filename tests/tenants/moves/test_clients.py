@@ -7,10 +7,10 @@ import pytest
 from tests.jute.factory import i4, i8, request, string, strings
 from tests.server.harness import Client, auth, create, exists, get_children, get_data, ping, set_data
 from tests.tenants.moves.cells import POLICY, SUPER, MemoryCell, abort, move
+from znoded.admin.responses.moves import DRAIN
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import Reader
-from znoded.responses.moves import DRAIN
 
 CREATED, CHANGED, CHILDREN = EventType.NODE_CREATED, EventType.NODE_DATA_CHANGED, EventType.NODE_CHILDREN_CHANGED
 EPHEMERAL = 1

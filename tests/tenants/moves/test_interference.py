@@ -6,9 +6,9 @@ import pytest
 
 from tests.server.harness import create
 from tests.tenants.moves.cells import SUPER, MemoryCell, Report, abort, move
-from znoded.responses.moves import DRAIN, FORGET
-from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step
-from znoded.tenants.routes import COMMIT_TIMEOUT_S
+from znoded.admin.responses.moves import DRAIN, FORGET
+from znoded.admin.routes.moves import COMMIT_TIMEOUT_S
+from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step
 from znoded.tree.moves.state import NEVER_MOVED, Phase
 
 

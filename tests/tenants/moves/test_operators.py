@@ -7,11 +7,11 @@ import json
 import pytest
 
 from tests.tenants.moves.cells import MemoryCell, abort, move
+from znoded.cli.tenants import mover
+from znoded.cli.tenants.mover import MoveFailed
 from znoded.common.feature_level import Level
 from znoded.migrate.files.exporter import requirements, why_not_exportable
-from znoded.tenants import mover
 from znoded.tenants.metrics import tenant_metrics
-from znoded.tenants.mover import MoveFailed
 from znoded.tree.migration.state import Migration
 from znoded.tree.migration.state import Phase as MigrationPhase
 from znoded.tree.moves.state import NEVER_MOVED, Phase

@@ -20,7 +20,7 @@ from tests.tenants.moves.processes import AUTH, TOML, sides, url
 from tests.upgrade.workload import dump
 from znoded.cli.connection.options import connection_of
 from znoded.cli.tenants.move import AdminCluster
-from znoded.tenants.mover import Mover
+from znoded.cli.tenants.mover import Mover
 
 LOGIN = [("digest", "super:pw")]
 

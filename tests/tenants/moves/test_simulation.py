@@ -21,8 +21,8 @@ import pytest
 
 from tests.api.harness import b64
 from tests.tenants.moves.cells import Crash, MemoryCell, Report, Until, abort, move
-from znoded.responses.endpoint import Endpoint
-from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.tree import keyspace
 from znoded.tree.moves import copy
 from znoded.tree.moves.state import Phase, TenantState

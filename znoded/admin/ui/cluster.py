@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from znoded import __version__
 from znoded.access.auth import AuthFailed
-from znoded.http.route import Answer, Call
-from znoded.metrics.histogram import BOUNDS_S
+from znoded.admin.listener.route import Answer, Call
+from znoded.common.metrics.histogram import BOUNDS_S
 from znoded.status.four_letter_words import Words
 from znoded.tree.acl import SUPER, login_texts
 from znoded.tree.keyspace import NO_LIMIT

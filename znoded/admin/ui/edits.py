@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 
 from znoded.access.auth import AuthFailed
+from znoded.admin.listener.route import Call, Reply
 from znoded.api.backend import Backend
 from znoded.api.calls import call_bytes
 from znoded.api.errors import ApiError
@@ -14,8 +15,7 @@ from znoded.api.schema import DOCUMENT
 from znoded.api.transport.connections import ApiChannel, ApiRequest
 from znoded.api.transport.request import parse_fields
 from znoded.api.transport.site import ApiSite
-from znoded.http.errors import RouteError
-from znoded.http.route import Call, Reply
+from znoded.net.http.errors import RouteError
 
 
 class Edits:

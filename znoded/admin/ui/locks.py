@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
-from znoded.admin.client_addresses import ClientAddresses
+from znoded.admin.listener.route import Answer, Call
+from znoded.admin.routes.client_addresses import ClientAddresses
 from znoded.admin.ui.tree import path_of
 from znoded.admin.ui.views import filter_paths, tree_view
 from znoded.api.items import session_id_of, text_of
 from znoded.api.locks.locks import Locks
 from znoded.api.locks.queues import Queue
+from znoded.api.reads import SLICE, Reads, ZnodeReader, first_paths
 from znoded.common.lock_queue import DELAYED, HOLDS, Contender, recipe_of
-from znoded.http.reads import SLICE, Reads, ZnodeReader, first_paths
-from znoded.http.route import Answer, Call
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import as_long
 from znoded.tree.visibility import Visibility

@@ -8,8 +8,8 @@ from http import HTTPStatus
 from importlib.resources import files
 from pathlib import PurePath
 
-from znoded.http.errors import not_found
-from znoded.http.route import Call, Reply, redirect
+from znoded.admin.listener.route import Call, Reply, redirect
+from znoded.net.http.errors import not_found
 
 INDEX = "index.html"
 CONTENT_TYPES = {

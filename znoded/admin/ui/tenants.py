@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from znoded.admin.listener.route import Answer, Call
 from znoded.admin.ui.views import tree_view
 from znoded.api.items import text_of
-from znoded.http.reads import Reads, ZnodeReader
-from znoded.http.route import Answer, Call
+from znoded.api.reads import Reads, ZnodeReader
 from znoded.tenants.metrics import TenantUsage
 from znoded.tree.tenants.state import ROOT, Tenant
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
+from znoded.admin.listener.route import Answer, Call
 from znoded.admin.ui.views import filter_paths, tree_view
 from znoded.api.items import session_id_of, text_of, value_of
-from znoded.http.errors import bad_request
-from znoded.http.reads import SLICE, Reads, ZnodeReader, first_paths
-from znoded.http.route import Answer, Call
+from znoded.api.reads import SLICE, Reads, ZnodeReader, first_paths
 from znoded.jute.primitives import Reader
+from znoded.net.http.errors import bad_request
 from znoded.tree.acl import OPEN_ACL, Acls, redacted
 from znoded.tree.tenants.state import ROOT
 from znoded.tree.znode import parsed_stat, pzxid_of

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import wraps
 from typing import Protocol, TypeVar
 
+from znoded.admin.listener.route import Answer, Call
 from znoded.api import errors
 from znoded.api.errors import api_error_of
-from znoded.http.errors import RouteError
-from znoded.http.reads import SLICE, Reads
-from znoded.http.route import Answer, Call
+from znoded.api.reads import SLICE, Reads
+from znoded.net.http.errors import RouteError
 from znoded.net.reactor.interface import wall_ms
 
 #: How long a read waits for the leader's confirmation before it is answered as stale.

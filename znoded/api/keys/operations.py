@@ -10,14 +10,14 @@ from znoded.api.backend import LINEARIZABLE, Backend, after_barrier
 from znoded.api.errors import api_error_of, api_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
 from znoded.api.keys.subtree_delete import delete_subtree
+from znoded.api.reads import ZnodeReader
 from znoded.api.sessions import Sessions, secret_of
 from znoded.api.waiting import WAIT_TIMEOUT_S
 from znoded.common.feature_level import Level
 from znoded.common.login_schemes import IP
 from znoded.config.memory import buffer_bytes
-from znoded.http.errors import RouteError
-from znoded.http.reads import ZnodeReader
 from znoded.jute.ops import CreateFlags
+from znoded.net.http.errors import RouteError
 from znoded.tree.acl import Identities
 from znoded.tree.cost import CommandCosts
 from znoded.tree.history.history import PastNode

@@ -12,9 +12,9 @@ from contextlib import suppress
 from functools import partial
 
 from znoded.api import errors
+from znoded.api.reads import Reads
 from znoded.api.waiting import Waiting
 from znoded.common.lock_queue import Contender, LockQueue, parse, without_leading_number
-from znoded.http.reads import Reads
 from znoded.server.state import ServerState
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change, Compacted, LargeRevision

@@ -16,7 +16,7 @@ from znoded.api.schema import WRITES
 from znoded.api.waiting import RETRY_S, WAIT_TIMEOUT_S, Waiting
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes
-from znoded.http.turns import Turns
+from znoded.net.http.turns import Turns
 from znoded.net.reactor.interface import Reactor
 from znoded.tree.txn import READ_BYTES
 

@@ -20,8 +20,8 @@ from znoded.api.transport.dispatch import Api
 from znoded.api.transport.large_calls import LargeCalls
 from znoded.api.transport.reservations import Reservations
 from znoded.api.watches.feed import Feed
+from znoded.common.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.config.memory import client_bytes
-from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.balancers import Balancers
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedSite, Refusal

@@ -22,13 +22,13 @@ from twisted.logger import Logger
 from znoded.access.logins import has_removed_user
 from znoded.api import errors
 from znoded.api.items import text_of
+from znoded.api.reads import Reads
 from znoded.api.waiting import RETRY_S, Waiting
 from znoded.api.watches.hits import HIT_BYTES, Hits, Watched
 from znoded.api.watches.lines import EncodedRevision, LiveVisibility
 from znoded.api.watches.replay import Replay
 from znoded.api.watches.streams import Explain, Group, QueueLimits, Stream
 from znoded.common.path_index import PathIndex
-from znoded.http.reads import Reads
 from znoded.net.http.backpressure import Unread
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.periodic import Periodic

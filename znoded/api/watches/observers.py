@@ -6,6 +6,7 @@ from znoded.api import errors
 from znoded.api.calls import Form
 from znoded.api.items import contender_fields
 from znoded.api.locks.locks import Locks
+from znoded.api.reads import has_same_value
 from znoded.api.waiting import RETRY_S, Waiting
 from znoded.api.watches.feed import Feed
 from znoded.api.watches.hits import SMALL_BYTES
@@ -13,7 +14,6 @@ from znoded.api.watches.lines import EncodedChange, EncodedRevision, line
 from znoded.api.watches.replay import Chunk
 from znoded.api.watches.streams import Group, Stream
 from znoded.common.lock_queue import Contender
-from znoded.http.reads import has_same_value
 from znoded.tree.acl import Identities
 from znoded.tree.tree import Tree
 

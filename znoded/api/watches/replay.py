@@ -10,10 +10,10 @@ from typing import NamedTuple, cast
 
 from znoded.api import errors
 from znoded.api.errors import api_errors
+from znoded.api.reads import Reads, ZnodeReader
 from znoded.api.watches.lines import EVENTS, EncodedChange, events_line
 from znoded.api.watches.streams import Group
 from znoded.config.memory import buffer_bytes
-from znoded.http.reads import Reads, ZnodeReader
 from znoded.net.http.backpressure import Unread
 from znoded.server.state import ServerState
 from znoded.tree.acl import SUPER, Identities

@@ -13,7 +13,6 @@ from typing import BinaryIO
 
 import click
 
-from znoded.backup.extras import S3
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options
@@ -22,6 +21,7 @@ from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.atomic_file import atomic_file
 from znoded.common.platforms import require_posix
+from znoded.member.backup.extras import S3
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader, Header
 
 #: The read timeout is long because the member stores and verifies its whole checkpoint before it sends the first byte.

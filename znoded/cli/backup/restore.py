@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 import click
 
-from znoded.backup.store import BackupError
 from znoded.cli.backup.file_sets import file_sets, is_server_directory
 from znoded.cli.backup.replacement import Replacement, check_owner, when_unlocked
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
@@ -22,6 +21,7 @@ from znoded.cli.output import print_json, printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.feature_level import UpgradeNeeded
 from znoded.common.units import counted
+from znoded.member.backup.store import BackupError
 from znoded.member.offline_tree import OfflineTree, read_copy
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import DirectoryError, DirectoryLocked, StorageError

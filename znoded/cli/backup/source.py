@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 import click
 
-from znoded.backup.extras import S3, extra_needed, open_store
-from znoded.backup.store import BackupError, Source, Store, backups_among
 from znoded.cli.output import stacked
 from znoded.cli.progress import byte_progress
+from znoded.member.backup.extras import S3, extra_needed, open_store
+from znoded.member.backup.store import BackupError, Source, Store, backups_among
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader
 
 #: How many older backups are read in search of a good one.
@@ -89,7 +89,7 @@ def _reader(stream: Source, size_bytes: int | None, identity: str | None, verb: 
             if identity is None:
                 raise BackupError("it is encrypted; name the age key file with --identity")
             with extra_needed("an encrypted backup"):
-                from znoded.backup.age import decrypting
+                from znoded.member.backup.age import decrypting
             read = held.enter_context(decrypting(read, identity))
         yield ArchiveReader(read)
 

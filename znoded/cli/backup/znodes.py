@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator
 
 from kazoo.security import ACL, Id
 
-from znoded.backup.store import BackupError
 from znoded.cli.backup.restore import read_backup, reading_errors, seed_from_directory
 from znoded.cli.backup.source import BackupSource, is_data_directory
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.jute.primitives import Reader
+from znoded.member.backup.store import BackupError
 from znoded.member.offline_tree import read_copy
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree

@@ -17,11 +17,11 @@ from urllib.parse import urlsplit
 
 import click
 
+from znoded.admin.responses.cluster import ClusterStatus
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
 from znoded.common.addresses import Address, dial_address, host_of, is_loopback, with_port
 from znoded.common.word_client import send_word
-from znoded.responses.cluster import ClusterStatus
 from znoded.status.health_warnings import HealthWarning
 from znoded.zab_raft.membership.server_lines import BadServers, Member, Role, parse_members, parse_operator_line
 

@@ -6,13 +6,13 @@ from typing import Any, cast
 
 import click
 
+from znoded.admin.responses.cluster import ALARMS, CLEAR_ALARMS, AlarmRow
 from znoded.cli.backup.source import BackupSource, is_data_directory, source_options
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, time_text, warn
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
-from znoded.responses.cluster import ALARMS, CLEAR_ALARMS, AlarmRow
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
 

@@ -11,6 +11,7 @@ from http import HTTPStatus
 
 import click
 
+from znoded.admin.responses.cluster import CELLS, CLUSTER, CONF, ENVI, MEMBERS, MONITOR, PROXIES, SRVR, ClusterStatus
 from znoded.cli.cluster.address_checks import Published
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import NOT_SERVING, diagnosis
@@ -19,22 +20,8 @@ from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
 from znoded.common.addresses import Address, dial_address, host_of
-from znoded.responses.cluster import (
-    CELLS,
-    CLUSTER,
-    CONF,
-    ENVI,
-    MEMBERS,
-    MONITOR,
-    PROXIES,
-    SRVR,
-    ClusterStatus,
-    MemberList,
-    MemberRow,
-    ProxyRow,
-    ServerRow,
-)
 from znoded.status.health_warnings import ServerMetrics
+from znoded.status.rows import MemberList, MemberRow, ProxyRow, ServerRow
 
 #: Maps `srvr` labels to `mntr` keys. `srvr` is needed because ZooKeeper disables `mntr` by default.
 _SRVR_KEYS = {

@@ -19,6 +19,7 @@ from click.core import ParameterSource
 from kazoo.exceptions import CancelledError
 from kazoo.protocol.states import KazooState
 
+from znoded.admin.responses.cluster import TRANSFER_LEADER
 from znoded.cli.cluster.cluster_view import ClusterView, MemberView, fetch_metrics, fetch_view
 from znoded.cli.cluster.probe import run_probe
 from znoded.cli.cluster.status import why_unavailable
@@ -36,7 +37,6 @@ from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import counted
-from znoded.responses.cluster import TRANSFER_LEADER
 
 WRITE_PAUSE_S = 0.01
 

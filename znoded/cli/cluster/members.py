@@ -8,6 +8,8 @@ from typing import Any, TypeVar
 
 import click
 
+from znoded.admin.responses.cluster import CHANGE_MEMBERS, CLUSTER, MEMBERS, ClusterStatus
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.cluster.address_checks import Published, adjust_server_lines
 from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_not_serving
 from znoded.cli.cluster.zones import placement_columns
@@ -17,8 +19,7 @@ from znoded.cli.connection.servers import Server
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.output import json_option, print_json, printable, warn
 from znoded.common.addresses import Address
-from znoded.responses.cluster import CHANGE_MEMBERS, CLUSTER, MEMBERS, ClusterStatus, MemberList, MemberRow
-from znoded.responses.endpoint import Endpoint
+from znoded.status.rows import MemberList, MemberRow
 from znoded.zab_raft.membership.server_lines import BadServers
 
 T = TypeVar("T")

@@ -21,11 +21,12 @@ from typing import Any, Literal, NamedTuple
 
 import click
 
+from znoded.admin.responses.cluster import CHANGE_MEMBERS, MEMBERS, ServerLines
 from znoded.cli.cluster.members import CHANGE_TIMEOUT_S
 from znoded.cli.connection.credentials import operator_token
 from znoded.cli.retries import Retrier
 from znoded.net.http.remote_readiness import State, connection_to, readiness_at
-from znoded.responses.cluster import CHANGE_MEMBERS, MEMBERS, MemberList, MemberRow, NoMemberList, ServerLines
+from znoded.status.rows import MemberList, MemberRow, NoMemberList
 
 TIMEOUT_S = 3.0
 

@@ -10,6 +10,7 @@ from typing import Any, Literal
 
 import click
 
+from znoded.admin.responses.clients import COUNT_CONNECTIONS, MOVE_CONNECTIONS, MemberConnections, MovedConnections
 from znoded.cli.cluster.cluster_view import membership_of
 from znoded.cli.cluster.rebalance_plan import Load, Plan, excess, shares
 from znoded.cli.connection.admin_client import AdminClient, AdminError
@@ -18,7 +19,6 @@ from znoded.cli.output import json_option, print_json, print_line, print_table, 
 from znoded.cli.seconds import Seconds
 from znoded.common.units import counted
 from znoded.common.word_client import send_word
-from znoded.responses.clients import COUNT_CONNECTIONS, MOVE_CONNECTIONS, MemberConnections, MovedConnections
 
 MAX_RATE = 500
 #: The timeout of one request. It exceeds a member's waits for a read, for the other members and for reconnects.

@@ -9,13 +9,13 @@ from urllib.parse import urlencode
 
 import click
 
+from znoded.admin.responses.clients import EXPIRE_SESSION, SESSIONS, SessionPage, SessionRow
 from znoded.cli.cluster.cluster_view import fetch_view
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options, connection_options
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.common.units import counted
-from znoded.responses.clients import EXPIRE_SESSION, SESSIONS, SessionPage, SessionRow
 
 #: The timeout of an expire request. It is longer than a member's own wait for a read and then for the commit.
 EXPIRE_TIMEOUT_S = 20.0

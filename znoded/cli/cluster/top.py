@@ -19,6 +19,7 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
+from znoded.admin.responses.clients import LOAD, LoadCounts, LoadReport, PathLoad
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.options import connection_options
@@ -28,7 +29,6 @@ from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
 from znoded.cli.subtree.tree_reader import PastTree, is_missing, path_hint
-from znoded.responses.clients import LOAD, LoadCounts, LoadReport, PathLoad
 
 MEASURES = ("reads", "writes", "bytes", "events")
 SORTS = ("all", *MEASURES)

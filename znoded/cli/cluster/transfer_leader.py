@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import click
 
+from znoded.admin.responses.cluster import TRANSFER_LEADER
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line
-from znoded.responses.cluster import TRANSFER_LEADER
 
 #: The timeout of a transfer request. It is longer than a member's own wait for a read and then for the new leader.
 TRANSFER_TIMEOUT_S = 20.0

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from znoded.admin.responses.discovery import WHOAMI, Caller
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.kazoo_handler import dialled_by
 from znoded.cli.connection.options import connection_options
@@ -16,7 +17,6 @@ from znoded.cli.subtree.access_rights import who_am_i
 from znoded.common.addresses import Address
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.primitives import encode_int
-from znoded.responses.discovery import WHOAMI, Caller
 from znoded.tree.acl import SUPER
 from znoded.tree.tenants.policy import MORE_ROLES, ROLES, ROLES_REQUEST
 

@@ -8,11 +8,11 @@ from http import HTTPStatus
 from http.client import HTTPResponse
 from typing import TypeVar
 
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection.admin_listener import REFUSALS, REPEATABLE_POSTS, TIMEOUT_S, Listener
 from znoded.cli.connection.admin_listener import AdminError as AdminError
 from znoded.cli.connection.credentials import authorization_of
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
-from znoded.responses.endpoint import Endpoint
 
 T = TypeVar("T")
 #: A function that yields usable listeners with their cluster ids, like `AdminDiscovery.listeners`.

@@ -12,6 +12,8 @@ from functools import partial
 
 import click
 
+from znoded.admin.responses.cluster import CONF
+from znoded.admin.responses.discovery import LISTENERS
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
@@ -21,8 +23,6 @@ from znoded.cli.connection.servers import OtherCluster, Server, parse_server
 from znoded.cli.output import warn
 from znoded.common.addresses import Address, is_loopback
 from znoded.process.threads import in_background
-from znoded.responses.cluster import CONF
-from znoded.responses.discovery import LISTENERS
 
 
 class NamedBy(Enum):

@@ -16,6 +16,8 @@ from urllib.parse import urlsplit
 
 import click
 
+from znoded.admin.responses.discovery import CLUSTER_ID
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection.credentials import NEGOTIATE
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server, parse_server
@@ -23,8 +25,6 @@ from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.cli.output import printable
 from znoded.common.addresses import Address
-from znoded.responses.discovery import CLUSTER_ID
-from znoded.responses.endpoint import Endpoint
 
 T = TypeVar("T")
 

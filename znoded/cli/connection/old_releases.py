@@ -8,13 +8,13 @@ from urllib.parse import urlsplit
 
 import click
 
+from znoded.admin.responses.clients import SESSIONS, SessionPage
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.servers import Dial, OtherCluster, Server, query_port
 from znoded.cli.output import session_text
 from znoded.common.addresses import Address, is_loopback
 from znoded.common.kazoo_types import KazooLike
-from znoded.responses.clients import SESSIONS, SessionPage
-from znoded.responses.endpoint import Endpoint
 
 OpenSession = Callable[[], AbstractContextManager[KazooLike]]
 FIRST_WITH_PROBE = (0, 4, 0)

@@ -10,11 +10,12 @@ from urllib.parse import urlsplit
 
 import click
 
+from znoded.admin.responses.discovery import LISTENERS
 from znoded.cli.output import printable
 from znoded.common.addresses import Address, is_ip_address
 from znoded.common.feature_level import parse_release
 from znoded.common.word_client import response_chunks
-from znoded.responses.discovery import LISTENERS, ServerEntry
+from znoded.status.rows import ServerEntry
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]

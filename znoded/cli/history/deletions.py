@@ -9,6 +9,8 @@ from urllib.parse import urlencode
 
 import click
 
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.znodes import CHANGES, SubtreeChangePage, ZnodeFields
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
@@ -17,8 +19,6 @@ from znoded.cli.subtree.moment import BeyondHistory, history_reach
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
 from znoded.cli.subtree.tree_reader import PastTree, Znode, path_hint, znode_of
 from znoded.cli.suggestions import similar_name
-from znoded.responses.endpoint import Endpoint
-from znoded.responses.znodes import CHANGES, SubtreeChangePage, ZnodeFields
 
 #: The timeout for one page of a subtree's changes, for which the server may have to search its whole history.
 SUBTREE_TIMEOUT_S = 120.0

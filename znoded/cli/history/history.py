@@ -10,6 +10,16 @@ from urllib.parse import urlencode
 
 import click
 
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.znodes import (
+    CHANGES,
+    HISTORY,
+    AuthorFields,
+    ChangeRow,
+    HistoryPage,
+    SubtreeChangePage,
+    ZnodeFields,
+)
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
@@ -30,16 +40,6 @@ from znoded.cli.output import (
 )
 from znoded.cli.subtree.tree_reader import PastTree, is_missing, stat_fields, znode_of
 from znoded.common.units import counted
-from znoded.responses.endpoint import Endpoint
-from znoded.responses.znodes import (
-    CHANGES,
-    HISTORY,
-    AuthorFields,
-    ChangeRow,
-    HistoryPage,
-    SubtreeChangePage,
-    ZnodeFields,
-)
 
 P = TypeVar("P", HistoryPage, SubtreeChangePage)
 

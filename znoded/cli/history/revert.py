@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import click
 from kazoo.handlers.threading import KazooTimeoutError
 
+from znoded.admin.responses.znodes import COUNTERS
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, RequestFailed, errors_for
@@ -38,7 +39,6 @@ from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
-from znoded.responses.znodes import COUNTERS
 
 #: The maximum size of the paths in one request for counters. The admin listener accepts a body of 64 KiB.
 PATHS_BYTES = 60_000

@@ -12,13 +12,13 @@ from urllib.parse import urlencode
 
 import click
 
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.migration import VERIFY, CheckResults, RehearsalStats, Verification, Waivers
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import failing_on, print_json
 from znoded.migrate.checks.named import CHECKS, lines_of
 from znoded.migrate.errors import RequestFailed
-from znoded.responses.endpoint import Endpoint
-from znoded.responses.migration import VERIFY, CheckResults, RehearsalStats, Verification, Waivers
 
 T = TypeVar("T")
 W = TypeVar("W", bound=Waivers)

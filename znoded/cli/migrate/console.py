@@ -15,6 +15,7 @@ from typing import Any, TextIO, cast
 
 import click
 
+from znoded.admin.responses.migration import Verification
 from znoded.cli import signals
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.migrate.client import MigrationClient, verdict_lines
@@ -27,7 +28,6 @@ from znoded.migrate.in_place.peers import round_trips_s
 from znoded.migrate.in_place.plan import Plan, address_of, work_dir_of
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
-from znoded.responses.migration import Verification
 
 
 def run_migration(zoo_cfg: str, choices: start.Choices, options: Options, is_dry: bool) -> None:

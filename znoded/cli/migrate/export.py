@@ -6,6 +6,7 @@ from http.client import HTTPException
 
 import click
 
+from znoded.admin.responses.migration import FREEZE, THAW, ExportSummary
 from znoded.cli.connection.options import connection_options, given_flags
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.migrate.client import MigrationClient, report, waive_option
@@ -15,7 +16,6 @@ from znoded.member.offline_tree import read_stopped
 from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.files.convert import to_snapshot
 from znoded.migrate.files.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
-from znoded.responses.migration import FREEZE, THAW, ExportSummary
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
 

@@ -6,6 +6,16 @@ from datetime import UTC, datetime
 
 import click
 
+from znoded.admin.responses.migration import (
+    CUTOVER,
+    FINISH,
+    FOLLOW,
+    RETREAT,
+    STATUS,
+    VERIFY,
+    MigrationStatus,
+    StragglerRow,
+)
 from znoded.cli.migrate.client import (
     MigrationClient,
     failed_lines,
@@ -18,7 +28,6 @@ from znoded.cli.migrate.client import (
 from znoded.cli.migrate.run import run
 from znoded.cli.output import json_option
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS
-from znoded.responses.migration import CUTOVER, FINISH, FOLLOW, RETREAT, STATUS, VERIFY, MigrationStatus, StragglerRow
 
 SESSIONS_SHOWN = 10
 

@@ -1,6 +1,1 @@
-"""The subcommands that configure and run a server: `serve.py`, `check_config.py`, `certs.py` and `init.py`.
-
-`znoded init` keeps a cluster directory with one *bundle* per machine: a folder with its configuration, keys and
-installer. Start at `plan_update` in `cluster_directory.py`: `cluster_file.py` parses cluster.toml, `bundles.py` renders
-the files, `pki.py` issues the certificates, and `generated_files.py` writes the files without losing hand edits.
-"""
+"""The subcommands that check and run a server: `check_config.py` and `serve.py`."""

@@ -10,8 +10,6 @@ from znoded.access.certificate_warnings import certificate_warnings
 from znoded.access.requirements import requirements, why_api_is_closed, why_not_anonymous_proxy
 from znoded.access.revocation_files import read_list_files
 from znoded.access.tls import settings_of
-from znoded.backup.schedule import check_backup_config
-from znoded.backup.store import BackupError
 from znoded.cli.cluster.zones import Voter, zone_summary
 from znoded.cli.server.machine_checks import machine_findings
 from znoded.common.addresses import Address
@@ -29,6 +27,8 @@ from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import Problem, bind_address
 from znoded.config.znoded_data import holds_its_log
+from znoded.member.backup.schedule import check_backup_config
+from znoded.member.backup.store import BackupError
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.contexts import TlsFilesError, make_contexts
 from znoded.process.journal import with_priority

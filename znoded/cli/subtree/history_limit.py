@@ -9,6 +9,7 @@ from typing import Any
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+from znoded.admin.responses.znodes import REVISION, RevisionLookup
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.repeats import repeated
@@ -18,7 +19,6 @@ from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.plan import Difference
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writes import Action, Plan
-from znoded.responses.znodes import REVISION, RevisionLookup
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES, MIN_SEGMENTS, SEGMENT_BYTES
 

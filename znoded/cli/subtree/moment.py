@@ -11,10 +11,10 @@ from typing import Any, Literal, NamedTuple
 
 import click
 
+from znoded.admin.responses.znodes import REVISION, RevisionLookup
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.output import time_text, warn
 from znoded.common.units import duration_ms
-from znoded.responses.znodes import REVISION, RevisionLookup
 
 FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (90s, 10m)"
 _MAX_LONG = (1 << 63) - 1

@@ -6,13 +6,14 @@ import http.client
 from typing import NamedTuple
 from urllib.parse import urlencode
 
+from znoded.admin.responses.znodes import SIZES
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_listener import MAX_RESPONSE_BYTES
 from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.tree_reader import ADMIN_REFUSALS
-from znoded.responses.znodes import SIZES, SizeReport
+from znoded.tree.sizes import SizeReport
 
 
 class Query(NamedTuple):

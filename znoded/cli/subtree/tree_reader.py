@@ -16,6 +16,8 @@ import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import ACL, Id
 
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.znodes import CHILDREN, SUBTREE, ZNODE, StatFields, ZnodeFields
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.kazoo_errors import ERRORS, RequestFailed, errors_for, failure
 from znoded.cli.connection.move_notices import explain_move
@@ -28,8 +30,6 @@ from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path,
 from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
-from znoded.responses.endpoint import Endpoint
-from znoded.responses.znodes import CHILDREN, SUBTREE, ZNODE, StatFields, ZnodeFields
 
 T = TypeVar("T")
 

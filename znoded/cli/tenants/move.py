@@ -12,6 +12,8 @@ from typing import Any, TypeVar
 
 import click
 
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.moves import FORGET, PIECE, SURVEY
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.options import connection_flags, connection_of, connection_options, given_flags
@@ -22,10 +24,8 @@ from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
+from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
 from znoded.common.units import counted
-from znoded.responses.endpoint import Endpoint
-from znoded.responses.moves import FORGET, PIECE, SURVEY
-from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 

@@ -14,8 +14,7 @@ from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.subtree.sizes import Query, fetch_sizes
 from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, typo_hints
 from znoded.common.units import counted
-from znoded.responses.znodes import SizeReport, SizeRow
-from znoded.tree.sizes import MAX_DEPTH, MAX_ROWS, ORDERS, Sizes
+from znoded.tree.sizes import MAX_DEPTH, MAX_ROWS, ORDERS, SizeReport, SizeRow, Sizes
 
 TERMINAL_ROWS = 40
 

@@ -16,6 +16,7 @@ from itertools import islice
 import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+from znoded.admin.responses.znodes import REVISION
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.kazoo_errors import ERRORS
 from znoded.cli.connection.move_notices import NOTICES_ROOT
@@ -24,7 +25,6 @@ from znoded.cli.subtree.age import Age, Bounds, Witnesses
 from znoded.cli.subtree.paths import child_path, with_ancestors
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.jute.stat import Stat
-from znoded.responses.znodes import REVISION
 
 #: Limits on the search outside the subtree: total Stats, Stats per parent, and the size of a child list to fetch.
 MAX_STATS = 10_000

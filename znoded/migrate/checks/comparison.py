@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from znoded.admin.responses.migration import RehearsalStats
 from znoded.common.backoff import Backoff
 from znoded.config import Config
 from znoded.config.old_ensemble import OldServer
@@ -34,7 +35,6 @@ from znoded.migrate.live.link import Link
 from znoded.migrate.live.resync import Dump, Resync, copy_of, tree_of
 from znoded.migrate.live.rounds import Rounds
 from znoded.net.reactor.interface import Reactor
-from znoded.responses.migration import RehearsalStats
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
 from znoded.tree.znode import pzxid_of

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, NamedTuple
 
+from znoded.admin.responses.migration import RehearsalStats, ShortTimeout, WriteLoad
 from znoded.config import Config
 from znoded.config.zoo_cfg import Translation
 from znoded.jute.ops import Op
@@ -20,7 +21,6 @@ from znoded.migrate.checks.named import CHECKS, Check, Problem
 from znoded.migrate.checks.refusals import RULES, Rules, request_bytes
 from znoded.migrate.checks.settings import differences
 from znoded.migrate.errors import quote_path
-from znoded.responses.migration import RehearsalStats, ShortTimeout, WriteLoad
 from znoded.tree.tree import Tree
 
 #: Shorter session timeouts get a warning: a ZooKeeper leader restart pauses writes for up to 12 s, plus a reconnect.

@@ -19,11 +19,11 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from znoded.access.viewer import Viewer
+from znoded.admin.responses.migration import StragglerRow
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Link
 from znoded.net.reactor.interface import Reactor, wall_ms
-from znoded.responses.migration import StragglerRow
 from znoded.server.state import ServerState
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import ELSEWHERE

@@ -10,18 +10,18 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
+from znoded.admin.listener.route import Call
+from znoded.admin.responses.migration import InPlaceState
 from znoded.common.feature_level import Level
-from znoded.http.errors import bad_request, conflict
-from znoded.http.route import Call
 from znoded.jute.primitives import JuteError, Reader
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.live.control import StepRefused
 from znoded.migrate.live.routes import refusals
+from znoded.net.http.errors import bad_request, conflict
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.tls.contexts import TlsFilesError
-from znoded.responses.endpoint import Empty
-from znoded.responses.migration import InPlaceState
 from znoded.server.availability import Availability
+from znoded.status.rows import Empty
 from znoded.tree.migration.commands import set_board
 from znoded.tree.migration.state import Board, Phase
 from znoded.tree.tree import Tree

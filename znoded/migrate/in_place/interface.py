@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
 
+from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.migration import Verification, Waivers
 from znoded.migrate.in_place.plan import Plan
-from znoded.responses.endpoint import Endpoint
-from znoded.responses.migration import Verification, Waivers
 
 POLL_S = 0.25
 #: The interval at which an unchanged progress message is repeated, with details.

@@ -16,6 +16,8 @@ from http import HTTPStatus
 from pathlib import Path
 
 from znoded.access.operator import TOKEN_BYTES, TOKEN_FILE
+from znoded.admin.responses.cluster import MEMBERS
+from znoded.admin.responses.migration import LOOK
 from znoded.jute.primitives import Reader
 from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.in_place import rendezvous
@@ -28,8 +30,6 @@ from znoded.migrate.in_place.ports import LOOPBACK
 from znoded.migrate.in_place.processes import Process, arguments_of, ends_with_terminal, member_pid
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.in_place.work_dir import Mark, WorkDir, write_file
-from znoded.responses.cluster import MEMBERS
-from znoded.responses.migration import LOOK
 from znoded.tree.migration.state import Board
 from znoded.zab_raft.storage.files import Files
 

@@ -9,6 +9,8 @@ from functools import partial
 from http import HTTPStatus
 from http.client import HTTPException
 
+from znoded.admin.responses import migration
+from znoded.admin.responses.endpoint import Endpoint
 from znoded.config.zoo_cfg.servers import server_line
 from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import MigrationError, RequestFailed
@@ -35,8 +37,7 @@ from znoded.migrate.in_place.steps import (
     next_step,
 )
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
-from znoded.responses import migration
-from znoded.responses.endpoint import Empty, Endpoint
+from znoded.status.rows import Empty
 
 RETRY_S = 1.0
 #: The pause before the next machine may restart its ZooKeeper. Some ZooKeeper releases lose writes if the next server

@@ -11,11 +11,12 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from znoded.access.viewer import Viewer
+from znoded.admin.responses.migration import CutoverResult, FreezeResult, RetreatResult, ThawResult, Waivers
 from znoded.common.addresses import host_of
 from znoded.common.feature_level import Level
 from znoded.common.lock_queue import MAX_DELAY_MS
+from znoded.common.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.jute.primitives import encode_buffer
-from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.migrate.checks.behaviour import Behaviour, mismatches, probe_behaviour
 from znoded.migrate.checks.comparison import Comparison, Verdict, verify
 from znoded.migrate.checks.named import Check, Judgement, Problem, judge
@@ -34,7 +35,6 @@ from znoded.migrate.live.rounds import Rounds
 from znoded.migrate.live.status import Status, problems_of, status_of, without_hidden_paths
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.periodic import Periodic
-from znoded.responses.migration import CutoverResult, FreezeResult, RetreatResult, ThawResult, Waivers
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.tree.acl import SUPER

@@ -10,12 +10,12 @@ from typing import Any
 from twisted.logger import Logger
 
 from znoded.access.viewer import Viewer
-from znoded.http.download import Download
-from znoded.http.errors import RouteError, bad_request, conflict, not_found, outcome_unknown
-from znoded.http.route import Call, Reply, json_reply
+from znoded.admin.listener.download import Download
+from znoded.admin.listener.route import Call, Reply, json_reply
+from znoded.admin.responses.migration import Verification
 from znoded.migrate.checks.named import Check, UnknownCheck, checks_named, judge, lines_of
 from znoded.migrate.live.control import Control, OutcomeUnknown, StepRefused
-from znoded.responses.migration import Verification
+from znoded.net.http.errors import RouteError, bad_request, conflict, not_found, outcome_unknown
 
 log = Logger()
 

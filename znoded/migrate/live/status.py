@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from znoded.access.viewer import Viewer
+from znoded.admin.responses.migration import MigrationStatus
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS, Check, Problem, judge
 from znoded.migrate.checks.old_ports import accepting
 from znoded.migrate.checks.probe import UNIDENTIFIED
 from znoded.migrate.checks.session_locator import Straggler
 from znoded.migrate.checks.survey import Report, SurveyResult
 from znoded.migrate.live.old_servers import retreat_targets
-from znoded.responses.migration import MigrationStatus
 from znoded.tree.acl import SUPER
 from znoded.tree.migration.state import Phase
 from znoded.tree.paths import parent_of

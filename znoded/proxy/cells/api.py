@@ -14,13 +14,13 @@ from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.calls import Call
 from znoded.api.items import Fields, text_of
+from znoded.api.reads import READ_LANE
 from znoded.api.schema import PATH_FIELDS
 from znoded.api.sessions import has_ended, is_issued, is_open
 from znoded.api.transport.dispatch import Api
 from znoded.api.transport.request import identities_of
 from znoded.api.transport.site import ApiSite
-from znoded.http.reads import READ_LANE
-from znoded.metrics.metric import Metric
+from znoded.common.metrics.metric import Metric
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
 from znoded.proxy.cells.cell import Cell, wait_until_current

@@ -11,14 +11,14 @@ from prometheus_client.registry import Collector
 from twisted.internet.defer import gatherResults
 from twisted.internet.interfaces import IReactorTime
 
-from znoded.admin.listeners import OperatorListeners, server_sources, zookeeper_collector
-from znoded.http.errors import not_found
-from znoded.http.route import Call, Reply, redirect
-from znoded.metrics.metric import Metric, MetricSource
+from znoded.admin.listener.listeners import OperatorListeners, server_sources, zookeeper_collector
+from znoded.admin.listener.route import Call, Reply, redirect
+from znoded.admin.responses.cluster import CellList
+from znoded.common.metrics.metric import Metric, MetricSource
+from znoded.net.http.errors import not_found
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.router import Router
-from znoded.responses.cluster import CellList
 from znoded.status.prometheus import MetricCollector
 
 #: The longest time after startup for which a cell that is loading its first snapshot keeps the proxy unready.

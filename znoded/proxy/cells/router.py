@@ -13,9 +13,9 @@ from typing import Any
 
 from twisted.logger import Logger
 
+from znoded.common.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.config import Config
 from znoded.config.several_cells import default_cell
-from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.proxy.cells.cell import Cell

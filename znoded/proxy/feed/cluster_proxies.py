@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed.wire import ProxyStatus, decode_statuses
-from znoded.responses.cluster import ProxyRow
+from znoded.status.rows import ProxyRow
 
 REPORT_MS = 1_000
 #: A member's proxy list expires after this many missed reports in a row.

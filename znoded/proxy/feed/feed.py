@@ -10,9 +10,9 @@ from twisted.logger import Logger
 
 from znoded.access.client_certificates import ClientCertificates
 from znoded.common.feature_level import Level
+from znoded.common.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.config import Config
 from znoded.jute.primitives import LONG
-from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.backlog import Backlog

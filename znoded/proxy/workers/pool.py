@@ -15,10 +15,10 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.common.backoff import Backoff
+from znoded.common.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.common.word_traits import LIST_QUERIES
 from znoded.config import Config
 from znoded.config.inherited import settings_of
-from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic

@@ -7,10 +7,10 @@ from contextlib import suppress
 
 from twisted.logger import Logger
 
+from znoded.common.metrics.metric import PARENT, Metric, gauge
 from znoded.config import Config
 from znoded.config.memory import tree_capacity_bytes
 from znoded.config.schema import MIB
-from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.process.memory import MemoryLimit

@@ -9,7 +9,7 @@ from heapq import nsmallest
 
 from twisted.logger import Logger
 
-from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.common.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.tree import quota
 from znoded.tree.tree import Tree
 from znoded.tree.znode import INT32_MAX

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass, field
 
-from znoded.metrics.metric import PARENT, Metric, Summary, sizes
+from znoded.common.metrics.metric import PARENT, Metric, Summary, sizes
 
 MAX_NAMESPACES = 100
 #: The series shared by all remaining namespaces, including a top-level znode of this name.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from znoded.metrics.histogram import Histogram
+from znoded.common.metrics.histogram import Histogram
 from znoded.net.reactor.interface import wall_ms
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Ready

@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from znoded.metrics.histogram import Histogram
+from znoded.common.metrics.histogram import Histogram
 from znoded.zab_raft.core.messages import Entry, HardState, LogEnd
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.core.quorum import MAX_INDEX
