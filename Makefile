@@ -11,7 +11,7 @@ PYTHON ?= $(shell /usr/bin/python3 -c '$(IS_USABLE)' 2>/dev/null && echo /usr/bi
 TOOLS := .cache/tools
 HELM := .cache/helm
 KUBERNETES := .cache/kubernetes
-NODE := tests/interop/clients/node
+NODE := tests/systems/interop/clients/node
 KILLS ?= 200
 PAUSES ?= 50
 CUTS ?= 50
@@ -44,8 +44,8 @@ PARTS := units servers crash scenarios fixed-seeds planted rare-bugs planted-mig
 FULL_SIZES := SEEDS=100 LOGS=60 ROUNDS=30 KILLS=20 PAUSES=4 CUTS=4 PROXY_FAULTS=10 WIPES=4 SLOW_DISKS=2 DISK_PAUSES=2
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
-SEARCHING := $(patsubst %,tests/simulation/test_%.py,backpressure features locks planted simulation streams)
-AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
+SEARCHING := $(patsubst %,tests/methods/simulation/test_%.py,backpressure features locks planted simulation streams)
+AT_OLDEST := tests/member/backup tests/daemon/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/net/tls/test_contexts.py tests/net/tls/test_sockets.py \
 	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py \
 	tests/zab_raft/storage/test_lmdb_engines.py
@@ -68,7 +68,7 @@ help: ## list these targets
 run: $(VENV)/installed ## run one member: clients on 2181, admin on 127.0.0.1:8080, data in ./znoded-data
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
 
-# tests/tiers/tiers.toml says which tests a --tier has.
+# tests/support/tiers/tiers.toml says which tests a --tier has.
 test: $(VENV)/installed-test ## run the tests for every change; they need only Python
 	$(PYTEST) --tier=test
 
@@ -110,9 +110,9 @@ lint: $(VENV)/installed-lint ## check style and types
 	$(BIN)/mypy --strict --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent $(ON_WINDOWS)
 
 laptop: $(VENV)/installed-test ## test the fixtures, the libraries and `znoded serve`, as the workflow does on macOS
-	$(PYTEST) tests/testing tests/platforms tests/client
+	$(PYTEST) tests/testing tests/systems/platforms tests/client
 
-interop: $(VENV)/installed-interop helm minio zookeeper $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/interop/README.md
+interop: $(VENV)/installed-interop helm minio zookeeper $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/systems/interop/README.md
 	$(PYTEST) --tier=interop
 
 zookeeper: $(BIN)/python
@@ -140,76 +140,76 @@ control-plane:
 			kubernetes-server=1.34 kubernetes-client=1.34 etcd; fi
 
 kubernetes: $(VENV)/installed-test helm control-plane ## test the Helm chart under Kubernetes' own controllers; ARGS=--short runs one case
-	$(BIN)/python -m tests.kubernetes $(ARGS)
+	$(BIN)/python -m tests.systems.kubernetes $(ARGS)
 
 containers: $(VENV)/installed-test ## test the image, the compose file's commands and the systemd unit; needs root; see docs/operate/systemd.md
-	$(BIN)/python -m tests.container.base
-	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
+	$(BIN)/python -m tests.deploy.container.base
+	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/deploy/container/check_*.py
 
 rollout: $(VENV)/installed-test ## set up and change a cluster as the manual says, with Ansible and sshd; needs root; see CONTRIBUTING.md
 	$(INSTALL) 'ansible-core>=2.14' ansible-lint
 	PATH="$(abspath $(BIN)):$$PATH" ansible-lint --offline --profile production conf/deploy*.yml
-	$(BIN)/python -m pytest --capture=no tests/rollout/check_*.py $(ARGS)
+	$(BIN)/python -m pytest --capture=no tests/systems/ansible/check_*.py $(ARGS)
 
 migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper version
-	$(BIN)/python -m pytest -s tests/interop/migration/test_in_place.py tests/interop/migration/variants.py
+	$(BIN)/python -m pytest -s tests/systems/interop/migration/test_in_place.py tests/systems/interop/migration/variants.py
 
 crash: $(VENV)/installed-test ## run the slow tests of power loss and corruption, then kill a server under load KILLS=200 times
 	$(PYTEST) --tier=crash
-	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
+	$(BIN)/python -m tests.faults.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
 drill: $(VENV)/installed-test ## inject faults into three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10; DEPLOYMENT=reference takes zones from five voters instead
 ifeq ($(DEPLOYMENT),reference)
-	$(BIN)/python -m tests.drill --reference --seed $(FIRST_SEED)
+	$(BIN)/python -m tests.faults.drill --reference --seed $(FIRST_SEED)
 else
-	$(BIN)/python -m tests.drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
+	$(BIN)/python -m tests.faults.drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
 		--wipes $(WIPES) --slow-disks $(SLOW_DISKS) --disk-pauses $(DISK_PAUSES) --seed $(FIRST_SEED)
 endif
 
 soak: $(VENV)/installed-test ## overload three members and a proxy for MINUTES=20 with MEMORY_MB=700 each, then fill and empty the tree
-	$(BIN)/python -m tests.soak --minutes $(MINUTES) --memory-mb $(MEMORY_MB) $(ARGS)
+	$(BIN)/python -m tests.faults.soak --minutes $(MINUTES) --memory-mb $(MEMORY_MB) $(ARGS)
 
 endurance: $(VENV)/installed-test ## look for leaks in RETENTIONS=700 short retentions of the history, with backups, elections and restarts
-	$(BIN)/python -m tests.endurance --retentions $(RETENTIONS) $(ARGS)
+	$(BIN)/python -m tests.faults.endurance --retentions $(RETENTIONS) $(ARGS)
 
 partitions: $(VENV)/installed-test ## test packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
-	$(BIN)/python -m tests.partitions $(SCENARIOS)
-	$(BIN)/python -m tests.partitions --workers 1 --tls $(SCENARIOS)
+	$(BIN)/python -m tests.faults.partitions $(SCENARIOS)
+	$(BIN)/python -m tests.faults.partitions --workers 1 --tls $(SCENARIOS)
 
 sim: $(VENV)/installed-test ## simulate the Raft core, whole clusters and migrations under random faults, with SEEDS=1000 new seeds
 	$(BIN)/python -m tests.zab_raft.core.simulation --seeds $(FIRST_SEED) $(SEEDS)
-	$(BIN)/python -m tests.simulation --seeds $(FIRST_SEED) $(SEEDS)
-	$(BIN)/python -m tests.simulation.migration --seeds $(FIRST_SEED) $(SEEDS)
+	$(BIN)/python -m tests.methods.simulation --seeds $(FIRST_SEED) $(SEEDS)
+	$(BIN)/python -m tests.methods.simulation.migration --seeds $(FIRST_SEED) $(SEEDS)
 	$(PYTEST) tests -m hypothesis --hypothesis-seed=$(FIRST_SEED)
 
 seeds: $(VENV)/installed-test ## save the seeds that the simulator's searches try first, when those tests have become slow
 	ZNODED_SAVE_FIRST_SEEDS=1 $(BIN)/python -m pytest $(SEARCHING) -k 'not failed_once'
 
 replay: $(VENV)/installed-test newest-python ## check that LOGS=200 generated logs give the same state in every process, in the last release and, with micromamba, on the newest Python
-	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)
-	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) --release
+	$(BIN)/python -m tests.methods.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)
+	$(BIN)/python -m tests.methods.replay --seeds $(FIRST_SEED) $(LOGS) --release
 
 fencing: $(VENV)/installed-test ## test fencing tokens and locks under pauses, kills and partitions: SEEDS=1000 simulated runs, ROUNDS=100 real rounds
-	$(BIN)/python -m tests.simulation.locks $(FIRST_SEED) $(SEEDS)
+	$(BIN)/python -m tests.methods.simulation.locks $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.client.lock_simulation $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.recipes.simulated $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.fencing --seed $(FIRST_SEED) --rounds $(ROUNDS)
 
 mutants: $(VENV)/installed-interop $(VENV)/installed-lint ## mutation testing: remove each safety check from a copy of the source; a test must fail
-	$(BIN)/python -m tests.mutants
+	$(BIN)/python -m tests.methods.mutants
 	$(BIN)/python -m pytest --tier=$@
 
 mutate: $(VENV)/installed-lint ## list generated mistakes that `make test` misses: ARGS=znoded/api, or ARGS="--since main"; needs bubblewrap
-	$(BIN)/python -m tests.mutants.generated $(ARGS)
+	$(BIN)/python -m tests.methods.mutants.generated $(ARGS)
 
 consumers: $(VENV)/installed-test ## test SolrCloud, ClickHouse, Spark, Zuul and tooz through failovers; needs Debian, Java and micromamba
-	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/consumers/check_%.py)
+	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/systems/consumers/check_%.py)
 
 explore: $(VENV)/installed-test ## model-check the Raft core: try every order of events within bounds; ARGS="NAME ..." chooses searches
 	$(BIN)/python -m tests.zab_raft.core.explore $(ARGS)
 
 model: ## model-check the rules for who may vote; needs spin and gcc
-	$(PYTHON) -m tests.model
+	$(PYTHON) -m tests.methods.model
 
 bench: $(VENV)/installed-test ## benchmark against ZooKeeper and etcd, and measure scale and costs; see docs/reference/performance.md
 	$(BIN)/python -m bench
@@ -259,6 +259,6 @@ $(VENV)/installed-dist: $(VENV)/installed
 	$(INSTALL) 'build>=1.4' 'twine>=6.1'
 	touch $@
 
-$(VENV)/installed-interop: $(VENV)/installed-test tests/interop/requirements.txt
-	$(INSTALL) --requirement tests/interop/requirements.txt
+$(VENV)/installed-interop: $(VENV)/installed-test tests/systems/interop/requirements.txt
+	$(INSTALL) --requirement tests/systems/interop/requirements.txt
 	touch $@

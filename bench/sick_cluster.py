@@ -17,7 +17,7 @@ from bench.cell import MEMBERS, Cluster, ZooKeeperMember, znoded_cell
 from bench.driver import Relay, build_preload
 from bench.server import LOOPBACK, Server, ServerError
 from bench.tier import Proxy
-from tests.drill.disk import Disk, build_library
+from tests.faults.drill.disk import Disk, build_library
 from znoded.common.addresses import Address
 
 #: A tenth of a core.

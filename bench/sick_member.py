@@ -34,7 +34,7 @@ from bench.sick_cluster import (
 )
 from bench.table import table
 from bench.tier import cpu_shares
-from tests.drill.disk import PAUSED_S
+from tests.faults.drill.disk import PAUSED_S
 
 SICK_CASES = [
     f"{kind}-{role}" for kind in ("slow-disk", "hung-disk", "cpu", "delay") for role in ("leader", "follower")

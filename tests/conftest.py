@@ -22,7 +22,7 @@ from tests.support.leftovers import Leftovers, mark_descendants
 from tests.support.server_process import ServerProcess
 from znoded.testing import process, reaper
 
-pytest_plugins = ["tests.tiers.plugin"]
+pytest_plugins = ["tests.support.tiers.plugin"]
 
 # A busy machine is no failure: time is not judged, and what fails prints how to repeat it.
 # The examples follow from `--hypothesis-seed`, fixed in pyproject.toml; `derandomize` would hash the source.
@@ -59,11 +59,11 @@ PEM = "-----BEGIN {0}-----\nAAAA\n-----END {0}-----\n"
 #: Where servers are not forked: these test a start itself, or need members whose hash seeds differ.
 STARTED_BY_EXEC = (
     "tests/daemon/test_service.py",
-    "tests/platforms/",
+    "tests/systems/platforms/",
     "tests/process/",
     "tests/released/",
     "tests/testing/",
-    "tests/upgrade/",
+    "tests/contract/upgrade/",
 )
 
 

@@ -28,14 +28,7 @@ MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 #: The folders of tests/ that belong to no single package.
-OTHER_TEST_FOLDERS = {
-    "support", "tiers",  # shared helpers, and which command runs which test
-    "budgets", "simulation", "model", "mutants", "planner", "replay",  # methods that cover several packages
-    "contract", "crash", "damaged", "drill", "endurance", "hostile", "partitions", "soak",  # faults and bad input
-    "consumers", "interop", "kubernetes", "platforms", "rollout",  # other programs and systems
-    "released", "upgrade",  # other releases
-    "bench", "docs", "examples",  # the repository's other folders
-}  # fmt: skip
+OTHER_TEST_FOLDERS = {"contract", "faults", "methods", "released", "support", "systems"}
 
 PURE_PACKAGES = [PACKAGE / name for name in ("jute", "deploy/planner", "tree", "watches")]
 IMPURE_MODULES = {

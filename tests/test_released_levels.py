@@ -7,7 +7,7 @@ import typing
 import pytest
 
 from tests.layout import ROOT
-from tests.replay.generator import Generator
+from tests.methods.replay.generator import Generator
 from tests.support.releases import level_of
 from znoded.common.feature_level import CURRENT, Level, first_release
 from znoded.common.login_schemes import SCHEMES

@@ -1,6 +1,6 @@
 """The part of the module `gssapi` that znoded uses, without a KDC. Tickets and keytabs are JSON.
 
-tests/interop has the real library.
+tests/systems/interop has the real library.
 """
 
 import json

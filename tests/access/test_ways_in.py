@@ -2,7 +2,7 @@
 
 Each is tried by strangers and by a rightful caller, at a member and at a proxy. The client ports are also tried at
 their workers, which have no other listener. A listener or a route that the tables here lack fails the test.
-tests/http/test_every_route.py has the rules for operators and the routes of several cells.
+tests/admin/listener/test_every_route.py has the rules for operators and the routes of several cells.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Completion in bash. tests/interop has the other shells."""
+"""Completion in bash. tests/systems/interop has the other shells."""
 
 from tests.cli.shells import check_completion
 from znoded.cli.completion import safe_to_offer

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.client.lock_simulation import Violation, run, run_seeds
-from tests.mutants.planted.locks import CLIENT
-from tests.mutants.planting import planted
+from tests.methods.mutants.planted.locks import CLIENT
+from tests.methods.mutants.planting import planted
 
 #: For each planted bug, the check that must fail.
 CHECKS = {

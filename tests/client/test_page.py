@@ -25,7 +25,7 @@ def shape(content: Any) -> Any:
 
 
 def test_every_block_is_of_a_kind_that_runs() -> None:
-    assert {kind for kind, _ in BLOCKS} == {"sh", "json", "toml", "nginx"}  # the last in tests/interop
+    assert {kind for kind, _ in BLOCKS} == {"sh", "json", "toml", "nginx"}  # the last in tests/systems/interop
 
 
 def test_the_shell_examples_answer_as_they_say(address: tuple[str, int], tmp_path: Path) -> None:

@@ -1,0 +1,1 @@
+"""What users are promised: the manual, the lock contract, stored data and upgrades."""

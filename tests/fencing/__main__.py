@@ -8,7 +8,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.drill.faults import chance
+from tests.faults.drill.faults import chance
 from tests.fencing.drill import run_drill
 
 

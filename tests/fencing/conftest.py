@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.fencing.databases import Database, execute, mariadb, postgresql, sqlite
-from tests.interop.conftest import Parts
+from tests.systems.interop.conftest import Parts
 from znoded.fencing import FencingGuard
 
 

@@ -16,9 +16,9 @@ from typing import Any
 
 import pytest
 
-from tests.interop.conftest import Parts
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
+from tests.systems.interop.conftest import Parts
 
 HOST = "127.0.0.1"
 POSTGRES_USER = "postgres"  # PostgreSQL refuses to run as root

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import psutil
 
-from tests.drill import faults
-from tests.drill.cell import DrillCell
+from tests.faults.drill import faults
+from tests.faults.drill.cell import DrillCell
 from tests.fencing.resources import require
 from tests.fencing.worker import make_tables
 from tests.support.server_process import ROOT

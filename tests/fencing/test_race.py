@@ -11,8 +11,8 @@ import pytest
 
 from tests.fencing.clients import CLIENTS, KINDS, django
 from tests.fencing.databases import MYSQLD, execute, only
-from tests.interop.conftest import Parts
 from tests.support.waiting import wait_until
+from tests.systems.interop.conftest import Parts
 from znoded.fencing import AsyncFencingGuard, FencingGuard, OutsideTransaction, StaleSnapshot, StaleToken
 
 #: With what a driver could take for a placeholder or for the end of the text.
@@ -59,7 +59,7 @@ class Application:
 
 @pytest.fixture
 def old(client, database):
-    Parts().module(client.module.partition(".")[0], "-r tests/interop/requirements.txt")
+    Parts().module(client.module.partition(".")[0], "-r tests/systems/interop/requirements.txt")
     with closing(asyncio.Runner(loop_factory=asyncio.new_event_loop)) as runner:
         yield Application(client, database, runner)
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract.upgrade.conftest import python_of
 from tests.fencing.clients import driver
 from tests.fencing.databases import MYSQLD, execute, only
 from tests.fencing.histories import (
@@ -18,8 +19,7 @@ from tests.fencing.histories import (
     in_python,
     make_table,
 )
-from tests.interop.programs import Conversation
-from tests.upgrade.conftest import python_of
+from tests.systems.interop.programs import Conversation
 from znoded.fencing import FencingGuard, StaleSnapshot, StaleToken
 
 pytestmark = only("mariadb")

@@ -4,7 +4,7 @@ from contextlib import ExitStack, closing
 
 from tests.fencing.databases import MYSQLD, execute
 from tests.fencing.transfers import THREADS, assert_every_committed_transfer_arrives, every_setup
-from tests.interop.conftest import Parts
+from tests.systems.interop.conftest import Parts
 from znoded.fencing import FencingGuard
 
 DIALECTS = {"sqlite": "sqlite", "postgresql": "postgresql+psycopg", "mariadb": "mysql+pymysql"}

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import znoded
-from tests.upgrade.conftest import COMMITS
+from tests.contract.upgrade.conftest import COMMITS
 
 FOLDER = Path(__file__).parent / "programs"
 #: What a header may ask for. README.md says what the program then gets.
@@ -28,7 +28,7 @@ def read(path: Path) -> Program:
 
 
 def series(release: str) -> str:
-    """The name of a release in tests/upgrade: 0.5 for 0.5.0."""
+    """The name of a release in tests/contract/upgrade: 0.5 for 0.5.0."""
     return release.removesuffix(".0")
 
 

@@ -14,12 +14,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract.upgrade.conftest import python_of
 from tests.fencing import databases
-from tests.interop.conftest import Parts
 from tests.released.catalog import PROGRAMS, Program, is_the_checkout, series
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
-from tests.upgrade.conftest import python_of
+from tests.systems.interop.conftest import Parts
 
 #: Only a program that hangs takes this long.
 HANG_TIMEOUT_S = 600

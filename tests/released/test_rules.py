@@ -9,9 +9,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.contract.upgrade.conftest import COMMITS
 from tests.released.catalog import FOLDER, NEEDS, PROGRAMS, is_the_checkout, series
 from tests.support.server_process import ROOT
-from tests.upgrade.conftest import COMMITS
 
 OTHER_PACKAGES = {*sys.stdlib_module_names, "kazoo", "psycopg", "pymysql", "twisted"}
 

@@ -1,4 +1,7 @@
-"""ZooKeeper's admin commands. tests/interop/test_monitoring.py compares their shape with a running ZooKeeper."""
+"""ZooKeeper's admin commands.
+
+tests/systems/interop/test_monitoring.py compares their shape with a running ZooKeeper.
+"""
 
 from __future__ import annotations
 

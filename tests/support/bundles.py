@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.support.server_process import ROOT, free_port
 
 PAGE = (ROOT / "docs/operate/cluster.md").read_text()
-#: The steps that the manual of 0.6.0 gave, which keep working. tests/rollout runs the playbook.
+#: The steps that the manual of 0.6.0 gave, which keep working. tests/systems/ansible runs the playbook.
 INSTALL_MEMBERS = """n=0; for host in zk1.example zk2.example zk3.example; do n=$((n + 1))
   tar -c member-$n | ssh $host "tar -x && sudo sh member-$n/install.sh; rm -r member-$n"
 done

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.replay.malformed import variants
+from tests.methods.replay.malformed import variants
 from tests.tree.world import EPHEMERAL, OPEN, create, delete, set_data
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import CreateFlags, Op

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.backup.clients import connected, token
 from tests.cli.running import Znoded
+from tests.member.backup.clients import connected, token
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_for_text, wait_until

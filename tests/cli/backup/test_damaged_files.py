@@ -12,8 +12,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.backup.clients import connected, token
 from tests.cli.running import Znoded
+from tests.member.backup.clients import connected, token
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until

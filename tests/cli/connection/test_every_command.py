@@ -21,7 +21,7 @@ from znoded.cli.connection.options import connection_of
 #: They work on this machine's files and processes. `pre-stop` and `migrate run` talk only to its own member.
 LOCAL = {"alarms compare", "certs", "check-config", "import", "init", "migrate run", "pre-stop", "proxy", "recover",
          "restore", "serve"}  # fmt: skip
-#: The playbook's steps have no connection options: a cluster's directory names the servers. See tests/rollout.
+#: The playbook's steps have no connection options: a cluster's directory names the servers. See tests/systems/ansible.
 PLAYBOOK_STEPS = {"rollout begin", "rollout pack", "rollout plan", "rollout step"}
 #: The output of `lock` is its command's.
 WITHOUT_JSON = {"lock"}

@@ -1,4 +1,4 @@
-"""What `znoded lock` does on any server. The tests run against znoded, and in tests/interop against ZooKeeper.
+"""What `znoded lock` does on any server. The tests run against znoded, and in tests/systems/interop against ZooKeeper.
 
 A holder's processes all keep an flock on one file, which the kernel drops when the last of them is gone. The next
 holder's first act is to try that flock. So an overlap is seen without comparing times.

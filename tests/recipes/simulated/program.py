@@ -9,9 +9,9 @@ from kazoo.client import KazooClient
 from kazoo.handlers.threading import SequentialThreadingHandler
 from kazoo.handlers.utils import AsyncResult
 
+from tests.methods.simulation.world import Process
 from tests.recipes.simulated.sockets import Socket, WakeUpSocket
 from tests.recipes.simulated.threads import Event, Lock, Queue, Signal, Thread
-from tests.simulation.world import Process
 
 #: All hosts lead to the one server, and each can fail alone.
 ADDRESSES = {host: f"127.0.0.{number}" for number, host in enumerate("abcd", 1)}

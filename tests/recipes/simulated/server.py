@@ -2,8 +2,8 @@
 
 from twisted.internet.testing import MemoryReactor
 
+from tests.methods.simulation.world import Process, ProcessReactor
 from tests.server.harness import HandReplica
-from tests.simulation.world import Process, ProcessReactor
 from znoded.config import parse
 from znoded.daemon.member import assemble_member
 from znoded.net.reactor.interface import wall_ms

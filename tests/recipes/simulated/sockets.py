@@ -9,8 +9,8 @@ from collections import deque
 from functools import partial
 
 from tests.jute.factory import i4, request, string
+from tests.methods.simulation.line import FRAME_BYTES_LIMIT, Peer
 from tests.recipes.simulated.threads import Signal
-from tests.simulation.line import FRAME_BYTES_LIMIT, Peer
 from tests.support.codec import NOTIFICATION_XID
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.fencing.resources import Violation
-from tests.mutants.planted.locks import RECIPES
-from tests.mutants.planting import planted
+from tests.methods.mutants.planted.locks import RECIPES
+from tests.methods.mutants.planting import planted
 from tests.recipes.simulated.contention import run, run_seeds
 
 #: For each planted bug, the check that must fail.

@@ -19,10 +19,10 @@ import pytest
 from kazoo.retry import KazooRetry
 from twisted.logger import Logger
 
+from tests.methods.simulation.world import World
 from tests.recipes.simulated.program import ADDRESSES, Handler, Program
 from tests.recipes.simulated.server import Server
 from tests.recipes.simulated.threads import Mutex, Scheduler
-from tests.simulation.world import World
 from znoded import recipes
 from znoded.member.status import ReplicaStatus
 

@@ -8,7 +8,7 @@ from functools import partial
 
 from greenlet import GreenletExit, getcurrent, greenlet
 
-from tests.simulation.world import MIN_DELAY_S
+from tests.methods.simulation.world import MIN_DELAY_S
 
 #: Fails a test that would wait for ever.
 MAX_WAIT_S = 200.0

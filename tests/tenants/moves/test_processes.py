@@ -10,14 +10,14 @@ from kazoo.exceptions import NoAuthError, NotReadOnlyCallError
 from kazoo.security import make_digest_acl
 
 from tests.cli.running import Znoded, connected
-from tests.docs.shell_blocks import ShellBlocks
+from tests.contract.docs.shell_blocks import ShellBlocks
+from tests.contract.upgrade.workload import dump
 from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.tenants.moves.cells import Crash, Report, Until
 from tests.tenants.moves.processes import AUTH, TOML, sides, url
-from tests.upgrade.workload import dump
 from znoded.cli.connection.options import connection_of
 from znoded.cli.tenants.move import AdminCluster
 from znoded.cli.tenants.mover import Mover

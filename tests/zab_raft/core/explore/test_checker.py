@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.mutants.core import MUTANTS
-from tests.mutants.mutant import Mutant
-from tests.mutants.planting import planted
-from tests.mutants.targets import CORE, ROOT
+from tests.methods.mutants.core import MUTANTS
+from tests.methods.mutants.mutant import Mutant
+from tests.methods.mutants.planting import planted
+from tests.methods.mutants.targets import CORE, ROOT
 from tests.zab_raft.core import history, safety
 from tests.zab_raft.core.cell import Cell, describe
 from tests.zab_raft.core.explore import starts

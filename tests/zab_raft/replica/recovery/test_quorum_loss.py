@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.crash.recording import Disk, Operation, RecordingFiles, note_commits, renumbered
+from tests.faults.crash.recording import Disk, Operation, RecordingFiles, note_commits, renumbered
 from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command
 from tests.zab_raft.replica.recovery.quorum_loss import BY, lose_majority, recover, survivor

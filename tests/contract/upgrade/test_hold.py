@@ -1,0 +1,164 @@
+"""With the feature level held, an upgrade can be rolled back with all that was written since, or finalized."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+from kazoo.client import KazooState
+
+from tests.cli.running import Znoded
+from tests.contract.upgrade import page
+from tests.contract.upgrade.conftest import EARLIER, toml
+from tests.contract.upgrade.members import have_one_digest, restart
+from tests.contract.upgrade.workload import Stored, Writer, check_session_goes_on, connected, levels
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
+from tests.support.waiting import wait_until
+from znoded.common.feature_level import CURRENT
+from znoded.service import HOLD_VARIABLE
+
+
+def status(server):
+    """The feature level and the phase of the upgrade."""
+    znoded = Znoded(admin_port=server.admin_port)
+    wait_until(lambda: znoded("status").status == 0)
+    shown = znoded.json("status")
+    return shown["feature_level"], shown["upgrade"]
+
+
+def text(server):
+    return Znoded(admin_port=server.admin_port)("status").out
+
+
+def test_the_page_names_the_variable():
+    assert f"Environment={HOLD_VARIABLE}={CURRENT - 1}\n" in page.BY_HAND.read_text()
+
+
+@pytest.mark.parametrize("release", EARLIER[1:], indirect=True)
+def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, release, api_port):
+    level = release.level
+    old_server.variables = {HOLD_VARIABLE: str(level)}
+    page.run("Standalone", old_server)
+    assert status(old_server) == (level, "held")
+    assert f"a rollback to znoded 0.{level} is possible" in text(old_server)
+    with connected(old_server.address) as client:
+        stored = Stored(client)
+        old_server.kill()
+        restart(old_server, release.python)
+        stored.check(old_server.address, api_port)
+        check_session_goes_on(client, stored)
+        client.create("/rolled-back")
+
+        old_server.variables = {}
+        restart(old_server)
+        assert client.retry(client.exists, "/rolled-back")
+    assert status(old_server) == (CURRENT, "finalized")
+    with pytest.raises(RuntimeError, match=release.refusal):
+        restart(old_server, release.python)
+
+    old_server.variables = {HOLD_VARIABLE: str(level)}
+    restart(old_server)
+    assert "is without effect" in text(old_server)
+    assert "is too late" in old_server.log_path.read_text()
+
+
+@pytest.mark.parametrize("release", EARLIER[-2:], indirect=True)
+def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(old_cluster, release, api_port):
+    first, second, third = old_cluster
+    level, hold = release.level, {HOLD_VARIABLE: str(release.level)}
+    with connected(old_cluster.addresses) as client, ExitStack() as at_end:
+        states = []
+        client.add_listener(states.append)
+        client.create("/log")
+        writer = Writer(client)
+        writer.start()
+        at_end.callback(writer.finish)
+
+        def in_turn(members, python, variables):
+            for member in members:
+                member.variables = variables
+                restart(member, python)
+                writer.wait_for_more()
+
+        in_turn([first], None, {})
+        assert status(first) == (level, "in progress")
+        in_turn(old_cluster, None, hold)
+        assert status(first) == (level, "held")
+        assert f"by member 1, member 2, member 3, so a rollback to znoded 0.{level} is possible" in text(first)
+
+        # The new release replaces a member, and the old one must understand what that leaves behind.
+        third.kill()
+        shutil.rmtree(third.data_dir)
+        third.start()
+        writer.wait_for_more()
+        stored = Stored(client)
+        second.kill()
+        in_turn([second, third, first], release.python, hold)
+        assert levels(old_cluster) == {level}
+        stored.check(old_cluster.addresses, api_port)
+        wait_until(lambda: have_one_digest(list(old_cluster)))
+
+        # One hold is enough, whoever leads.
+        in_turn([third], None, hold)
+        in_turn([first, second], None, {})
+        Znoded(admin_port=first.admin_port).ok("transfer-leader", "1", "--data-dir", first.data_dir)
+        writer.wait_for_more()
+        assert (status(first), levels(old_cluster)) == ((level, "held"), {level})
+        in_turn([third], None, {})
+        wait_until(lambda: levels(old_cluster) == {CURRENT} and status(first) == (CURRENT, "finalized"))
+        writer.finish()
+
+        assert writer.error is None
+        assert KazooState.LOST not in states
+        assert set(range(writer.acknowledged)) <= set(map(int, client.get_children("/log")))
+        check_session_goes_on(client, stored)
+    assert not any("Traceback" in member.log_path.read_text() for member in old_cluster)
+
+
+@pytest.mark.parametrize("release", EARLIER[-2:], indirect=True)
+def test_a_backup_and_a_recovery_under_a_hold_open_in_the_old_release(old_cluster, release, api_port, tmp_path):
+    survivor = old_cluster[0]
+    for member in old_cluster:
+        member.variables = {HOLD_VARIABLE: str(release.level)}
+        restart(member)
+    with connected(survivor.address) as client:
+        stored = Stored(client)
+        archive = tmp_path / "held.backup"
+        Znoded(admin_port=survivor.admin_port).ok("backup", archive, "--data-dir", survivor.data_dir)
+        for member in old_cluster:
+            member.kill()
+        Znoded().ok("recover", survivor.data_dir, "--give-up", "2,3")
+        survivor.start()
+        assert status(survivor) == (release.level, "held")
+        restart(survivor, release.python)
+        stored.check(survivor.address, api_port)
+        survivor.kill()
+
+        (tmp_path / "restored").mkdir()
+        restored = ServerProcess(tmp_path / "restored", toml(api_port))
+        restored.python = release.python
+        restore = [release.python.with_name("znoded"), "restore", archive, "--data-dir", restored.data_dir]
+        subprocess.run(restore, check=True, capture_output=True, timeout=120)
+        with restored:
+            stored.check(restored.address, api_port)
+
+
+@pytest.mark.parametrize("release", ["0.4", "0.5"], indirect=True)
+@pytest.mark.parametrize("others", ["older", "held"])
+def test_a_server_that_ran_unused_does_not_raise_the_level_of_a_new_cluster(tmp_path, release, others):
+    cluster = CellProcesses(tmp_path, lambda _number: "")
+    with ServerProcess(tmp_path) as alone, connected(alone.address):
+        pass
+    alone.data_dir.rename(cluster[1].data_dir)
+    for member in cluster:
+        if others == "held":
+            member.variables = {HOLD_VARIABLE: str(release.level)}
+        elif member is not cluster[1]:
+            member.python = release.python
+    with cluster, connected(cluster[0].address) as client:
+        client.create("/written")
+        wait_until(lambda: levels(cluster) == {release.level})
+        wait_until(lambda: have_one_digest(cluster))

@@ -1,0 +1,52 @@
+"""Certificates that do not name the members' hosts: an upgraded cluster warns, a new one refuses."""
+
+from tests.contract.upgrade.workload import connected
+from tests.support.cluster_processes import CellProcesses
+from tests.support.waiting import wait_until
+from znoded.command import main
+
+MISMATCH = "the certificate of member 3 is for billing.invalid, not for its host 127.0.0.1"
+
+
+def cluster(home, third):
+    """Members 1 and 2 have the right certificate. Member 3 has `third.crt`, a copy of the one named."""
+    main(["certs", str(home), "--hosts", "127.0.0.1,billing.invalid"])
+    copy_to_third(home, third)
+
+    def toml(number):
+        own = home / ("third" if number == 3 else "member-1")
+        return f'[cell.tls]\ncertificate = "{own}.crt"\nprivate_key = "{own}.key"\nca = "{home}/ca.crt"\n'
+
+    return CellProcesses(home, toml)
+
+
+def copy_to_third(home, name):
+    for suffix in ("crt", "key"):
+        (home / f"third.{suffix}").write_bytes((home / f"{name}.{suffix}").read_bytes())
+
+
+def test_a_cluster_of_the_previous_release_upgrades_and_warns(tmp_path, old_python):
+    members = cluster(tmp_path, "member-2")
+    for member in members:
+        member.python = old_python
+    with members:
+        for member in members:
+            member.stop()
+            member.python = None
+            member.start()
+            with connected(member.address) as client:
+                client.create("/upgraded-", sequence=True)
+        wait_until(lambda: MISMATCH in members[0].log_path.read_text())
+        assert "this cluster was created by znoded 0.1" in members[0].log_path.read_text()
+
+
+def test_a_new_cluster_refuses_until_the_certificate_is_right(tmp_path):
+    with cluster(tmp_path, "member-1") as members:
+        members[2].stop()
+        copy_to_third(tmp_path, "member-2")
+        members[2].launch()
+        wait_until(lambda: f"refused: {MISMATCH}" in members[0].log_path.read_text())
+        assert not members[2].serves()
+        copy_to_third(tmp_path, "member-1")
+        members[2].wait_until_it_serves()
+        assert "znoded 0.1" not in members[0].log_path.read_text()

@@ -1,0 +1,32 @@
+"""This version makes the same of a log as the recent releases. `make replay` tries more logs."""
+
+import pytest
+
+from tests.contract.upgrade.conftest import COMMITS, RECENT
+from tests.methods.replay.compare import differences, logs_of, release
+
+#: Writes with no feature, with ACLs, with quotas and tenants, with limits, and with all of them.
+SEEDS = (0, 1, 6, 8, 15)
+
+
+@pytest.mark.parametrize("version", RECENT)
+def test_state_replies_and_events_are_those_of_a_release(version):
+    with release(COMMITS[version]) as (level, replays):
+        assert differences(logs_of(SEEDS, level), replays[:1]) == []
+
+
+@pytest.fixture
+def last_release():
+    with release([*COMMITS.values()][-1]) as level_and_replays:
+        yield level_and_replays
+
+
+def test_a_release_that_does_otherwise_is_reported_with_the_part_and_both_values(last_release):
+    level, (replay, _) = last_release
+    with (replay.source / "znoded/tree/tree.py").open("a") as source:
+        source.write("del CLIENT_OPS[Op.DELETE]\nCLIENT_OPS[Op.DELETE] = lambda *arguments: b'not deleted'\n")
+    logs = {name: log[:100] for name, log in logs_of([1], level).items() if name.startswith("writes")}
+    (report,) = differences(logs, [replay])
+    assert "reply and events at" in report
+    assert "stored nodes at" in report
+    assert "not deleted" in report

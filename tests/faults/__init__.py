@@ -1,0 +1,1 @@
+"""Faults and bad input on real files, processes and networks."""

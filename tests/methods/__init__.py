@@ -1,0 +1,1 @@
+"""Ways to test or measure that cover several packages."""

@@ -1,0 +1,50 @@
+"""Timeouts that measure progress: slow disks, dead connections, long paths and failing name servers."""
+
+from __future__ import annotations
+
+from tests.methods.mutants.mutant import Mutant
+
+METER = "zab_raft/replica/fitness/meter.py"
+LANES = "zab_raft/peers/lanes.py"
+LIVENESS = "zab_raft/peers/liveness.py"
+HOST_NAMES = "zab_raft/peers/host_names.py"
+RAFT = "zab_raft/core/raft.py"
+FAILOVER, UPSTREAM = "proxy/failover.py", "proxy/upstream.py"
+
+TESTS = [
+    "tests/zab_raft/core/test_slow_disks.py",
+    "tests/zab_raft/peers/test_liveness.py",
+    "tests/zab_raft/peers/test_host_names.py",
+    "tests/proxy/test_slow_links.py",
+    "tests/proxy/test_upstream.py",
+]
+
+MUTANTS = [
+    Mutant("silent-incoming-connection-stays", LIVENESS, "self._silent_checks + 1 if", "0 if"),
+    Mutant("slow-old-member-is-cut-for-ever", LIVENESS, "self._timeout.next()", "pass"),
+    Mutant("connect-timeout-is-fixed", "zab_raft/peers/dialler.py", ", timeouts.timeout_for(address))", ")"),
+    Mutant("handshake-has-one-deadline", "zab_raft/peers/connection.py", "self._start_timeout(SILENCE_S)", "pass"),
+    Mutant("frame-behind-a-handshake-is-lost", "zab_raft/peers/connection.py", " if self._is_open else start + 1", ""),
+    Mutant("addresses-are-forgotten", HOST_NAMES, "addresses or name.addresses", "addresses"),
+    Mutant("hung-lookup-is-waited-for", HOST_NAMES, "KNOWN_TIMEOUT_S if name.addresses else ", ""),
+    Mutant("proxy-gives-up-an-arriving-frame", FAILOVER, "self.frame_advanced(link)", "pass"),
+    Mutant("proxy-gives-up-a-leaving-frame", UPSTREAM, "self._failover.frame_advanced(link)", "pass"),
+    Mutant(
+        "proxy-follows-one-below-it",
+        FAILOVER,
+        "self._state.config.proxy.listen and not self._liveness.is_late",
+        "False",
+    ),
+    Mutant("loading-proxy-is-silent", FAILOVER, "link.send(wire.encode(Kind.TELL))", "pass"),
+    Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
+]
+#: The simulator has to notice these.
+SIMULATED = [
+    Mutant("slow-expiry-closes-all-connections", "server/monitors/leader.py", " + self._disk_slack_ms()", ""),
+    Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", " + slack_ticks:", ":"),
+    Mutant("full-disk-is-not-reported", METER, "not log.has_space", "False"),
+    Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
+    Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),
+    Mutant("late-vote-is-lost", RAFT, "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),
+    Mutant("elections-do-not-back-off", "zab_raft/core/pace.py", "LATENCY_FACTOR * min(ticks, limit_ticks)", "0"),
+]

@@ -1,0 +1,1 @@
+"""Other people's clients, programs and systems, used with znoded."""
