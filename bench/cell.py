@@ -76,11 +76,11 @@ class ZnodedMember(Znoded):
 
     def configuration(self) -> str:
         tables = (
-            f'[cell.members.{number}]\npeer = "{LOOPBACK}:{peer}"\nclient = "{LOOPBACK}:{client}"\n'
+            f'[cluster.members.{number}]\npeer = "{LOOPBACK}:{peer}"\nclient = "{LOOPBACK}:{client}"\n'
             f'role = "{"voter" if number <= self._voters else "learner"}"\n'
             for number, (client, peer) in enumerate(zip(self._client_ports, self._peer_ports, strict=True), 1)
         )
-        listen = f'[cell]\nlisten = "tcp:{self.listen_port}:interface={LOOPBACK}"\n' if self.listen_port else ""
+        listen = f'[cluster]\nlisten = "tcp:{self.listen_port}:interface={LOOPBACK}"\n' if self.listen_port else ""
         return f"member = {self._number}\n{super().configuration()}{listen}{''.join(tables)}{peer_tls_table(self.tls)}"
 
 

@@ -72,7 +72,7 @@ def client_tls_table(tls: Tls | None) -> str:
 
 def peer_tls_table(tls: Tls | None) -> str:
     """The configuration of mutual TLS between servers, if there is any."""
-    return f"[cell.tls]\ncertificate = {quoted(tls.key_store)}\nca = {quoted(tls.ca)}\n" if tls else ""
+    return f"[cluster.tls]\ncertificate = {quoted(tls.key_store)}\nca = {quoted(tls.ca)}\n" if tls else ""
 
 
 def quoted(path: Path) -> str:

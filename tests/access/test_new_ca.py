@@ -20,7 +20,7 @@ def test_sessions_and_the_quorum_outlive_the_old_ca(tmp_path):
     def toml(place, folder=pki):
         own = f'certificate = "{folder}/member-1.crt"\nprivate_key = "{folder}/member-1.key"'
         return f"""
-            [cell.tls]\n{own}\nca = "{folder}/ca.crt"
+            [cluster.tls]\n{own}\nca = "{folder}/ca.crt"
             [client.tls]\nlisten = ["127.0.0.1:{ports[place]}"]\n{own}\nclient_ca = "{folder}/ca.crt"
         """
 

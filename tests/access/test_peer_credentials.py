@@ -18,7 +18,7 @@ TLS = CellTlsConfig(certificate="own.pem", ca="ca.crt")
 
 
 def configured(proxy=(), **cluster):
-    return replace(DEFAULTS, cell=replace(DEFAULTS.cell, **cluster), proxy=replace(DEFAULTS.proxy, **dict(proxy)))
+    return replace(DEFAULTS, cluster=replace(DEFAULTS.cluster, **cluster), proxy=replace(DEFAULTS.proxy, **dict(proxy)))
 
 
 def test_a_port_is_unprotected_if_other_machines_reach_it_without_a_secret_or_a_certificate():

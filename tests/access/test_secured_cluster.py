@@ -63,7 +63,7 @@ def test_one_port_for_plain_and_tls_and_certificates_over_http(tmp_path: Path) -
 @pytest.mark.parametrize("rounds", [(0, 1, 1), (1, 2, 2), (2, 3, 3)])
 def test_members_of_neighbouring_rounds_work_together_while_tls_is_switched_on(tmp_path: Path, rounds) -> None:
     pki = Pki(tmp_path)
-    table = f'[cell.tls]\ncertificate = "{pki.issue("member").pem}"\nca = "{pki.ca}"\ncrl = "{pki.crl}"\n'
+    table = f'[cluster.tls]\ncertificate = "{pki.issue("member").pem}"\nca = "{pki.ca}"\ncrl = "{pki.crl}"\n'
     unified = f"{table}port_unification = true\n"
     tables = ["", f"{unified}dial_plain = true\n", unified, table]
     with CellProcesses(tmp_path, lambda number: f"audit.enabled = true\n{tables[rounds[number - 1]]}") as cell:

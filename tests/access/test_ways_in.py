@@ -18,7 +18,6 @@ from tests.support.codec import path_body, set_data_body, set_watches_body
 from znoded.api.schema import DOCUMENT
 from znoded.common import multiplex
 from znoded.config import Config
-from znoded.config.fields import name_in_files
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
 from znoded.jute.ops import Op
 from znoded.tree.acl import digest_id
@@ -181,7 +180,7 @@ LISTENERS = {
 
 
 def test_the_tables_have_every_listener_and_route():
-    tables = {name_in_files(each): each.metadata.get("kind") for each in fields(Config)}
+    tables = {each.name: each.metadata.get("kind") for each in fields(Config)}
     listening = {name for name, kind in tables.items() if kind and any("listen" in each.name for each in fields(kind))}
     assert listening == LISTENERS.keys()
     assert {(method.upper(), path) for path, methods in DOCUMENT["paths"].items() for method in methods} == API.keys()

@@ -83,7 +83,7 @@ class Site:
         tls = f'certificate = "{pki}/member-1.crt"\nprivate_key = "{pki}/member-1.key"\nclient_ca = "{pki}/cas.crt"'
         tls += '\nclient_auth = "want"'
         return f"""
-            [cell]\nsecret = "an-example-secret-for-members"
+            [cluster]\nsecret = "an-example-secret-for-members"
             [auth]\n{auth}
             [auth.sasl_users]\nops = "pw"\napp = "pw"\nother = "pw"
             [limits]\nconnections_per_address = 0\nsession_timeout_max_ms = 600000

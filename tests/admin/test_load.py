@@ -23,7 +23,7 @@ def server(monkeypatch):
     """Samples are seeded, and timed by the simulated clock: a report scales down what took longer than its interval."""
     server = None
     monkeypatch.setattr("time.monotonic", lambda: server.clock.seconds() if server else 0.0)
-    for module in ("server.state", "admin.load_measurement"):
+    for module in ("server.state", "admin.routes.load_measurement"):
         monkeypatch.setattr(f"znoded.{module}.Random", lambda: Random(0))
     server = TenantHarness()
     server.write(create(1, b"/a", b"12345"), create(2, b"/b"))

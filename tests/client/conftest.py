@@ -45,7 +45,7 @@ class ApiCell:
 @pytest.fixture
 def api_cell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiCell]:
     ports = {number: free_port() for number in (1, 2, 3)}
-    timing = "[cell]\nheartbeat_ms = 50\nelection_ms = 400\n"
+    timing = "[cluster]\nheartbeat_ms = 50\nelection_ms = 400\n"
 
     def toml_of(number: int) -> str:
         return f"tick_ms = 500\n{api_table(ports[number])}{LIMITS}session_timeout_max_ms = 40000\n{timing}"

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from tests.config.files import written
 from tests.config.loading import problems
 from znoded.config import Config, ConfigError, Limits, load_toml, parse
-from znoded.config.schema import CellConfig
+from znoded.config.schema import ClusterConfig
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import read_secret
 
@@ -96,15 +96,15 @@ def members(count: int) -> dict[str, object]:
     addresses = {
         str(n): {"peer": f"127.0.0.1:{2887 + n}", "client": f"127.0.0.1:{2180 + n}"} for n in range(1, count + 1)
     }
-    return {"cell": {"members": addresses}}
+    return {"cluster": {"members": addresses}}
 
 
 def test_a_cell_of_several() -> None:
     config = parse({"member": 2, **members(3)})
-    assert list(config.cell.members) == [1, 2, 3]
+    assert list(config.cluster.members) == [1, 2, 3]
     assert config.peer_listen == "tcp:2889:interface=127.0.0.1"
-    assert (config.cell.heartbeat_ms, config.cell.election_ms) == (100, 1000)
-    assert (config.cell.secret_file, config.cell.tls) == (None, None)
+    assert (config.cluster.heartbeat_ms, config.cluster.election_ms) == (100, 1000)
+    assert (config.cluster.secret_file, config.cluster.tls) == (None, None)
 
 
 @pytest.mark.parametrize(
@@ -116,11 +116,11 @@ def test_a_cell_of_several() -> None:
     ],
 )
 def test_a_member_listens_where_the_others_look_for_it(peer: str, endpoint: str) -> None:
-    assert parse({"cell": {"members": {"1": {"peer": peer}}}}).peer_listen == endpoint
+    assert parse({"cluster": {"members": {"1": {"peer": peer}}}}).peer_listen == endpoint
 
 
 def test_a_member_may_listen_elsewhere_than_the_others_look_for_it() -> None:
-    table = {"cell": {"members": {"1": MEMBER}, "listen": "tcp:3333"}}
+    table = {"cluster": {"members": {"1": MEMBER}, "listen": "tcp:3333"}}
     assert parse(table).peer_listen == "tcp:3333"
 
 
@@ -133,8 +133,8 @@ class TestSecretFile:
         return path
 
     def test_it_is_read_without_the_space_around_it(self, secret_file: Path) -> None:
-        config = parse({"cell": {"secret_file": str(secret_file)}})
-        assert config.cell.secret_file == str(secret_file)
+        config = parse({"cluster": {"secret_file": str(secret_file)}})
+        assert config.cluster.secret_file == str(secret_file)
         assert read_secret(str(secret_file)) == b"0123456789abcdef"
 
     @pytest.mark.parametrize("mode", [0o440, 0o640, 0o660])
@@ -162,19 +162,19 @@ class TestSecretFile:
     @pytest.mark.parametrize("mode", [0o644, 0o604, 0o602])
     def test_nobody_else_may_use_it(self, secret_file: Path, mode: int) -> None:
         secret_file.chmod(mode)
-        found = problems({"cell": {"secret_file": str(secret_file)}})["cell.secret_file"]
+        found = problems({"cluster": {"secret_file": str(secret_file)}})["cluster.secret_file"]
         assert f"its mode is {mode:04o}: chmod 600 {secret_file}" in found
 
     @pytest.mark.parametrize("content", [b"", b"0123456789abcde\n", b"x" * 4097])
     def test_it_is_neither_short_nor_long(self, secret_file: Path, content: bytes) -> None:
         secret_file.write_bytes(content)
-        found = problems({"cell": {"secret_file": str(secret_file)}})["cell.secret_file"]
+        found = problems({"cluster": {"secret_file": str(secret_file)}})["cluster.secret_file"]
         assert "must be a file with a secret of 16 to 4096 bytes" in found
         assert "xxx" not in found
 
     def test_one_that_is_not_there_is_named(self, tmp_path: Path) -> None:
         absent = str(tmp_path / "absent")
-        assert f"({absent}: No such file" in problems({"cell": {"secret_file": absent}})["cell.secret_file"]
+        assert f"({absent}: No such file" in problems({"cluster": {"secret_file": absent}})["cluster.secret_file"]
 
 
 def test_the_command_line_wins_over_the_file(toml_file: Path) -> None:
@@ -248,7 +248,7 @@ def test_any_table_is_a_configuration_or_a_list_of_problems(table: dict[str, obj
 def test_every_key_is_used_somewhere_in_the_source() -> None:
     by_design = {
         "client.reads",
-        *(f"cell.{key.name}" for key in dataclasses.fields(CellConfig)),
+        *(f"cluster.{key.name}" for key in dataclasses.fields(ClusterConfig)),
     }  # what one member does not need yet
     others = [path for path in (ROOT / "znoded").rglob("*.py") if not re.match("config|zoo_cfg", path.name)]
     text = "\n".join(path.read_text() for path in others) + configuration_properties()

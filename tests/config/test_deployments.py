@@ -75,7 +75,7 @@ def test_check_config_shows_tls(tmp_path: Path, capsys: pytest.CaptureFixture[st
 def test_one_server_line_opens_the_directory_as_what_it_is(tmp_path: Path, standalone: bool) -> None:
     path = lay_out(tmp_path, *DEPLOYMENTS["official image"])
     DataDirectory(str(tmp_path / "data"), 1, standalone=standalone).close()
-    assert list(load_zoo_cfg(path)[0].cell.members) == ([] if standalone else [1])
+    assert list(load_zoo_cfg(path)[0].cluster.members) == ([] if standalone else [1])
 
 
 class TestDirectories:

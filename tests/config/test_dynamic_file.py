@@ -25,7 +25,7 @@ def append(path, text):
 
 
 def members(zoo_cfg):
-    return list(load_zoo_cfg(str(zoo_cfg))[0].cell.members)
+    return list(load_zoo_cfg(str(zoo_cfg))[0].cluster.members)
 
 
 def test_server_lines_move_into_a_file_named_by_the_version(zoo_cfg, tmp_path):

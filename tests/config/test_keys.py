@@ -13,7 +13,6 @@ from tests.config.messages import mentions, problems_of
 from tests.support.server_process import ROOT
 from znoded.config import Config, parse
 from znoded.config.cell_tables import FollowedCell, RouteConfig
-from znoded.config.fields import name_in_files
 from znoded.config.schema import MemberConfig
 
 pytestmark = pytest.mark.usefixtures("workdir")
@@ -23,7 +22,7 @@ REPEATED = {"cluster.members": MemberConfig, "proxy.cells": FollowedCell, "proxy
 def declared(kind, at=""):
     """Yield each key with its field. `tls` stands for every TLS table, and N for each of repeated tables."""
     for field in fields(kind):
-        name = at + name_in_files(field)
+        name = at + field.name
         if name in REPEATED:
             yield from declared(REPEATED[name], f"{name}.N.")
         elif "kind" in field.metadata:

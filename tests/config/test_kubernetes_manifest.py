@@ -33,6 +33,6 @@ def test_each_pod_is_the_member_that_has_its_name(tmp_path: Path, ordinal: int) 
     (container,) = stateful_set["template"]["spec"]["containers"]
     arguments = subprocess.check_output(container["command"], env=environment, text=True)
     config = load_toml(arguments.strip().rpartition("--config=")[2])
-    assert config.cell.members[config.member].peer == f"znoded-{ordinal}.{stateful_set['serviceName']}:2888"
-    assert config.cell.members[config.member].client == f"znoded-{ordinal}.znoded-peers.infra.svc:2181"
-    assert len(config.cell.members) == stateful_set["replicas"]
+    assert config.cluster.members[config.member].peer == f"znoded-{ordinal}.{stateful_set['serviceName']}:2888"
+    assert config.cluster.members[config.member].client == f"znoded-{ordinal}.znoded-peers.infra.svc:2181"
+    assert len(config.cluster.members) == stateful_set["replicas"]

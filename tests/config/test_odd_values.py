@@ -13,15 +13,15 @@ from znoded.zab_raft.membership.server_lines import BadServers, parse_joining
 
 @pytest.mark.parametrize("host", ["a..b", "-a", "a-", ".a", "a" * 64, "a." * 128 + "a"])
 def test_a_host_that_no_resolver_is_asked_for_is_refused(host: str) -> None:
-    table = {"cell": {"members": {"1": {"peer": f"{host}:2888", "client": ""}}}}
-    assert "letters, digits and hyphens" in problems(table)["cell.members.1.peer"]
+    table = {"cluster": {"members": {"1": {"peer": f"{host}:2888", "client": ""}}}}
+    assert "letters, digits and hyphens" in problems(table)["cluster.members.1.peer"]
     with pytest.raises(BadServers):
         parse_joining(f"server.4={host}:2888:3888;2181")
 
 
 @pytest.mark.parametrize("host", ["zoo-1", "1.2.3.4", "a.b-c.example.", "a" * 63, "[::1]"])
 def test_a_host_is_a_name_or_an_address(host: str) -> None:
-    table = {"tick_ms": 0, "cell": {"members": {"1": {"peer": f"{host}:2888"}}}}
+    table = {"tick_ms": 0, "cluster": {"members": {"1": {"peer": f"{host}:2888"}}}}
     assert set(problems(table)) == {"tick_ms"}
     assert parse_joining(f"server.4={host}:2888:3888;2181")
 

@@ -74,7 +74,7 @@ def test_options_win_over_the_file_and_the_file_over_a_proxys_defaults():
 
 
 def test_the_keys_that_only_members_use():
-    assert {name for name, _ in declared_as(Config, OnProxy.IGNORED)} == {
+    assert set(declared_as(Config, OnProxy.IGNORED)) == {
         *("member", "data_dir", "hold_feature_level", "tree", "log", "backup", "migrate"),
         *(f"limits.{name}" for name in ("children_bytes", "keyspace_bytes", "acl_entries", "expiry_hold_ms")),
         *(

@@ -26,7 +26,7 @@ def test_each_cell_gets_the_configuration_of_a_proxy_for_it_alone():
     east, west = cell_config(config, "east"), cell_config(config, "west")
     assert east == parse({}, shared | {"proxy.upstream": ["e:1", "e:1"]})
     assert west == parse({}, shared | {"proxy": own, "cluster.tls": tls})
-    assert config.all_tls_tables == [east.cell.tls, west.cell.tls]
+    assert config.all_tls_tables == [east.cluster.tls, west.cluster.tls]
     assert (default_cell(config), default_cell(parse({}, ONE))) == ("west", "east")
 
 

@@ -42,6 +42,6 @@ def test_a_member_that_waits_as_a_proxy_keeps_its_zone():
 
 def test_a_zoo_cfg_has_them_and_the_conversion_keeps_them(tmp_path):
     config, notes = load(tmp_path, f"{CLUSTER}\nznoded.zone.1=a\nznoded.zone.2 = 2 \nznoded.priority.3=0\n")
-    assert [(each.zone, each.priority) for each in config.cell.members.values()] == [("a", 100), ("2", 100), ("", 0)]
+    assert [(each.zone, each.priority) for each in config.cluster.members.values()] == [("a", 100), ("2", 100), ("", 0)]
     assert not [note for note in notes if note.startswith("znoded.")]
     assert parse(tomllib.loads(to_toml(config))) == config

@@ -16,7 +16,7 @@ from znoded.zab_raft.membership.changes import MemberStatus
 TICK_MS = 2_000
 CELL = {
     "tick_ms": TICK_MS,
-    "cell": {"members": {str(n): {"peer": f"h{n}:1", "client": f"h{n}:2", "role": "voter"} for n in (1, 2, 3)}},
+    "cluster": {"members": {str(n): {"peer": f"h{n}:1", "client": f"h{n}:2", "role": "voter"} for n in (1, 2, 3)}},
 }
 
 

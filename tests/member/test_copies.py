@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 
 
 def cluster(path, more=lambda _number: ""):
-    return CellProcesses(path, lambda number: f"{more(number)}[cell]\nheartbeat_ms = 50\nelection_ms = 500\n")
+    return CellProcesses(path, lambda number: f"{more(number)}[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n")
 
 
 def with_log_dirs(path):

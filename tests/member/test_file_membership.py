@@ -15,7 +15,7 @@ def test_wildcard_own_hosts_bootstrap_and_one_file_alone_starts_no_cluster(tmp_p
     with ExitStack() as running:
 
         def launch(own, numbers):
-            toml = f'member = {own}\n[cell]\nlisten = "tcp:{ports[own]}:interface=127.0.0.1"\n'
+            toml = f'member = {own}\n[cluster]\nlisten = "tcp:{ports[own]}:interface=127.0.0.1"\n'
             for number in numbers:
                 toml += f'members.{number}.peer = "{"0.0.0.0" if number == own else "127.0.0.1"}:{ports[number]}"\n'
             (tmp_path / str(own)).mkdir(exist_ok=True)
@@ -45,7 +45,7 @@ def test_lists_that_differ_in_no_voter_bootstrap_and_grow_by_files(tmp_path):
 
         def launch(own, count):
             """Each file has another name for its own host, and only its own client address."""
-            toml = f'member = {own}\n[cell]\nmembers.{own}.client = "127.0.0.1:{own}"\n'
+            toml = f'member = {own}\n[cluster]\nmembers.{own}.client = "127.0.0.1:{own}"\n'
             for number in range(1, count + 1):
                 toml += f'members.{number}.peer = "{"localhost" if number == own else "127.0.0.1"}:{ports[number]}"\n'
             if own == 2:

@@ -29,7 +29,7 @@ class Start:
 
     def __init__(self, numbers, lines=ONE, level=CURRENT, reconfig=False):
         members = {str(n): {"peer": f"h{n}:2888"} for n in numbers}
-        config = parse({"data_dir": str(Path.cwd()), "cell": {"members": members}, "tree": {"reconfig": reconfig}})
+        config = parse({"data_dir": str(Path.cwd()), "cluster": {"members": members}, "tree": {"reconfig": reconfig}})
         self.membership = self.initial_membership = Membership.initial(parse_members(lines))
         self.directory = SimpleNamespace(meta=SimpleNamespace(level=level))
         state = SimpleNamespace(config=config, tree=SimpleNamespace(config_version=VERSION, options=config.tree))

@@ -9,7 +9,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 from znoded.common.volume import CATCHING_UP_FILE
 
-FAST = "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n"
+FAST = "[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n"
 
 
 def write(cell):

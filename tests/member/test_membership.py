@@ -266,7 +266,7 @@ def test_of_a_cell_that_was_not_entered_nothing_is_told_but_why() -> None:
 def test_a_cell_begins_with_the_configured_members() -> None:
     config = parse(
         {
-            "cell": {
+            "cluster": {
                 "members": {
                     "1": {"peer": "a:2888", "client": "a:2181"},
                     "2": {"peer": "b:2888", "client": "", "role": "learner"},

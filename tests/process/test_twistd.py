@@ -48,7 +48,7 @@ def member(port: int, *more: str) -> list[str]:
 
 def new_cell(folder: Path, size: int) -> str:
     """The option for member 1 of a cell whose other members never start."""
-    tables = [f'[cell.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in range(1, size + 1)]
+    tables = [f'[cluster.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in range(1, size + 1)]
     (folder / "cell.toml").write_text("".join(tables) or "tick_ms = 2000")
     return "--config=cell.toml"
 
@@ -79,7 +79,7 @@ def test_a_daemon_whose_port_is_taken_exits_with_1_and_says_why(tmp_path: Path, 
         taken = other.getsockname()[1]
         config = new_cell(tmp_path, size)
         with (tmp_path / "cell.toml").open("a") as file:
-            file.write(f'[cell]\nlisten = "{loopback(taken)}"\n' if size else "")
+            file.write(f'[cluster]\nlisten = "{loopback(taken)}"\n' if size else "")
         ended = run(tmp_path, *member(free_port() if size else taken, config))
     assert ended.returncode == 1
     assert f"Couldn't listen on 127.0.0.1:{taken}" in ended.stderr

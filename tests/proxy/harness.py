@@ -172,7 +172,7 @@ def set_members(net, server, *addresses):
     membership = Membership.initial(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
     state = server.member.state
     members = {state.config.member: MemberConfig(peer=addresses[0])}
-    state.config = replace(state.config, cell=replace(state.config.cell, members=members))
+    state.config = replace(state.config, cluster=replace(state.config.cluster, members=members))
     server.member.backend.propose([new_membership(0, membership.encode(), membership.text.encode())])
     net.wait(1.5)
 

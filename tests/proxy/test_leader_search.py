@@ -213,7 +213,7 @@ def test_a_proxy_that_never_found_its_zone_leaves_an_upstream_as_soon_as_that_ge
 def test_the_zone_comes_first(net, zone, address):
     state = net.server(LEADER).member.state
     members = {state.config.member: MemberConfig(peer=LEADER, zone="west")}
-    state.config = replace(state.config, cell=replace(state.config.cell, members=members))
+    state.config = replace(state.config, cluster=replace(state.config.cluster, members=members))
     follower(net, **{"proxy.zone": "east"})
     proxy = net.proxy(FOLLOWER, LEADER, **{"proxy.zone": zone})
     assert upstream_after(net, 13, proxy) == address

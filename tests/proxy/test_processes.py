@@ -146,10 +146,10 @@ def test_a_proxy_needs_the_secret_for_proxies(tmp_path):
         (tmp_path / name).write_text(name * 8)
         (tmp_path / name).chmod(0o600)
         files[name] = f'secret_file = "{tmp_path / name}"\n'
-    server, upstream = standalone(tmp_path, f"[cell]\n{files['wrong']}", files["right"])
+    server, upstream = standalone(tmp_path, f"[cluster]\n{files['wrong']}", files["right"])
     with server:
         refusal_of(ProxyProcess(tmp_path / "none", upstream), "the secrets differ")
-        refusal_of(ProxyProcess(tmp_path / "cell", upstream, f"[cell]\n{files['wrong']}"), "the secrets differ")
+        refusal_of(ProxyProcess(tmp_path / "cell", upstream, f"[cluster]\n{files['wrong']}"), "the secrets differ")
         with ProxyProcess(tmp_path / "proxy", upstream, f"[proxy]\n{files['right']}") as proxy:
             assert proxy.mode() == "observer"
 
@@ -159,7 +159,7 @@ def test_a_proxys_certificate_must_be_listed(tmp_path):
 
     def tls(number):
         own = tmp_path / f"pki/member-{number}"
-        return f'[cell.tls]\ncertificate = "{own}.crt"\nprivate_key = "{own}.key"\nca = "{tmp_path}/pki/ca.crt"\n'
+        return f'[cluster.tls]\ncertificate = "{own}.crt"\nprivate_key = "{own}.key"\nca = "{tmp_path}/pki/ca.crt"\n'
 
     with CellProcesses(tmp_path, lambda _number: tls(1) + '[proxy]\nhosts = ["proxy.invalid"]\n', size=2) as cell:
         refusal_of(ProxyProcess(tmp_path / "other", cell.peer_addresses, tls(3)), "is for billing.invalid; list")

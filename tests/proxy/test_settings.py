@@ -20,7 +20,7 @@ from znoded.tree.acl import digest_id
 from znoded.tree.commands import encode_command
 
 A, B = "a:1", "b:1"
-CLUSTER = {"cell.members": {"1": {"peer": "127.0.0.1:2888"}}}
+CLUSTER = {"cluster.members": {"1": {"peer": "127.0.0.1:2888"}}}
 
 
 def restart(net, server, proxy, **keys):

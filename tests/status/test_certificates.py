@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from znoded.config import Config
-from znoded.config.schema import AdminConfig, ApiConfig, CellConfig, CellTlsConfig, ClientConfig, MetricsConfig
+from znoded.config.schema import AdminConfig, ApiConfig, CellTlsConfig, ClientConfig, ClusterConfig, MetricsConfig
 from znoded.status.certificates import CertificateExpiry
 from znoded.testing.certificates import (
     certificate_pem,
@@ -34,7 +34,7 @@ def test_a_chain_ends_with_its_first_certificate_and_a_ca_file_with_its_last(tmp
     write(chain, 2040, 2035)
     write(ca, 2020, 2045)
     tls = CellTlsConfig(certificate=str(chain), private_key=str(chain), ca=str(ca))
-    assert years(CertificateExpiry(Config(cell=CellConfig(tls=tls)))) == {"peer": 2035, "peer_ca": 2045}
+    assert years(CertificateExpiry(Config(cluster=ClusterConfig(tls=tls)))) == {"peer": 2035, "peer_ca": 2045}
 
 
 def test_a_renewal_is_seen_and_a_broken_file_keeps_the_last_value(tmp_path: Path) -> None:

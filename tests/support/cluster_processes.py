@@ -13,8 +13,7 @@ from znoded.testing.ports import HOST
 class CellProcesses(LocalCluster[ServerProcess]):
     """`toml_of(number)` is a member's configuration, but for its number, its plain listener and who the members are.
 
-    Older releases run in it too, so the members are in `[cell]`, the name that they know. `peer_addresses` are for
-    proxies.
+    `peer_addresses` are for proxies.
     """
 
     addresses = LocalCluster.hosts
@@ -34,4 +33,4 @@ class CellProcesses(LocalCluster[ServerProcess]):
 
 
 def _table(number: int, peer: str, client_port: int) -> str:
-    return f'[cell.members.{number}]\npeer = "{peer}"\nclient = "{HOST}:{client_port}"\n'
+    return f'[cluster.members.{number}]\npeer = "{peer}"\nclient = "{HOST}:{client_port}"\n'

@@ -47,7 +47,7 @@ def certificate_warnings(config: Config) -> list[str]:
 
 
 def _checks(config: Config) -> Iterator[tuple[str, Iterator[str]]]:
-    own = None if config.is_proxy else config.cell.members.get(config.member)
+    own = None if config.is_proxy else config.cluster.members.get(config.member)
     peer_hosts = [host_of(own.peer)] if own else []
     lists = cache(lambda: [each for file in read_list_files(config).values() for each in file])
     published = {
@@ -68,9 +68,9 @@ def _checks(config: Config) -> Iterator[tuple[str, Iterator[str]]]:
                 yield key, _name_faults(settings, [host])
     for name, table in config.tls_tables.items():
         yield f"{name}.tls", _revocation_faults(settings_of(table), lists)
-    if config.cell.tls:
+    if config.cluster.tls:
         accepts = bool(own or config.proxy.listen)
-        yield "cluster.tls", _peer_faults(config.cell.tls, accepts, bool(own or config.is_proxy), peer_hosts)
+        yield "cluster.tls", _peer_faults(config.cluster.tls, accepts, bool(own or config.is_proxy), peer_hosts)
     for name, cell in config.proxy.cells.items():
         if cell.tls:
             yield f"proxy.cells.{name}.tls", _peer_faults(cell.tls, bool(cell.listen), True, [])

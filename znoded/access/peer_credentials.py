@@ -19,7 +19,7 @@ from znoded.zab_raft.peers.proxies import Proxies, ProxyAccess
 
 def is_unprotected(config: Config, endpoint: str) -> bool:
     """Return whether other machines can connect to a peer or proxy endpoint without a secret or a certificate."""
-    cell = config.cell
+    cell = config.cluster
     if cell.secret_file or cell.secret or (cell.tls and cell.tls.authenticates):
         return False
     place = bind_address(endpoint)
@@ -41,7 +41,7 @@ def peer_tls(table: CellTlsConfig) -> Tls:
 def proxy_access(current: Callable[[], Config], proxies: Proxies) -> ProxyAccess:
     """Return the settings for accepting proxies. `current` is a callable, as a proxy's settings can change."""
     config = current()
-    asks_for_certificates = config.cell.tls is not None and config.cell.tls.auth_mode != "none"
+    asks_for_certificates = config.cluster.tls is not None and config.cluster.tls.auth_mode != "none"
     return ProxyAccess(
         proxies,
         proxy_secret(config),
@@ -57,7 +57,7 @@ def proxy_secret(config: Config) -> SupportsBytes:
 
 
 def cluster_secret(config: Config) -> SupportsBytes:
-    cell = config.cell
+    cell = config.cluster
     return _secret(cell.secret_file, "cluster.secret_file") if cell.secret_file else (cell.secret or "").encode()
 
 

@@ -34,7 +34,7 @@ def _security_conflicts(config: Config) -> Iterator[Problem]:
         yield from table.problems(f"{name}.tls")
         if name not in ("client", "cluster") and (getattr(config, name).listen or "").startswith("ssl:"):
             yield Problem(f"{name}.listen", f"must be a tcp endpoint, because [{name}.tls] adds the TLS")
-    if config.cell.secret and config.cell.secret_file:
+    if config.cluster.secret and config.cluster.secret_file:
         yield Problem("cluster.secret", "is given beside cluster.secret_file: give one of them")
     if config.audit.file and not config.audit.enabled:
         yield Problem("audit.file", "needs audit.enabled = true")
@@ -79,8 +79,8 @@ def listeners(config: Config) -> Iterator[tuple[str, str]]:
     """Yield the configuration key and the endpoint of each of this server's listeners."""
     for key, endpoints in (("client.listen", config.client.listen), ("client.tls.listen", config.client.tls_listen)):
         yield from ((f"{key}[{index}]", endpoint) for index, endpoint in enumerate(endpoints))
-    if config.member in config.cell.members and not config.is_proxy:
-        yield "cluster.listen" if config.cell.listen else f"cluster.members.{config.member}.peer", config.peer_listen
+    if config.member in config.cluster.members and not config.is_proxy:
+        yield "cluster.listen" if config.cluster.listen else f"cluster.members.{config.member}.peer", config.peer_listen
     for name in ("admin", "metrics", "api", "proxy"):
         if endpoint := getattr(config, name).listen:
             yield f"{name}.listen", endpoint
@@ -88,7 +88,7 @@ def listeners(config: Config) -> Iterator[tuple[str, str]]:
 
 
 def _cluster_conflicts(config: Config) -> Iterator[Problem]:
-    cell, members = config.cell, config.cell.members
+    cell, members = config.cluster, config.cluster.members
     if cell.election_ms < ELECTION_HEARTBEATS * cell.heartbeat_ms:
         min_ms = ELECTION_HEARTBEATS * cell.heartbeat_ms
         yield wrong(

@@ -31,33 +31,27 @@ def key(read: Reader, default: Any = dataclasses.MISSING, *, proxy: OnProxy = On
     return field(default=default, metadata={"read": read, "proxy": proxy}, **options)
 
 
-def section(kind: type[Any], *, optional: bool = False, name: str = "", proxy: OnProxy = OnProxy.OWN) -> Any:
+def section(kind: type[Any], *, optional: bool = False, proxy: OnProxy = OnProxy.OWN) -> Any:
     """Declare a configuration table, parsed into the dataclass `kind`, as a field. An absent `optional` one is None.
 
-    `name` is its name in files, if that differs from the field's. `proxy` says whether a proxy inherits the table.
+    `proxy` says whether a proxy inherits the table.
     """
-    metadata = {"read": section_reader(kind), "proxy": proxy, "kind": kind, "name": name}
+    metadata = {"read": section_reader(kind), "proxy": proxy, "kind": kind}
     if optional:
         return field(default=None, metadata=metadata)
     return field(default_factory=kind, metadata=metadata)
 
 
-def name_in_files(declared: dataclasses.Field[Any]) -> str:
-    """Return the name that a dataclass field has in configuration files."""
-    return declared.metadata.get("name") or declared.name
-
-
-def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[tuple[str, str]]:
+def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[str]:
     """Yield the configuration keys and tables that a proxy treats in one of the given ways, such as INHERITED.
 
-    Each is (dotted key, attribute path). The configuration dataclass `kind` is searched with its nested tables.
+    Each is a dotted key. The configuration dataclass `kind` is searched with its nested tables.
     """
     for declared in dataclasses.fields(kind):
-        name = name_in_files(declared)
         if declared.metadata["proxy"] in traits:
-            yield name, declared.name
+            yield declared.name
         elif inner := declared.metadata.get("kind"):
-            yield from ((f"{name}.{key}", f"{declared.name}.{path}") for key, path in declared_as(inner, *traits))
+            yield from (f"{declared.name}.{key}" for key in declared_as(inner, *traits))
 
 
 def section_reader(kind: type[Any]) -> Reader:
@@ -76,7 +70,7 @@ def read_section(kind: type[Section], table: object, at: str, problems: list[Pro
         return None
     known_before = len(problems)
     prefix = f"{at}." if at else ""
-    keys = {name_in_files(key): key for key in dataclasses.fields(kind)}  # type: ignore[arg-type]
+    keys = {key.name: key for key in dataclasses.fields(kind)}  # type: ignore[arg-type]
     problems.extend(Problem(f"{prefix}{name}", _unknown_key_message(name, keys)) for name in table if name not in keys)
     values = {}
     for name, key in keys.items():
@@ -88,5 +82,7 @@ def read_section(kind: type[Section], table: object, at: str, problems: list[Pro
 
 
 def _unknown_key_message(name: str, keys: Mapping[str, object]) -> str:
+    if name == "cell" and "cluster" in keys:
+        return "unknown key; write [cluster] for [cell], also in [cell.members] and [cell.tls]"
     near = difflib.get_close_matches(name, keys, n=1)
     return "unknown key" + (f"; did you mean {near[0]}?" if near else f"; the keys are {', '.join(keys)}")

@@ -19,7 +19,7 @@ from znoded.config.schema import Config
 from znoded.config.values import EVERY_WORD, Problem
 
 #: Inherited key -> its attribute path in `Config`. Every release uses that path as the key's name in the proxy feed.
-INHERITED = dict(declared_as(Config, OnProxy.INHERITED, OnProxy.CAPPED))
+INHERITED = {key: key.replace("cluster.", "cell.") for key in declared_as(Config, OnProxy.INHERITED, OnProxy.CAPPED)}
 #: The entry that says whom the members' client ports admit.
 PORTS = "client_ports"
 #: The entry with the CAs of the members' clients. A member reads them from its files, so its feed adds them.
@@ -50,7 +50,7 @@ def settings_of(config: Config) -> dict[str, Any]:
 
     The entry `EXPOSURE` describes the security of this server's listeners, for a proxy to compare with its own.
     """
-    keys = {path: value for path in INHERITED.values() if (value := attrgetter(path)(config)) is not None}
+    keys = {path: value for key, path in INHERITED.items() if (value := attrgetter(key)(config)) is not None}
     ports = config.members_ports if config.is_proxy else config.client.access
     access = {PORTS: [int(ports.open_to), ports.takes_certificates], CAS: config.members_cas}
     return keys | access | {EXPOSURE: exposure_of(config)}
@@ -80,7 +80,7 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
     for key, path in INHERITED.items():
         if key in own_keys and key not in _STRICTER:
             continue
-        names = path.split(".")
+        names = key.split(".")
         if path in settings:
             value = _read(config, names, settings[path], key, problems)
         elif path == "auth.super_digest":  # the only value that can be None, which is not sent
@@ -88,7 +88,7 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
         else:
             continue
         if key in own_keys and not problems:
-            value = _STRICTER[key](attrgetter(path)(config), value)
+            value = _STRICTER[key](attrgetter(key)(config), value)
         config = _with_value(config, names, value)
     if problems := problems or list(contradictions(config)):
         raise ConfigError(SOURCE, problems)
@@ -97,7 +97,7 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
 
 def overruled(own: Config, own_keys: Collection[str], config: Config) -> list[str]:
     """Return the keys of a proxy's `own` configuration that `inherit` has changed in `config`."""
-    values = {key: attrgetter(path) for key, path in INHERITED.items() if key in own_keys}
+    values = {key: attrgetter(key) for key in INHERITED if key in own_keys}
     return [key for key, value in values.items() if value(own) != value(config)]
 
 
@@ -121,7 +121,7 @@ def _stricter_words(own: Names, theirs: Names) -> Names:
 
 #: For the keys in which a proxy must not allow more than its cluster: the value in force, from its own and theirs.
 _STRICTER: dict[str, Callable[[Any, Any], object]] = {
-    **dict.fromkeys(dict(declared_as(Config, OnProxy.CAPPED)), min),
+    **dict.fromkeys(declared_as(Config, OnProxy.CAPPED), min),
     "auth.require": _stricter_logins,
     "auth.skip_acl": and_,
     "auth.super_digest": lambda _own, theirs: theirs,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextvars
 import dataclasses
 import os
-import re
 from collections.abc import Mapping
 
 from znoded.common.input_files import read_tables
@@ -90,11 +89,7 @@ def parse(
     `origins` maps dotted keys to the names that the user wrote, for messages. `problems` are errors found earlier.
     """
     problems = list(problems or ())
-    if "cell" in table and "cluster" in table:
-        advice = "[cell] is the former name of [cluster], and both are given: move its keys and tables to [cluster]"
-        raise ConfigError(source, [*problems, Problem("cell", advice)])
-    current = {current_name(name): value for name, value in table.items()}
-    merged = _with_overrides(current, {current_name(dotted): value for dotted, value in (overrides or {}).items()})
+    merged = _with_overrides(table, overrides or {})
     reading = contextvars.copy_context()
     if table.get("paths_relative_to_file") is True:
         reading.run(BASE_DIRECTORY.set, os.path.dirname(source))
@@ -105,15 +100,8 @@ def parse(
         problems.extend(contradictions(config))
     if config is None or problems:
         written = (dataclasses.replace(problem, key=_as_written(problem.key, origins or {})) for problem in problems)
-        if "cell" in table:
-            written = (dataclasses.replace(each, key=re.sub(r"^cluster(?=\.|$)", "cell", each.key)) for each in written)
         raise ConfigError(source, list(dict.fromkeys(written)))  # two keys may stem from one zoo.cfg setting
     return config
-
-
-def current_name(dotted: str) -> str:
-    """Return a dotted key with the old table name `cell` replaced by `cluster`."""
-    return re.sub(r"^cell(?=\.|$)", "cluster", dotted)
 
 
 def _as_written(dotted: str, origins: Mapping[str, str]) -> str:

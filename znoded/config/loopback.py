@@ -11,10 +11,10 @@ from znoded.config.values import bind_address
 
 def loopback_warning(config: Config) -> str:
     """Return a warning if the peer port is on loopback but other members are remote, else "". Blocks on DNS."""
-    bind = bind_address(config.peer_listen) if config.cell.members else None
+    bind = bind_address(config.peer_listen) if config.cluster.members else None
     if not (bind and bind.interface and (own := _loopback_address(bind.interface))):
         return ""
-    others = (each.peer for number, each in config.cell.members.items() if number != config.member)
+    others = (each.peer for number, each in config.cluster.members.items() if number != config.member)
     remote = next((peer for peer in others if not is_wildcard(peer) and not _loopback_address(host_of(peer))), None)
     if remote is None:
         return ""

@@ -17,11 +17,11 @@ MIN_BUFFER_BYTES = MIB
 UNSTORED_BYTES, MIN_UNSTORED_BYTES = 128 * MIB, 16 * MIB
 #: The memory assumed for a process that has no limit.
 NO_LIMIT_BYTES = 1 << 60
-#: The keys that set a buffer's size, grouped by their table's attribute in `Config`.
+#: The keys that set a buffer's size, grouped by their table.
 _BUFFERS = {
     "limits": ("outstanding_bytes", "multi_read_bytes", "unread_bytes", "api_unread_bytes"),
     "log": ("checkpoint_bytes",),
-    "cell": ("log_tail_bytes",),
+    "cluster": ("log_tail_bytes",),
     "proxy": ("backlog_bytes",),
 }
 

@@ -146,7 +146,7 @@ def migration_problems(config: Config) -> Iterator[Problem]:
             f"cluster, so anybody could use it through this member. Set auth.require = {json.dumps(required)}",
         )
     taken = {server.number % 256 for server in ensemble.servers}
-    if both := sorted(taken & {config.member, *config.cell.members}):
+    if both := sorted(taken & {config.member, *config.cluster.members}):
         free = next((number for number in range(101, 255) if number not in taken), 101)
         yield Problem(
             "member" if both == [config.member] else "cluster.members",

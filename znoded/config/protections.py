@@ -34,20 +34,20 @@ def protection_warnings(config: Config) -> Iterator[str]:
     for name, table in config.tls_tables.items():
         if name != "cluster" and table.trusted and table.auth_mode == "none":
             yield f'{name}.tls.client_ca: has no effect, nor has a revocation list, with client_auth = "none"'
-    peers = config.cell.tls
+    peers = config.cluster.tls
     if peers and peers.verify_hosts and not peers.authenticates and not config.is_proxy:
         yield "cluster.tls.verify_hosts: a peer without a certificate is not checked (client_auth, port_unification)"
     if open_schemes := [scheme for scheme in config.auth.require if scheme not in VERIFIED]:
         yield f"auth.require: keeps nobody out, because any client can get an identity of the scheme {open_schemes[0]}"
-    if config.cell.members and not config.is_proxy and _proxies_share_member_secret(config):
+    if config.cluster.members and not config.is_proxy and _proxies_share_member_secret(config):
         yield "proxy.secret_file: has the members' secret, so a proxy can pass for a member"
 
 
 def _has_unchecked_proxy_hosts(config: Config) -> bool:
     proxy = config.proxy
-    ports = [(cell.listen, cell.tls or config.cell.tls) for cell in proxy.cells.values()]
-    has_peer_port = config.cell.members and not config.is_proxy
-    tables = [tls for listen, tls in (*ports, (proxy.listen or has_peer_port, config.cell.tls)) if listen]
+    ports = [(cell.listen, cell.tls or config.cluster.tls) for cell in proxy.cells.values()]
+    has_peer_port = config.cluster.members and not config.is_proxy
+    tables = [tls for listen, tls in (*ports, (proxy.listen or has_peer_port, config.cluster.tls)) if listen]
     return bool(proxy.hosts) and any(tls is None or tls.auth_mode == "none" for tls in tables)
 
 
@@ -55,14 +55,14 @@ def _has_proxy_secret(config: Config) -> bool:
     cell_secrets = [cell.secret_file for cell in config.proxy.cells.values() if cell.listen]
     return bool(
         config.proxy.secret_file
-        or config.cell.secret_file
-        or config.cell.secret
+        or config.cluster.secret_file
+        or config.cluster.secret
         or (cell_secrets and all(cell_secrets))
     )
 
 
 def _proxies_share_member_secret(config: Config) -> bool:
-    own, cell = config.proxy.secret_file, config.cell
+    own, cell = config.proxy.secret_file, config.cluster
     if not own:
         return False
     with suppress(ValueError):

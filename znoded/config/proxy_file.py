@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from znoded.config.fields import OnProxy, declared_as
-from znoded.config.loading import ConfigError, current_name, parse, read_toml
+from znoded.config.loading import ConfigError, parse, read_toml
 from znoded.config.schema import MIB, Config
 from znoded.config.values import Problem
 
@@ -34,7 +34,7 @@ def load_proxy(path: str | None, overrides: Mapping[str, object]) -> ProxyFile:
 
 def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], source: str) -> ProxyFile:
     """Build a proxy's configuration from parsed TOML. `source` names the file in errors. Raises ConfigError."""
-    own_keys = frozenset(map(current_name, (*_dotted_keys(table), *overrides)))
+    own_keys = frozenset((*_dotted_keys(table), *overrides))
     defaults = {key: value for key, value in DEFAULTS.items() if key not in own_keys}
     config = parse(table, {**defaults, **overrides}, source=source)
     if not config.is_proxy:
@@ -43,7 +43,7 @@ def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], so
     if config.admin.listen and set(config.admin.require) == {"token"}:
         advice = "nobody could log in: a proxy has no operator token; add another scheme, such as digest"
         raise ConfigError(source, [Problem("admin.require", advice)])
-    ignored = [key for key, _ in declared_as(Config, OnProxy.IGNORED) if key in own_keys]
+    ignored = [key for key in declared_as(Config, OnProxy.IGNORED) if key in own_keys]
     notes = [f"a proxy ignores these settings of members: {', '.join(ignored)}"] if ignored else []
     return ProxyFile(config, own_keys, notes)
 

@@ -15,7 +15,7 @@ from znoded.common.login_schemes import REQUIRABLE
 from znoded.common.word_traits import WORDS
 from znoded.config import values
 from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
-from znoded.config.fields import OnProxy, key, name_in_files, section, section_reader
+from znoded.config.fields import OnProxy, key, section, section_reader
 from znoded.config.kerberos import KerberosConfig
 from znoded.config.reach import OPEN, PortAccess, port_access
 from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
@@ -258,7 +258,7 @@ def _read_members(value: object, key: str, problems: list[Problem]) -> dict[int,
 
 
 @dataclass(frozen=True, slots=True)
-class CellConfig:
+class ClusterConfig:
     """The `[cluster]` table: members by number, peer security and Raft tuning. No members means standalone."""
 
     members: Mapping[int, MemberConfig] = key(_read_members, default_factory=dict)
@@ -354,7 +354,7 @@ class Config:
     log: LogConfig = section(LogConfig, proxy=OnProxy.IGNORED)
     logging: LoggingConfig = section(LoggingConfig)
     history: HistoryConfig = section(HistoryConfig)
-    cell: CellConfig = section(CellConfig, name="cluster")
+    cluster: ClusterConfig = section(ClusterConfig)
     proxy: ProxyConfig = section(ProxyConfig)
     backup: BackupConfig | None = section(BackupConfig, optional=True, proxy=OnProxy.IGNORED)
     migrate: MigrateConfig | None = section(MigrateConfig, optional=True, proxy=OnProxy.IGNORED)
@@ -379,12 +379,12 @@ class Config:
         """The zone of this member or proxy; empty if it has none."""
         if self.is_proxy:
             return self.proxy.zone
-        return self.cell.members[self.member].zone if self.cell.members else ""
+        return self.cluster.members[self.member].zone if self.cluster.members else ""
 
     @property
     def priority(self) -> int:
         """This member's leader priority. The healthy member with the highest priority becomes the leader."""
-        return self.cell.members[self.member].priority if self.cell.members else DEFAULT_PRIORITY
+        return self.cluster.members[self.member].priority if self.cluster.members else DEFAULT_PRIORITY
 
     @property
     def session_timeout_min_ms(self) -> int:
@@ -399,7 +399,7 @@ class Config:
     @property
     def tls_tables(self) -> dict[str, ServerTlsConfig | CellTlsConfig]:
         """The configured TLS tables, by the name of their listener, such as "client" or "cluster"."""
-        tables = {name_in_files(each): getattr(getattr(self, each.name), "tls", None) for each in fields(self)}
+        tables = {each.name: getattr(getattr(self, each.name), "tls", None) for each in fields(self)}
         return {name: table for name, table in tables.items() if table is not None}
 
     @property
@@ -415,7 +415,7 @@ class Config:
     @property
     def peer_listen(self) -> str:
         """The peer listener's endpoint. By default it binds the `peer` host if that is an IP address, else all."""
-        if self.cell.listen:
-            return self.cell.listen
-        host, port = Address.parse(self.cell.members[self.member].peer)
+        if self.cluster.listen:
+            return self.cluster.listen
+        host, port = Address.parse(self.cluster.members[self.member].peer)
         return endpoint_at(str(port), host if is_ip_address(host) else "")  # a DNS name may not be a local address

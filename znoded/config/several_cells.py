@@ -27,7 +27,7 @@ def cell_config(config: Config, name: str) -> Config:
         default_cell=None,
         routes=(),
     )
-    return replace(config, proxy=proxy, cell=replace(config.cell, tls=own.tls or config.cell.tls))
+    return replace(config, proxy=proxy, cluster=replace(config.cluster, tls=own.tls or config.cluster.tls))
 
 
 def cell_problems(config: Config) -> Iterator[Problem]:

@@ -6,7 +6,6 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
-from znoded.config.fields import name_in_files
 from znoded.config.schema import Config
 
 
@@ -23,7 +22,7 @@ def _table(section: Any) -> dict[str, Any]:
         value = getattr(section, field.name)
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
         if value != default:
-            table[name_in_files(field)] = _value(value)
+            table[field.name] = _value(value)
     return table
 
 

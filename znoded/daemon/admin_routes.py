@@ -128,7 +128,7 @@ CELLS_ROUTES = (
 
 def member_router(config: Config, access: OperatorAccess, handlers: Sequence[object]) -> Router:
     """Build the admin router of a standalone server or a cluster member."""
-    process = CLUSTER_MEMBER if config.cell.members else RunsOn.STANDALONE
+    process = CLUSTER_MEMBER if config.cluster.members else RunsOn.STANDALONE
     return Router(ROUTES, handlers, process, Gate(lambda: config, access))
 
 

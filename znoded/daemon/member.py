@@ -108,12 +108,12 @@ def assemble_member(
     availability = Availability(state.tree, replica, wants_migration=config.migrate is not None)
     tick_ms = report_interval_ms(config.tick_ms)
     # Confirmations may wait for a heartbeat only if a new leader cannot mistake that delay for the old one's silence.
-    can_wait = tick_ms + 2 * min(config.cell.heartbeat_ms, tick_ms) <= config.cell.election_ms / 2
+    can_wait = tick_ms + 2 * min(config.cluster.heartbeat_ms, tick_ms) <= config.cluster.election_ms / 2
     uplink = Uplink(
         open_session=partial(propose_session, state, replica),
         confirm_reports=replica.confirm_reads,
         confirm_at_heartbeat=partial(replica.confirm_reads, can_wait=can_wait),
-        long_lease_ms=LONG_LEASE_ELECTIONS * config.cell.election_ms,
+        long_lease_ms=LONG_LEASE_ELECTIONS * config.cluster.election_ms,
         name=lambda: f"member {config.member}",
         neighbours=partial(other_members, replica),
         has_unapplied=lambda: replica.has_unapplied,
@@ -178,7 +178,7 @@ def assemble_member(
         on_fatal=front_end.fail,
         proxies=feed,
         restart=restart and partial(start_again, restart),
-        membership_command=partial(membership_command, state.tree) if config.cell.auto_replace else None,
+        membership_command=partial(membership_command, state.tree) if config.cluster.auto_replace else None,
         flow_of=flow_of,
         costs=costs_of(state.tree),
         read_delay_s=front_end.read_delay_s,
@@ -238,7 +238,7 @@ def member_features(
     first = [
         *process_features(process, memory),
         Feature(volume.start, volume.stop),
-        *([*_startup_features(process, assembled), *extra(replica)] if config.cell.members else []),
+        *([*_startup_features(process, assembled), *extra(replica)] if config.cluster.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
     readiness = workers.readiness(member)
@@ -301,7 +301,7 @@ def _membership(member: FrontEnd[Replica], zoo_cfg: str | None, files: Files) ->
     state, replica = member.state, member.backend
     changes = OperatorChanges(state, member.availability, replica, member.connections, member.reactor)
     routes = [Members(partial(members_report, state.config, replica), changes)]
-    if not state.config.cell.members:
+    if not state.config.cluster.members:
         return Feature(routes=routes)
     edits = FileMembership(state, replica, changes, member.reactor, zoo_cfg and os.path.abspath(zoo_cfg), files)
     return Feature(edits.start, edits.stop, routes=routes)

@@ -99,7 +99,7 @@ class Leadership:
 
     def lead(self, term: int) -> list[bytes]:
         self._on_lead()
-        sessions, cell, now_ms = self._state.sessions, self._state.config.cell, self._state.monotonic_ms()
+        sessions, cell, now_ms = self._state.sessions, self._state.config.cluster, self._state.monotonic_ms()
         sessions.restart_clock(now_ms)
         if now_ms - self._leases.confirmed_ms > SHORTEST_PAUSE * (cell.election_ms - cell.heartbeat_ms):
             # The old leader went silent but may still run. It may have renewed its lease after its last heartbeat.

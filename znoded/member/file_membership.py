@@ -73,7 +73,7 @@ class FileMembership:
         self._reactor = reactor
         self._file: Members = configured_membership(config).by_number
         self._record = FileRecord(config.data_dir, files)
-        self._dynamic = DynamicFile(zoo_cfg if config.tree.reconfig else None, config.cell.dynamic_file)
+        self._dynamic = DynamicFile(zoo_cfg if config.tree.reconfig else None, config.cluster.dynamic_file)
         self._writing = BlockingCall(self._dynamic.path, self._write)
         self._rewriting: Deferred[None] | None = None
         self._report: FileReport | None = None

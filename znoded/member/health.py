@@ -54,7 +54,7 @@ def survey(config: Config, port: int, is_tls: bool) -> Deferred[Mapping[int, Rem
     """Probe the readiness of every configured member, at the HTTP `port`. Fires with the results by member number."""
 
     def probe_all() -> Mapping[int, RemoteReadiness]:
-        return {number: readiness_at(each.peer, port, is_tls) for number, each in config.cell.members.items()}
+        return {number: readiness_at(each.peer, port, is_tls) for number, each in config.cluster.members.items()}
 
     return BlockingCall("the readiness of the other members", probe_all).deferred()
 

@@ -48,7 +48,7 @@ _CODES = {
 def configured_membership(config: Config) -> Membership:
     """Return the initial membership of a cluster bootstrapped from `config`. Raises BadServers."""
     roles = {"voter": Role.VOTER, "learner": Role.LEARNER}
-    members = config.cell.members.items()
+    members = config.cluster.members.items()
     return Membership.initial(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
 
 
@@ -158,7 +158,7 @@ def _member_row(status: MemberStatus, config: Config) -> MemberRow:
 
 def _zone_of(status: MemberStatus, config: Config) -> str:
     """Return the zone that a member reported or, if it has not reported, its zone in the local configuration."""
-    listed = config.cell.members.get(status.number)
+    listed = config.cluster.members.get(status.number)
     return listed.zone if listed and status.priority is None else status.zone
 
 

@@ -89,7 +89,7 @@ class OperatorChanges:
             lines = _parse_lines(add)
             for number in sorted(running):
                 is_done = number in lines and was_replaced_by(lines[number], membership)
-                if not (is_done and self._state.config.cell.auto_replace):
+                if not (is_done and self._state.config.cluster.auto_replace):
                     raise ChangeFailed(Cause.CONFLICT, f"member {number} is running with its data; stop it first")
             leaving = sorted({*remove, *replace} - running)
             joining = {number: members[number] for number in replace} | lines

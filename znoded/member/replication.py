@@ -44,7 +44,7 @@ def storage_options(config: Config) -> StorageOptions:
 
 def replica_options(config: Config, is_installed: bool = False) -> ReplicaOptions:
     membership = configured_membership(config)
-    cluster = config.cell
+    cluster = config.cluster
     return ReplicaOptions(
         storage=storage_options(config),
         membership=membership,
@@ -73,7 +73,7 @@ def make_peers(
     files: Files | None = None,
 ) -> Peers:
     """Build the connections to the other members. A standalone server never opens them."""
-    cluster = config.cell
+    cluster = config.cluster
     if peer_port_is_open(config):
         log.warn(
             "the peer port ({endpoint}) has no authentication: whoever reaches it can act as a member, and read and "
@@ -103,7 +103,7 @@ def make_peers(
 
 def peer_port_is_open(config: Config) -> bool:
     """Return whether other machines can use the peer port without a secret or a certificate."""
-    return bool(config.cell.members) and is_unprotected(config, config.peer_listen)
+    return bool(config.cluster.members) and is_unprotected(config, config.peer_listen)
 
 
 def make_replica(

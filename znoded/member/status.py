@@ -69,11 +69,11 @@ class ReplicaStatus(TreeObserver):
 
     def overview(self) -> Overview:
         config, replica = self._state.config, self._replica
-        view: Overview = {"member": config.member, "standalone": not config.cell.members}
+        view: Overview = {"member": config.member, "standalone": not config.cluster.members}
         if not self._availability.serving:
             return view
         return view | {
-            "cluster": members_report(config, replica) if config.cell.members else Empty(),
+            "cluster": members_report(config, replica) if config.cluster.members else Empty(),
             "fault": replica.stall or replica.disk_fault,
             "leader_changes": replica.timings.leader_changes,
         }

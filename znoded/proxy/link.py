@@ -44,7 +44,7 @@ class Route(NamedTuple):
 
 def route_of(config: Config, reactor: Reactor) -> Route:
     """Return how a proxy connects to its upstream: by TCP, with its TLS settings and secret. Raises TlsFilesError."""
-    tls = config.cell.tls
+    tls = config.cluster.tls
     connect = connector(reactor, peer_tls(tls).client if tls else None)
     return Route(connect, proxy_secret(config), Pinning({}, tls.verify_hosts if tls else False))
 

@@ -40,7 +40,7 @@ class Liveness:
     @property
     def election_s(self) -> float:
         """The cluster's election timeout, which is the unit of a proxy's timeouts."""
-        return self._state.config.cell.election_ms / 1000
+        return self._state.config.cluster.election_ms / 1000
 
     @property
     def probe_s(self) -> float:

@@ -40,7 +40,7 @@ def as_proxy(config: Config) -> Config:
 
 def may_follow(config: Config) -> bool:
     """Return whether the other members would take this server as a proxy, judging by its own configuration."""
-    cell = config.cell
+    cell = config.cluster
     if config.proxy.secret_file or cell.secret_file or cell.secret or cell.tls:
         return True
     hosts = {host_of(each.peer) for each in cell.members.values()}
@@ -48,7 +48,7 @@ def may_follow(config: Config) -> bool:
 
 
 def _others(config: Config) -> tuple[str, ...]:
-    return tuple(each.peer for number, each in config.cell.members.items() if number != config.member)
+    return tuple(each.peer for number, each in config.cluster.members.items() if number != config.member)
 
 
 class UnlistedMonitor:

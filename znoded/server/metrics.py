@@ -52,7 +52,7 @@ CACHE_TIME_FACTOR = 100
 COUNTED_LIMITS = tuple(each.name for each in fields(Limits) if not each.name.startswith("session_timeout_"))
 #: The limits that the tree enforces. The parent process applies every write, so its counts include its workers'
 #: clients.
-TREE_LIMITS = frozenset(name for name, _ in declared_as(Limits, OnProxy.IGNORED)) | {"memory_bytes"}
+TREE_LIMITS = frozenset(declared_as(Limits, OnProxy.IGNORED)) | {"memory_bytes"}
 
 
 def request_metrics(stats: ServerStats, watches: Watches[Any]) -> Iterator[Metric]:

@@ -70,7 +70,7 @@ class ServerState:
         self.watches: Watches[ClientConnection] = Watches(pulse)
         if not shows_members:
             self.tree.shown_config = self.tree.nodes[CONFIG]
-        cut_off_ms = config.cell.election_ms + self.leaderless_ms
+        cut_off_ms = config.cluster.election_ms + self.leaderless_ms
         self.sessions = SessionTracker(
             config.tick_ms, self.monotonic_ms(), leads, cut_off_ms, config.limits.expiry_hold_ms
         )
@@ -102,7 +102,7 @@ class ServerState:
     @property
     def leaderless_ms(self) -> int:
         """How long a process without a leader keeps its clients connected. It is long enough for an election."""
-        return max(3 * self.config.tick_ms // 2, 2 * self.config.cell.election_ms)
+        return max(3 * self.config.tick_ms // 2, 2 * self.config.cluster.election_ms)
 
     def track_sessions(self) -> None:
         """Start tracking the sessions of a recovered tree. Each gets a full timeout, since no client could connect.

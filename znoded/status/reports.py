@@ -63,7 +63,7 @@ def configuration(server: ServerStatus) -> Values:
     ensemble = server.backend.ensemble()
     if ensemble is not None and ensemble.own is not None:
         # initLimit and syncLimit both map to the election timeout: how long a member waits for a silent leader.
-        election_ticks = -(-config.cell.election_ms // config.tick_ms)
+        election_ticks = -(-config.cluster.election_ms // config.tick_ms)
         values |= {
             "initLimit": election_ticks,
             "syncLimit": election_ticks,

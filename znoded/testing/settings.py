@@ -33,7 +33,7 @@ def merged(*layers: Settings) -> dict[str, Any]:
             raise ValueError(f"config is not valid TOML: {error}") from None
         if not isinstance(table, Mapping):
             raise TypeError(f"config must be TOML text or a dict, not {type(layer).__name__}")
-        _merge(result, {"cluster" if key == "cell" else key: value for key, value in table.items()})
+        _merge(result, table)
     return result
 
 

@@ -33,7 +33,7 @@ TOML = """
 super_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 [tree]
 reconfig = true
-[cell]
+[cluster]
 heartbeat_ms = 20
 election_ms = 200
 """

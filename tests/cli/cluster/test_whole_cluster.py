@@ -26,7 +26,7 @@ def servers(tmp_path_factory):
 
     def tls(name, days):
         pem = pki.issue(name, days).pem
-        return f'[cell.tls]\nca = "{pki.ca}"\ncertificate = "{pem}"\nprivate_key = "{pem}"\n'
+        return f'[cluster.tls]\nca = "{pki.ca}"\ncertificate = "{pem}"\nprivate_key = "{pem}"\n'
 
     cluster = CellProcesses(directory, lambda number: tls(f"member-{number}", 100))
     for file in (member.directory / "member.toml" for member in cluster):

@@ -14,7 +14,7 @@ from tests.member.backup.clients import TIMEOUT_S, connected, token
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 
-TOML = '[auth]\nsuper_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="\n[cell]\nheartbeat_ms = 50\nelection_ms = 500\n'
+TOML = '[auth]\nsuper_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="\n[cluster]\nheartbeat_ms = 50\nelection_ms = 500\n'
 
 
 def at(member: ServerProcess, backups: Path) -> dict[str, object]:

@@ -23,7 +23,7 @@ from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 @pytest.mark.parametrize("version", ["0.4", "0.5"])
 @pytest.mark.parametrize("old", [1, 3])
 def test_either_release_may_be_the_one_that_bootstraps(tmp_path, version, old):
-    tables = "".join(f'[cell.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in (1, 2, 3))
+    tables = "".join(f'[cluster.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in (1, 2, 3))
     python, servers = python_of(version), {}
     with ExitStack() as running:
         for number in sorted((1, 2, 3), key=lambda number: number == old):

@@ -22,7 +22,7 @@ ROLES = {1: "voter", 2: "voter", 3: "voter", 4: "learner"}
 
 def test_the_level_waits_for_a_learner_then_locks_the_old_release_out(tmp_path: Path, old_python: Path) -> None:
     tables = "".join(
-        f'[cell.members.{number}]\npeer = "127.0.0.1:{free_port()}"\nrole = "{role}"\n'
+        f'[cluster.members.{number}]\npeer = "127.0.0.1:{free_port()}"\nrole = "{role}"\n'
         for number, role in ROLES.items()
     )
     with ExitStack() as running:

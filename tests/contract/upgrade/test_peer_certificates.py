@@ -15,7 +15,7 @@ def cluster(home, third):
 
     def toml(number):
         own = home / ("third" if number == 3 else "member-1")
-        return f'[cell.tls]\ncertificate = "{own}.crt"\nprivate_key = "{own}.key"\nca = "{home}/ca.crt"\n'
+        return f'[cluster.tls]\ncertificate = "{own}.crt"\nprivate_key = "{own}.key"\nca = "{home}/ca.crt"\n'
 
     return CellProcesses(home, toml)
 

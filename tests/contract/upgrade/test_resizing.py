@@ -17,7 +17,7 @@ def voters(server):
 
 
 def test_an_old_member_follows_a_change_by_files(tmp_path, old_python):
-    tables = [f'[cell.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in (1, 2, 3, 4)]
+    tables = [f'[cluster.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in (1, 2, 3, 4)]
     with ExitStack() as running:
 
         def launch(number, count, python=None):

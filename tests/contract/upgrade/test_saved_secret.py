@@ -10,7 +10,7 @@ def test_the_byte_order_mark_counts_until_both_ends_are_upgraded(tmp_path, old_p
     for number in 1, 2:
         (tmp_path / f"secret{number}").write_bytes(SECRET.encode("utf-16"))
         (tmp_path / f"secret{number}").chmod(0o600)
-    members = CellProcesses(tmp_path, lambda number: f'[cell]\nsecret_file = "{tmp_path}/secret{number}"\n', size=2)
+    members = CellProcesses(tmp_path, lambda number: f'[cluster]\nsecret_file = "{tmp_path}/secret{number}"\n', size=2)
     for member in members:
         member.python = old_python
     with members:

@@ -23,7 +23,7 @@ def test_without_variables_it_is_a_standalone_server_on_every_interface(root, ca
     config = configured()
     assert (config.data_dir, config.log.dir) == (str(root / "data"), str(root / "datalog"))
     assert (config.client.listen, config.admin.listen, config.tick_ms) == (("tcp:2181",), "tcp:8080", 2000)
-    assert not config.cell.members
+    assert not config.cluster.members
     assert configured() == config
     assert capsys.readouterr().err == ""
 
@@ -34,7 +34,7 @@ def test_without_variables_it_is_a_standalone_server_on_every_interface(root, ca
 def test_the_usual_forms_of_zoo_servers(own_host, ending, quote):
     config = configured(ZOO_MY_ID="2", ZOO_SERVERS=quote + THREE.format(ending, own_host) + quote)
     assert (config.member, config.client.listen) == (2, ("tcp:2181",))
-    assert [each.peer for each in config.cell.members.values()] == ["zoo1:2888", f"{own_host}:2888", "zoo3:2888"]
+    assert [each.peer for each in config.cluster.members.values()] == ["zoo1:2888", f"{own_host}:2888", "zoo3:2888"]
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_the_other_variables_and_jvm_flags(root):
         SERVER_JVMFLAGS="-Dzookeeper.auditlog.file=audit.log",
     )
     assert (config.tick_ms, config.limits.connections_per_address, config.session_timeout_max_ms) == (500, 0, 9000)
-    assert (list(config.cell.members), config.tree.reconfig, config.limits.frame_bytes) == ([1], True, 4_000_000)
+    assert (list(config.cluster.members), config.tree.reconfig, config.limits.frame_bytes) == ([1], True, 4_000_000)
     assert set(config.words.allow) == {"srvr", "mntr", "ruok"}
     assert (config.admin.listen, config.audit.file) == ("tcp:8080:interface=127.0.0.1", str(root / "logs/audit.log"))
 
@@ -240,7 +240,10 @@ def test_the_volume_of_the_former_image_is_used(root, is_empty):
 def test_the_compose_file_makes_each_service_the_member_with_its_name(number):
     service = yaml.safe_load((ROOT / "conf/compose.yaml").read_text())["services"][f"zoo{number}"]
     config = configured(**service["environment"])
-    assert (config.cell.members[config.member].peer, len(config.cell.members)) == (f"{service['hostname']}:2888", 3)
+    assert (config.cluster.members[config.member].peer, len(config.cluster.members)) == (
+        f"{service['hostname']}:2888",
+        3,
+    )
     assert (config.client.listen, config.admin.anonymous_reads) == (("tcp:2181",), True)
 
 

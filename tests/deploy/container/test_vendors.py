@@ -37,7 +37,7 @@ def stores(root):
 def test_the_members_and_the_client_port(variables, capsys):
     config = configured(**variables)
     assert (config.member, config.client.listen) == (2, ("tcp:2182",))
-    assert {number: each.peer for number, each in config.cell.members.items()} == {1: "a:1", 2: "b:1", 3: "c:1"}
+    assert {number: each.peer for number, each in config.cluster.members.items()} == {1: "a:1", 2: "b:1", 3: "c:1"}
     assert capsys.readouterr().err == ""
 
 
@@ -55,14 +55,14 @@ def test_confluents_tls_opens_a_plain_port_only_if_asked(stores, servers, port, 
     )
     assert (config.client.listen, config.client.tls_listen) == (plain, ("tcp:2182",))
     assert (config.client.tls.client_ca, config.client.tls.client_auth) == (stores[1], None)  # the default is need
-    assert bool(config.cell.tls) == bool(servers)
+    assert bool(config.cluster.tls) == bool(servers)
 
 
 def test_a_list_of_one_is_a_standalone_server_whatever_its_number():
     config = configured(
         ZOOKEEPER_SERVER_ID="32181", ZOOKEEPER_SERVERS="zookeeper:2888:3888", ZOOKEEPER_CLIENT_PORT="2182"
     )
-    assert (config.client.listen, dict(config.cell.members)) == (("tcp:2182",), {})
+    assert (config.client.listen, dict(config.cluster.members)) == (("tcp:2182",), {})
 
 
 def test_confluents_other_protections():
@@ -123,7 +123,7 @@ def test_bitnamis_tls_and_quorum_logins(root, stores):
         ("tcp:3181",),
         "want",
     )
-    assert (config.cell.tls.ca, bool(config.cell.secret)) == (stores[1], True)
+    assert (config.cluster.tls.ca, bool(config.cluster.secret)) == (stores[1], True)
     assert (config.admin.listen, config.audit.enabled) == (None, True)
 
 

@@ -11,7 +11,7 @@ def contents(directory):
 
 
 def peers(bundle):
-    return {number: each.peer[:-5] for number, each in load_toml(f"{bundle}/znoded.toml").cell.members.items()}
+    return {number: each.peer[:-5] for number, each in load_toml(f"{bundle}/znoded.toml").cluster.members.items()}
 
 
 def run(command):

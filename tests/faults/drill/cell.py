@@ -22,7 +22,7 @@ super_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 connections_per_address = 0
 [tree]
 reconfig = true
-[cell]
+[cluster]
 heartbeat_ms = 20
 election_ms = 200
 """
@@ -77,7 +77,7 @@ class Member(ServerProcess):
     def configure(self, members: Collection[Member]) -> None:
         """Write its file: who the members are when it starts without a disk."""
         tables = [
-            f'[cell.members.{each.number}]\npeer = "{HOST}:{each.peer_port}"\nclient = "{HOST}:{each.port}"\n'
+            f'[cluster.members.{each.number}]\npeer = "{HOST}:{each.peer_port}"\nclient = "{HOST}:{each.port}"\n'
             for each in members
         ]
         self._config_path.write_text(self._toml + "".join(tables))
@@ -93,7 +93,7 @@ class Member(ServerProcess):
 class DrillCell:
     """`size` members that begin as a cell of `founders`. To be used as an asynchronous context manager.
 
-    `extra_toml` goes on in their table `[cell]`. What cannot be cut has no relays between its members. Each of
+    `extra_toml` goes on in their table `[cluster]`. What cannot be cut has no relays between its members. Each of
     the `proxies` may follow any member, or an earlier proxy. With `has_disk_faults`, each member has a `disk`.
     """
 

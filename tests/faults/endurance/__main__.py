@@ -54,7 +54,7 @@ sweep_interval_ms = 500
 [log]
 checkpoint_interval_ms = 250
 segment_bytes = {1 << 18}
-[cell]
+[cluster]
 log_tail_bytes = {1 << 19}
 [backup]
 destination = "../backups"

@@ -87,8 +87,8 @@ def running_cluster(directory: Path, hosts: Sequence[Host], workers: int, tls: b
     """The members, then the proxy. They have been started, and may not serve yet."""
     servers = [Server(directory, number, host) for number, host in enumerate(hosts, 1)]
     peers = {each.number: f"{each.host.ip}:{PEER_PORT}" for each in servers[:MEMBERS]}
-    members = "".join(f'[cell.members.{number}]\npeer = "{peer}"\n' for number, peer in peers.items())
-    proof = _tls_table(directory, servers) if tls else '[cell]\nsecret = "an-example-secret-for-members"\n'
+    members = "".join(f'[cluster.members.{number}]\npeer = "{peer}"\n' for number, peer in peers.items())
+    proof = _tls_table(directory, servers) if tls else '[cluster]\nsecret = "an-example-secret-for-members"\n'
     common = f"[limits]\nconnections_per_address = 0\n{proof}"
     with ExitStack() as stack:
         for each in servers[:MEMBERS]:
@@ -105,4 +105,6 @@ def _tls_table(directory: Path, servers: Sequence[Server]) -> str:
     hosts = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(each.host.ip)) for each in servers])
     certificate, key = issue("server", ca, END_CONSTRAINTS, hosts)
     own = write(directory / "server.pem", key_pem(key) + certificate_pem(certificate))
-    return f'[cell.tls]\ncertificate = "{own}"\nca = "{write(directory / "ca.crt", certificate_pem(ca.certificate))}"\n'
+    return (
+        f'[cluster.tls]\ncertificate = "{own}"\nca = "{write(directory / "ca.crt", certificate_pem(ca.certificate))}"\n'
+    )

@@ -23,13 +23,13 @@ def test_members_of_a_znoded_cell_know_each_other(tmp_path: Path) -> None:
     cell = znoded_cell(tmp_path, count(FIRST_PORT))
     configs = [load_toml(member.prepare()[-1]) for member in cell.members]
     assert [config.member for config in configs] == [1, 2, 3]
-    assert {len(config.cell.members) for config in configs} == {3}
+    assert {len(config.cluster.members) for config in configs} == {3}
     for config, port in zip(configs, cell.ports, strict=True):
-        assert config.cell == configs[0].cell
+        assert config.cluster == configs[0].cluster
         assert config.client.listen == (f"tcp:{port}:interface=127.0.0.1",)
-        assert config.cell.members[config.member].client == f"127.0.0.1:{port}"
+        assert config.cluster.members[config.member].client == f"127.0.0.1:{port}"
         assert config.limits.connections_per_address == 0
-    peers = [member.peer for member in configs[0].cell.members.values()]
+    peers = [member.peer for member in configs[0].cluster.members.values()]
     assert len({*peers, *(config.admin.listen for config in configs), *cell.ports}) == 9
 
 

@@ -33,7 +33,7 @@ def member_config(
             "auth": {"super_digest": SUPER_DIGEST},
             "limits": {"connections_per_address": 0, "expiry_hold_ms": MAX_HOLD_MS},
             "tree": {"reconfig": reconfig, "sweep_interval_ms": 1000},
-            "cell": ({"members": members} if members else {})
+            "cluster": ({"members": members} if members else {})
             | {"heartbeat_ms": HEARTBEAT_MS, "election_ms": ELECTION_MS},
         }
     )
@@ -41,7 +41,7 @@ def member_config(
     return replace(
         config,
         log=replace(config.log, segment_bytes=SEGMENT_BYTES, checkpoint_bytes=trouble.checkpoint_bytes),
-        cell=replace(config.cell, log_tail_bytes=trouble.log_tail_bytes),
+        cluster=replace(config.cluster, log_tail_bytes=trouble.log_tail_bytes),
         proxy=replace(config.proxy, backlog_bytes=backlog_bytes),
     )
 
@@ -69,9 +69,9 @@ def peer_address(number: int, site: int = FIRST_SITE) -> str:
 
 def at_sites(config: Config, sites: Mapping[int, int]) -> Config:
     """The configuration with each member's peer address at its site."""
-    listed = config.cell.members.items()
+    listed = config.cluster.members.items()
     members = {number: replace(each, peer=peer_address(number, sites[number])) for number, each in listed}
-    return replace(config, cell=replace(config.cell, members=members))
+    return replace(config, cluster=replace(config.cluster, members=members))
 
 
 def number_at(address: str) -> int:

@@ -66,7 +66,7 @@ class Copy(Machine):
             self.number, roles, self.path, simulation.trouble, backlog_bytes, simulation.operator.allows_reconfig
         )
         self._file = replace(at_sites(config, sites), data_dir=str(self.path))
-        self.address = self._file.cell.members[self.number].peer
+        self.address = self._file.cluster.members[self.number].peer
 
     def start(self) -> None:
         if not self.runs:

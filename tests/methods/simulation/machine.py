@@ -266,7 +266,7 @@ class Machine:
             started: Deferred[Any] = assembled.start()
         if memory.is_limited and self.level >= Level.HEALING:
             started.addCallback(lambda _none: self._memory.start())
-        if config.cell.members and self.level > Level.BASE:
+        if config.cluster.members and self.level > Level.BASE:
             started.addCallback(lambda _none: self._files.start())
         started.addErrback(partial(self._start_failed, process))
 
@@ -601,7 +601,7 @@ class Rehearsal(Machine):
         self.world = World(self.simulation.seed)
         self.process = process = Process(self.world, "rehearsal", 1.0, 0.0, self._look)
         config = self.simulation.config_of(self.number)
-        config = replace(config, cell=replace(config.cell, members={}))
+        config = replace(config, cluster=replace(config.cluster, members={}))
         assembled = assemble_member(config, ProcessReactor(process, self._look), self.make_replica)
         self.member = assembled.server.front_end
         self.member.listeners.open = open_no_port  # type: ignore[method-assign]

@@ -318,7 +318,7 @@ class Operator:
         addresses = self._simulation.features.addresses
         if not machine.runs or addresses.of(machine.number) not in leader.replica.placement.avoided:
             return False
-        listed = machine.member.config.cell.members
+        listed = machine.member.config.cluster.members
         return all(listed[each].peer != addresses.of(each) for each in listed if each != machine.number)
 
     def replace_moved(self) -> None:

@@ -31,7 +31,7 @@ EDIT_EVERY_S = 1.5
 VALUES: dict[str, tuple[Any, ...]] = {
     "batch_delays": (False,),
     "tick_ms": (300,),
-    "cell.election_ms": (500,),
+    "cluster.election_ms": (500,),
     "history.bytes": (2_000,),
     "history.retention_ms": (1_000,),
     "limits.children_bytes": (60, 120),
@@ -74,10 +74,10 @@ class Settings:
             table, _, name = key.rpartition(".")
             changes = {table: replace(getattr(config, table), **{name: value})} if table else {name: value}
             config = replace(config, **changes)
-        if number in self.places and (own := config.cell.members.get(number)):
+        if number in self.places and (own := config.cluster.members.get(number)):
             zone, priority = self.places[number]
-            members = {**config.cell.members, number: replace(own, zone=zone, priority=priority)}
-            config = replace(config, cell=replace(config.cell, members=members))
+            members = {**config.cluster.members, number: replace(own, zone=zone, priority=priority)}
+            config = replace(config, cluster=replace(config.cluster, members=members))
         return config
 
     def start(self) -> None:

@@ -120,7 +120,7 @@ def test_leadership_does_not_go_round_when_no_member_can_checkpoint(play):
         term = run.leader().replica.term
         for machine in machines:
             catch_up.fail(machine)
-        catch_up.write(48 * machines[0].member.config.cell.election_ms / 1000)
+        catch_up.write(48 * machines[0].member.config.cluster.election_ms / 1000)
         assert max(machine.replica.term for machine in machines) - term <= len(machines)
 
     play(steps)

@@ -110,7 +110,7 @@ def test_the_member_learns_its_own_host_and_every_client_address_from_the_others
     assert (work_dir.read_plan(), work_dir.read_offers()) == (plan, offers)
     config = load_toml(plan.config_path)
     assert (config.member, config.limits.connections_per_address, config.migrate.in_place) == (101, 7, True)
-    assert [each.peer.partition(":")[0] for each in config.cell.members.values()] == ["zk1", "zk2", "zk3"]
+    assert [each.peer.partition(":")[0] for each in config.cluster.members.values()] == ["zk1", "zk2", "zk3"]
     servers = read_ensemble(config.migrate.zoo_cfg).servers
     assert [server.clients for server in servers] == [("zk1:2181",), ("zk2:2182",), ("zk3:2183",)]
 

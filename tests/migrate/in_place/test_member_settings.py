@@ -90,13 +90,13 @@ def test_members_have_the_roles_and_the_client_addresses_of_their_servers(host):
     host.offers[5] = replace(host.offers[5], plain=("127.0.1.5", 2185), secure=("", 2285))
     host.offers[8] = replace(host.offers[8], plain=None, secure=("::1", 2288))
     config = load_toml(host.agreed().plan.config_path)
-    assert {n: (each.peer, each.role, each.client or "") for n, each in config.cell.members.items()} == {
+    assert {n: (each.peer, each.role, each.client or "") for n, each in config.cluster.members.items()} == {
         101: ("127.0.0.1:7801", "voter", "127.0.0.1:2183"),
         102: ("[::1]:7805", "voter", "127.0.1.5:2185"),
         103: ("127.0.0.8:7809", "learner", ""),
     }
-    assert (config.cell.members[102].zone, config.cell.members[102].priority) == ("east", 7)
-    assert (config.migrate.client_addresses, config.cell.dynamic_file) == (("[::1]:2285", "[::1]:2288"), None)
+    assert (config.cluster.members[102].zone, config.cluster.members[102].priority) == ("east", 7)
+    assert (config.migrate.client_addresses, config.cluster.dynamic_file) == (("[::1]:2285", "[::1]:2288"), None)
     assert (config.peer_listen, str(config.admin.listen).count("7802:interface=127.0.0.1")) == ("tcp:7801", 1)
 
     def described(plan):

@@ -65,8 +65,8 @@ def test_a_cell_has_its_own_secret_and_tls_or_else_those_of_the_file(tmp_path):
     own = {"proxy.cells.b.secret_file": str(tmp_path / "own"), "proxy.cells.b.tls": tls}
     config = parse(tomllib.loads(CELLS), {"proxy.secret_file": str(tmp_path / "all"), **own})
     a, b = (cell_config(config, name) for name in "ab")
-    assert (a.proxy.upstream, a.proxy.secret_file, a.cell.tls) == (("a:1",), str(tmp_path / "all"), None)
-    assert (b.proxy.upstream, b.proxy.secret_file, b.cell.tls.ca) == (("b:1",), str(tmp_path / "own"), tls["ca"])
+    assert (a.proxy.upstream, a.proxy.secret_file, a.cluster.tls) == (("a:1",), str(tmp_path / "all"), None)
+    assert (b.proxy.upstream, b.proxy.secret_file, b.cluster.tls.ca) == (("b:1",), str(tmp_path / "own"), tls["ca"])
 
 
 @pytest.mark.parametrize(

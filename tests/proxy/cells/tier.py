@@ -50,7 +50,7 @@ class Tier(ExitStack):
         for name in ("east", "west", "proxy"):
             (directory / name).mkdir()
         self.east = ServerProcess(directory / "east", f'{SERVER}[proxy]\nlisten = "{endpoint(feeds[0])}"\n')
-        own = f'listen = "{endpoint(feeds[1])}"\nsecret_file = "{secret}"\n[cell.tls]\n{tls}'
+        own = f'listen = "{endpoint(feeds[1])}"\nsecret_file = "{secret}"\n[cluster.tls]\n{tls}'
         self.west = ServerProcess(directory / "west", f"{SERVER}[proxy]\n{own}")
         toml = f"""
             [proxy]

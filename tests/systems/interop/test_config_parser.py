@@ -121,10 +121,12 @@ def in_zookeepers_terms(config: Config) -> dict[str, str]:
         "reconfig": str(config.tree.reconfig).lower(),
         "clients": bound(config.client.listen[0]),
     }
-    for number, member in config.cell.members.items():
+    for number, member in config.cluster.members.items():
         role = "PARTICIPANT" if member.role == "voter" else "OBSERVER"
         found[f"server.{number}"] = f"{member.peer.rpartition(':')[2]} {role}"
-    return found | ({"member": str(config.member), "peers": bound(config.peer_listen)} if config.cell.members else {})
+    return found | (
+        {"member": str(config.member), "peers": bound(config.peer_listen)} if config.cluster.members else {}
+    )
 
 
 def test_zoo_cfg(java: Parser, tmp_path: Path) -> None:

@@ -36,7 +36,7 @@ def test_the_chart_passes_lint_and_each_pod_has_a_usable_file(values, tmp_path):
         assert main(["check-config", config_file(pod)]) == 0
     for ordinal, pod in enumerate(pods[:3]):
         config = load_toml(config_file(pod))
-        own = config.cell.members[config.member]
+        own = config.cluster.members[config.member]
         assert pod.host == f"zk-znoded-{ordinal}.{DOMAIN}"
         assert (own.peer, own.client) == (f"{pod.host}:2888", f"{pod.host}:{2281 if values else 2181}")
         assert bool(config.client.listen) != bool(values)
@@ -55,8 +55,8 @@ def test_the_users_keys_win_and_keep_their_types(tmp_path):
     keys = {"history": {"bytes": 2**31}, "auth": {"sasl_users": users}, "cluster": {"tls": {"verify_hosts": False}}}
     objects = render(EVERYTHING | {"members": {"replicas": 5, "config": keys}})
     config = load_toml(config_file(lay_out_pods(objects, tmp_path)[4]))
-    assert (config.member, len(config.cell.members), config.history.bytes) == (5, 5, 2**31)
-    assert (dict(config.auth.sasl_users), config.cell.tls.verify_hosts) == (users, False)
+    assert (config.member, len(config.cluster.members), config.history.bytes) == (5, 5, 2**31)
+    assert (dict(config.auth.sasl_users), config.cluster.tls.verify_hosts) == (users, False)
     assert not [key for key, each in objects.items() if key[0] != "Secret" and "a.b" in json.dumps(each)]
 
 

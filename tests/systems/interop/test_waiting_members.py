@@ -32,7 +32,7 @@ TOML = f"""
 [log]
 segment_bytes = 65536
 checkpoint_bytes = 65536
-[cell]
+[cluster]
 secret = "{SECRET}"
 log_tail_bytes = 65536
 snapshot_bytes_per_second = 65536
@@ -85,7 +85,7 @@ def empty_with_workers(site):
 
 def without_own_host(site):
     own = site.cluster.peer_addresses[2]
-    site.edit("[cell]\n", f'[cell]\nlisten = "tcp:{own.partition(":")[2]}:interface=127.0.0.1"\n', site.last)
+    site.edit("[cluster]\n", f'[cluster]\nlisten = "tcp:{own.partition(":")[2]}:interface=127.0.0.1"\n', site.last)
     site.edit(own, own.replace("127.0.0.1", "0.0.0.0"), site.last)
     site.last.launch()
 
@@ -133,7 +133,7 @@ def far_behind(site):
 
 
 def learner_far_behind(site):
-    site.edit("[cell.members.3]\n", '[cell.members.3]\nrole = "learner"\n')
+    site.edit("[cluster.members.3]\n", '[cluster.members.3]\nrole = "learner"\n')
     far_behind(site)
 
 
@@ -230,7 +230,7 @@ def empty_with_wrong_secret(site):
 def expired_peer_certificate(site):
     pki = Pki(site.path)
     good = str(pki.issue("member").pem)
-    site.edit("[cell.members.1]", f'[cell.tls]\ncertificate = "{good}"\nca = "{pki.ca}"\n[cell.members.1]')
+    site.edit("[cluster.members.1]", f'[cluster.tls]\ncertificate = "{good}"\nca = "{pki.ca}"\n[cluster.members.1]')
     site.start()
     site.last.kill()
     site.edit(good, str(pki.issue("expired", days=-1).pem), site.last)

@@ -45,7 +45,9 @@ class Pods:
     def start(self, number: int, toml: str) -> None:
         folder = self.top / str(number)
         folder.mkdir(exist_ok=True)
-        peers = [f'[cell.members.{each}]\npeer = "pod{each}.test:{port}"\n' for each, port in self.peer_ports.items()]
+        peers = [
+            f'[cluster.members.{each}]\npeer = "pod{each}.test:{port}"\n' for each, port in self.peer_ports.items()
+        ]
         (folder / "toml").write_text(f"member = {number}\n{toml}\n{''.join(peers)}")
         options = ["--config=toml", f"--client={loopback(self.ports[number])}", "--admin="]
         argv = command(*FOREGROUND, "znoded", *options, prelude=DNS)
@@ -112,10 +114,10 @@ def test_renewed_certificates_and_secrets_are_used_on_every_port(pods: Pods) -> 
     files = f'certificate = "{secret}/tls.crt"\nprivate_key = "{secret}/tls.key"\n'
 
     def toml(number: int) -> str:
-        cell = f'[cell]\nlisten = "{loopback(pods.peer_ports[number])}"\nsecret_file = "{secret}/secret"\n'
+        cell = f'[cluster]\nlisten = "{loopback(pods.peer_ports[number])}"\nsecret_file = "{secret}/secret"\n'
         api = f"ssl:{api_port}:interface=127.0.0.1:privateKey={secret}/tls.key:certKey={secret}/tls.crt"
         more = f'[api]\nlisten = "{api}"\n[client.tls]\nlisten = ["{loopback(tls_port)}"]\n{files}'
-        return f'{cell}[cell.tls]\n{files}ca = "{secret}/ca.crt"\n{more if number == 1 else ""}'
+        return f'{cell}[cluster.tls]\n{files}ca = "{secret}/ca.crt"\n{more if number == 1 else ""}'
 
     def is_served_under(root: Authority) -> bool:
         answers = ask(tls_port, root, b"ruok"), ask(api_port, root, b"GET /v1/openapi.json HTTP/1.0\r\n\r\n")
@@ -163,7 +165,7 @@ def sidecar_without_upstream(port: int) -> Iterator[list[int]]:
 @needs_ipv6
 def test_a_cell_forms_with_late_names_and_sidecars_and_follows_a_name_to_ipv6(pods: Pods) -> None:
     def start(number: int) -> None:
-        pods.start(number, f'[cell]\nlisten = "tcp:{pods.peer_ports[number]}:interface=pod{number}.test"')
+        pods.start(number, f'[cluster]\nlisten = "tcp:{pods.peer_ports[number]}:interface=pod{number}.test"')
 
     start(1)
     start(2)

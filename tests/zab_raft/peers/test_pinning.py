@@ -130,7 +130,7 @@ def test_names_are_matched_as_charts_write_them():
     ],
 )
 def test_which_peer_ports_get_a_warning(peer, more, is_open):
-    assert peer_port_is_open(parse({"cell": {"members": {"1": {"peer": peer}}, **more}}, {})) == is_open
+    assert peer_port_is_open(parse({"cluster": {"members": {"1": {"peer": peer}}, **more}}, {})) == is_open
 
 
 def test_one_certificate_for_the_whole_cluster_admits_only_its_holders(loop, member, tmp_path):

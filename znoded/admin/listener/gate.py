@@ -123,7 +123,7 @@ class Gate:
         is_exposed = access in (Access.WORD, Access.CLIENT) and not (config.admin.require or request.isSecure())
         if not is_exposed and not (config.admin.hosts and access is not Access.PROBE):
             return True
-        members = [address for member in config.cell.members.values() for address in (member.peer, member.client)]
+        members = [address for member in config.cluster.members.values() for address in (member.peer, member.client)]
         names = {name_of(each.encode()) for each in (socket.gethostname(), *config.api.hosts, *members)}
         return is_private(hosts, names) or self.is_operator(request)
 

@@ -125,8 +125,8 @@ def _proxy_summary(config: Config) -> Iterator[str]:
 
 def _upstream(config: Config) -> str:
     """Describe a proxy's upstream addresses and the security of its connection to them."""
-    has_secret = config.proxy.secret_file or config.cell.secret_file or config.cell.secret
-    protection = f"{'TLS' if config.cell.tls else 'unencrypted'}, {'shared secret' if has_secret else 'no secret'}"
+    has_secret = config.proxy.secret_file or config.cluster.secret_file or config.cluster.secret
+    protection = f"{'TLS' if config.cluster.tls else 'unencrypted'}, {'shared secret' if has_secret else 'no secret'}"
     return f"{', '.join(config.proxy.upstream)}; {protection}"
 
 
@@ -148,7 +148,7 @@ def _route_row(route: RouteConfig) -> tuple[str, str]:
 
 
 def _member_summary(config: Config) -> Iterator[str]:
-    members = config.cell.members
+    members = config.cluster.members
     if members:
         numbers = ", ".join(map(str, sorted(members)))
         yield f"Member {config.member} ({members[config.member].role}) of the cluster {numbers}"
@@ -166,7 +166,7 @@ def _member_summary(config: Config) -> Iterator[str]:
 
 
 def _placement(config: Config) -> Iterator[str]:
-    members = config.cell.members
+    members = config.cluster.members
     if config.zone:
         yield f"In zone {config.zone}"
     if any(each.priority != DEFAULT_PRIORITY for each in members.values()):
@@ -203,7 +203,7 @@ def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
     if table and table.auth_mode != "none" and (table.crl or table.crl_distribution_points):
         transport += ", revocation checked"
     if name in ("cluster", "proxy"):
-        secret = config.cell.secret_file or config.cell.secret or (name == "proxy" and config.proxy.secret_file)
+        secret = config.cluster.secret_file or config.cluster.secret or (name == "proxy" and config.proxy.secret_file)
         proofs += ["shared secret required"] if secret else []
         if name == "proxy" and not proofs:
             who = "no proxy" if why_not_anonymous_proxy(config, is_local=True) else "only proxies on this machine"

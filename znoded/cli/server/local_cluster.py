@@ -99,9 +99,9 @@ def _common_settings(config: Config) -> dict[str, Any]:
 
 def _refuse_what_members_cannot_share(config: Config) -> None:
     own = {
-        "cluster.members": config.cell.members,
-        "cluster.listen": config.cell.listen,
-        "cluster.dynamic_file": config.cell.dynamic_file,
+        "cluster.members": config.cluster.members,
+        "cluster.listen": config.cluster.listen,
+        "cluster.dynamic_file": config.cluster.dynamic_file,
         "client.tls.listen": config.client.tls_listen,
         "admin.tls": config.admin.tls,
         "metrics.listen": config.metrics.listen,

@@ -58,8 +58,8 @@ def _storage(config: Config) -> Iterator[Finding]:
         probe.start()
         probe.join(BACKUP_TIMEOUT_S)
         yield Finding("backup.destination", results[-1] and f"every backup will fail: {results[-1]}")
-    if config.cell.dynamic_file and config.tree.reconfig:
-        why = _why_unwritable(os.path.dirname(config.cell.dynamic_file), is_made=False)
+    if config.cluster.dynamic_file and config.tree.reconfig:
+        why = _why_unwritable(os.path.dirname(config.cluster.dynamic_file), is_made=False)
         yield Finding("cluster.dynamic_file", why and f"it will not follow the membership: {why}")
 
 
@@ -90,7 +90,7 @@ def _member_mismatch(config: Config) -> str:
         return str(error)
     if meta is None or meta.seed or not meta.initialised:
         return ""
-    if not meta.standalone and not config.cell.members:
+    if not meta.standalone and not config.cluster.members:
         return f"{config.data_dir} has the data of a cluster's member, and this file lists no members"
     if meta.member != config.member:
         return f"{config.data_dir} has the data of member {meta.member}, and this is member {config.member}"

@@ -268,7 +268,7 @@ def _listeners(config: Config) -> probes.Listeners:
     admin = [config.admin.listen] if config.admin.listen and not config.admin.tls else []
     client_host, client_port = _address([*config.client.listen, *config.client.tls_listen])
     admin_host, admin_port = _address(admin)
-    is_tls, is_standalone = not config.client.listen, not config.cell.members
+    is_tls, is_standalone = not config.client.listen, not config.cluster.members
     return probes.Listeners(client_host, client_port, is_tls, admin_host, admin_port, is_standalone, config.data_dir)
 
 

@@ -82,7 +82,7 @@ def keys_of(cluster: Cluster, server: Server) -> Keys:
     for scope in "", GROUPS[server.kind], server.bundle:
         settings = flat(cluster.settings.get(scope, {}))
         if server.kind == "proxy" and not scope:
-            settings = _without(settings, [name for name, _ in declared_as(Config, *set(OnProxy) - {OnProxy.OWN})])
+            settings = _without(settings, list(declared_as(Config, *set(OnProxy) - {OnProxy.OWN})))
         if isinstance(settings.get(SUPERUSERS), list) and isinstance(keys.get(SUPERUSERS), list):
             settings[SUPERUSERS] = keys[SUPERUSERS] + [
                 each for each in settings[SUPERUSERS] if each not in keys[SUPERUSERS]

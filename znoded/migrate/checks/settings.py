@@ -168,7 +168,7 @@ def _load_cas(path: str, password: Password) -> set[object]:
 
 
 def _if_peers_are_exposed(pair: Pair) -> bool:
-    return _if_lost(pair) and bool(pair.config.cell.members) and _is_exposed(pair.config.peer_listen)
+    return _if_lost(pair) and bool(pair.config.cluster.members) and _is_exposed(pair.config.peer_listen)
 
 
 def _if_peers_need_no_login(pair: Pair) -> bool:
@@ -286,7 +286,7 @@ TABLE: dict[str, Row | None] = {
     "cluster.tls": Row(
         "sslQuorum",
         Check.TLS,
-        _if_laxer_on(lambda config: config.peer_listen if config.cell.members else None),
+        _if_laxer_on(lambda config: config.peer_listen if config.cluster.members else None),
         _UNPROTECTED,
         kind=Kind.LOCATION,
     ),
@@ -374,14 +374,14 @@ def _pair(dotted: str, row: Row, config: Config, service: Translation, tree: Tre
 
 def _value(config: Config, dotted: str) -> Any:
     value: Any = config
-    for name in dotted.replace("cluster.", "cell.").split("."):
+    for name in dotted.split("."):
         value = getattr(value, name, None)
     return value
 
 
 def _is_worth_a_note(dotted: str, row: Row, pair: Pair) -> bool:
     if row.kind is Kind.LOCATION:
-        return _if_lost(pair) and (not dotted.startswith("cluster.") or bool(pair.config.cell.members))
+        return _if_lost(pair) and (not dotted.startswith("cluster.") or bool(pair.config.cluster.members))
     return pair.theirs is not None or pair.ours not in (_value(_DEFAULTS, dotted), PROTOCOLS, False)
 
 

@@ -195,19 +195,19 @@ def make_plan(
     """Plan the ports, paths and edits to migrate the zoo.cfg at `path`. Raises MigrationError, ConfigError, OSError."""
     path, work_dir, jvm = os.path.abspath(path), work_dir_of(path), find_jvm(path)
     config, notes = load_zoo_cfg(path, as_zookeeper=True, jvm=jvm)
-    if not config.cell.members:
+    if not config.cluster.members:
         raise MigrationError(_STANDALONE)
-    if first_port + port_count(len(config.cell.members)) - 1 > MAX_PORT:
-        raise MigrationError(f"--first-port leaves no room for {port_count(len(config.cell.members))} ports")
+    if first_port + port_count(len(config.cluster.members)) - 1 > MAX_PORT:
+        raise MigrationError(f"--first-port leaves no room for {port_count(len(config.cluster.members))} ports")
     translation = zoo_cfg.read(path, {}, os.environ, as_zookeeper=True, jvm=jvm)
     lines = {str(int(key[7:])): translation.settings[key].value for key in translation.matching(r"server\..*")}
     plain, secure = _client_addresses(translation, config, lines[str(config.member)])
     interface = _bind_address(config.peer_listen)[0]
     reserved = {int(port) for line in lines.values() for port in re.findall(r"[:;]\s*([0-9]+)\b", line)}
-    ports = first_free(candidates(first_port, config.cell.members, config.member), interface, reserved)
+    ports = first_free(candidates(first_port, config.cluster.members, config.member), interface, reserved)
     directories = [config.data_dir, *filter(None, [config.log.dir])]
     table = translation.table | {
-        "member": member_numbers(list(config.cell.members))[config.member],
+        "member": member_numbers(list(config.cluster.members))[config.member],
         "data_dir": os.path.abspath(data_dir or work_dir / "data"),
         "admin": {"listen": endpoint_at(str(ports.admin), LOOPBACK)},
         "log": {key: value for key, value in translation.table.get("log", {}).items() if key != "dir"},
@@ -272,7 +272,7 @@ def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
     is_relative = not os.path.isabs(_read_settings(path, NO_JVM).text("dataDir") or "")
     keys += ["dataDir"] if is_relative else []
     edits = []
-    for each in filter(None, (path, config.cell.dynamic_file)):
+    for each in filter(None, (path, config.cluster.dynamic_file)):
         before, status = read_bytes(each, MAX_TEXT_BYTES), os.stat(each)
         after = without_client_ports(before, config.member, keys)
         after = with_private_port(after, private_port) if each == path else after
@@ -316,7 +316,7 @@ def _notes(config: Config, ports: Ports, has_plain: bool) -> list[str]:
         )
     if not has_plain:
         notes.append(f"until it is stopped, ZooKeeper takes connections without TLS at {LOOPBACK}:{ports.private}")
-    if sum(member.role == "voter" for member in config.cell.members.values()) < 3:
+    if sum(member.role == "voter" for member in config.cluster.members.values()) < 3:
         notes.append("with fewer than three voters, nobody is served while a ZooKeeper server restarts, twice each")
     return notes
 

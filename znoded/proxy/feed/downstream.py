@@ -214,7 +214,7 @@ class Downstream:
         config, membership = self._state.config, self._state.tree.membership
         members = (
             list(Membership.decode(membership).by_number)
-            if membership and config.cell.members and not config.is_proxy
+            if membership and config.cluster.members and not config.is_proxy
             else []
         )
         welcome = Welcome(
@@ -367,7 +367,7 @@ class Downstream:
             if len(command) < HEAD_BYTES or (head := unpack(command))[4] not in allowed or head[3] == EXPIRY_SEQUENCE:
                 raise JuteError("the proxy sent a command that only a member may propose")
         config = self._state.config
-        if config.cell.members and not config.is_proxy and max(map(len, commands), default=0) > COMMAND_BYTES_LIMIT:
+        if config.cluster.members and not config.is_proxy and max(map(len, commands), default=0) > COMMAND_BYTES_LIMIT:
             raise JuteError(f"the proxy sent a command of more than {COMMAND_BYTES_LIMIT} bytes")
         self._held_bytes += sum(map(len, commands))
         if self._held_bytes > HELD_BYTES_LIMIT:

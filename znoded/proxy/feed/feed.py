@@ -42,7 +42,7 @@ MIN_INVITING_BACKLOG_BYTES = 8 << 20
 
 def takes_proxies(config: Config) -> bool:
     """Return whether this configuration lets proxies or worker processes connect to receive committed commands."""
-    return bool(config.proxy.listen or config.client.workers or (config.cell.members and not config.is_proxy))
+    return bool(config.proxy.listen or config.client.workers or (config.cluster.members and not config.is_proxy))
 
 
 class UsageListener(Protocol):

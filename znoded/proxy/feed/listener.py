@@ -46,8 +46,8 @@ def proxy_acceptor(reactor: Reactor, current: Callable[[], Config], feed: Proxie
     """Return a protocol factory that authenticates proxies as a peer port does, and passes them to `feed`."""
     config, guests = current(), _OnlyProxies(feed)
     pinning = None
-    if tls := config.cell.tls:
-        hosts = {number: member.peer for number, member in config.cell.members.items()}
+    if tls := config.cluster.tls:
+        hosts = {number: member.peer for number, member in config.cluster.members.items()}
         pinning = Pinning(hosts, tls.verify_hosts, tls.verify_incoming_hosts)
     gate = Gate(
         NOBODY,
@@ -63,7 +63,7 @@ def proxy_acceptor(reactor: Reactor, current: Callable[[], Config], feed: Proxie
 
 async def listen_for_proxies(reactor: Reactor, current: Callable[[], Config], feed: Proxies) -> Listener | None:
     """Open `proxy.listen`, if it is set. Raises CannotListenError or TlsFilesError."""
-    endpoint, cell = current().proxy.listen, current().cell
+    endpoint, cell = current().proxy.listen, current().cluster
     if not endpoint:
         return None
     factory: Any = proxy_acceptor(reactor, current, feed)

@@ -46,7 +46,7 @@ class LeaderMonitor:
         state = self._state
         self._check_stall()
         # A confirmation can wait for an expiry to commit and, in a reconnect storm, for many other commands.
-        timeout_ms = state.config.cell.election_ms + self._disk_slack_ms()
+        timeout_ms = state.config.cluster.election_ms + self._disk_slack_ms()
         is_answered = self._availability.has_storm or self._leases.unconfirmed_ms <= timeout_ms
         if self._backend.reaches_leader and is_answered:
             self._leaderless_since_ms = None
