@@ -201,7 +201,7 @@ def test_a_proxy_with_many_writes_in_flight_stays(net, monkeypatch, writes, addr
 def test_a_proxy_that_never_found_its_zone_leaves_an_upstream_as_soon_as_that_gets_worse(net, grade):
     server = net.server(LEADER)
     follower(net).member.backend._failover.record_grade = lambda _grade: FIT
-    proxy = net.proxy(LEADER, FOLLOWER, **{"proxy.zone": "east", "proxy.prefer_leader": False})
+    proxy = net.proxy(LEADER, FOLLOWER, **{"proxy.zone": "east"})
     net.wait(20)
     assert proxy.member.backend.changes == 0
     server.member.backend.grade = grade
@@ -226,15 +226,6 @@ def test_the_configured_addresses_come_first(net):
     proxy = net.proxy(FOLLOWER, OTHER)
     assert upstream_after(net, 13, proxy) == FOLLOWER
     assert LEADER in proxy.member.backend.addresses.all
-
-
-def test_without_prefer_leader_a_proxy_stays_and_dials_nobody(net):
-    net.server(LEADER)
-    follower(net)
-    proxy = net.proxy(FOLLOWER, LEADER, **{"proxy.prefer_leader": False})
-    dials = len(net.pipes)
-    assert upstream_after(net, 13, proxy) == FOLLOWER
-    assert len(net.pipes) == dials
 
 
 def test_a_chain_stays_a_chain(net):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.testing import MemoryReactorClock, StringTransport
@@ -16,6 +17,7 @@ from znoded.config import parse
 from znoded.daemon.member import assemble_member
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
+from znoded.server import limiter
 from znoded.server.connection import ClientConnection
 from znoded.server.requests.read_gate import ReadGate
 from znoded.zab_raft.membership.members import Membership
@@ -172,9 +174,11 @@ class ServerHarness:
             "auth": {"super_digest": "super:D/InIHSb7yEEbrWz8b9l71RjZJU="},
             "words": {"allow": ["*"]},
         }
-        keys.setdefault("limits.adaptive_outstanding", not self.has_full_window)
+        config = parse(table, keys)
+        min_writes = config.limits.outstanding if self.has_full_window else limiter.MIN_WINDOW_WRITES
         self.clock = MemoryReactorClock()
-        assembled = assemble_member(parse(table, keys), self.clock, HandReplica)  # type: ignore[arg-type]
+        with patch.object(limiter, "MIN_WINDOW_WRITES", min_writes):
+            assembled = assemble_member(config, self.clock, HandReplica)  # type: ignore[arg-type]
         self.parts, self.member = assembled.server, assembled.server.front_end
         self.replica: HandReplica = self.member.backend  # type: ignore[assignment]
         assembled.start()

@@ -95,17 +95,6 @@ def test_a_lower_maximum_does_not_shorten_the_timeout_of_a_session(
     assert again.established() == server.member.sessions.get(client.session_id).timeout_ms == granted
 
 
-def test_a_lower_maximum_shortens_the_timeout_on_request() -> None:
-    server = ServerHarness(**{"limits.shorten_resumed_sessions": True})
-    client = server.client()
-    attach = next_attach(server.member.tree.sessions[client.session_id].attach, OTHER_MEMBER, 0)
-    server.replica.propose([attach_session(0, client.session_id, attach, 90_000)])
-    server.replica.commit()
-    again = server.connect()
-    again.resume(client.session_id, client.password, timeout_ms=90_000)
-    assert again.established() == server.member.sessions.get(client.session_id).timeout_ms == 40_000
-
-
 @pytest.mark.parametrize("password", [bytes(16), b"", b"x" * 16, b"x" * 100])
 def test_a_wrong_password_is_told_expired_and_disturbs_nobody(server: ServerHarness, password: bytes) -> None:
     owner = server.client()

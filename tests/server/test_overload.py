@@ -76,11 +76,6 @@ def test_a_fast_log_gets_all_writes_and_a_burst_after_a_quiet_time_starts_small_
     assert not job.member.limiter.hits["outstanding"]
 
 
-def test_a_window_that_does_not_adapt_admits_all_writes_at_once():
-    job = BulkJob(**{"limits.adaptive_outstanding": False})
-    assert job.run(STEP_S, 1000) == 10_000
-
-
 @pytest.mark.parametrize("fsync_ms", [0, 600])
 def test_a_burst_starts_small_on_slow_disks_too_since_the_cpu_may_be_slow_as_well(fsync_ms):
     job = BulkJob()

@@ -166,8 +166,6 @@ class Limits:
     multi_read_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 32 * MIB, proxy=OnProxy.INHERITED)
     outstanding_per_connection: int = key(values.integer(1, INT32_MAX, "requests"), 1_000)
     outstanding: int = key(values.integer(1, INT32_MAX, "requests"), 20_000)
-    adaptive_outstanding: bool = key(values.boolean, True)
-    shorten_resumed_sessions: bool = key(values.boolean, False)
     expiry_hold_ms: int = key(values.integer(0, 45_000, "ms"), 45_000, proxy=OnProxy.IGNORED)
     outstanding_bytes_per_connection: int = key(values.integer(65_536, INT32_MAX, "bytes"), 4 * MIB)
     outstanding_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 64 * MIB)
@@ -290,8 +288,6 @@ class ProxyConfig:
     name: str | None = key(values.text, None)
     zone: str = key(values.zone, "")
     max_lag_ms: int = key(values.integer(100, HOUR_MS, "ms"), 5_000)
-    #: Whether a proxy moves from a follower to the leader while that has few proxies.
-    prefer_leader: bool = key(values.boolean, True)
     #: A listener only for downstream proxies. A cluster member also accepts proxies on its peer port.
     listen: str | None = key(values.optional_endpoint, None)
     #: The secret with which proxies authenticate instead of the cluster's, so that they cannot impersonate members.

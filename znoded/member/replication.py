@@ -53,7 +53,6 @@ def replica_options(config: Config, is_installed: bool = False) -> ReplicaOption
         election_ms=cluster.election_ms,
         log_tail_bytes=cluster.log_tail_bytes,
         batch_delays=config.batch_delays,
-        has_adaptive_window=config.limits.adaptive_outstanding,
         log_backlog_bytes=buffer_bytes(config, LOG_BACKLOG_BYTES),
         waiting_bytes=buffer_bytes(config, WAITING_BYTES),
         hold_level=config.hold_feature_level,

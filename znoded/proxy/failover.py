@@ -108,7 +108,7 @@ class Failover:
             self.search.stop()
             if self._reads.fresh_s > self._grace_until_s:
                 self._failed_switches = 0
-        if self._state.config.proxy.prefer_leader and self._is_calm and not was_busy:
+        if self._is_calm and not was_busy:
             self._leader_search.tick(self._state.tree.term, self._liveness.election_s)
         else:
             self._leader_search.interrupt()

@@ -199,7 +199,7 @@ class Handshake:
             return
         config = state.config
         max_ms = config.session_timeout_max_ms
-        if live is not None and not config.limits.shorten_resumed_sessions:
+        if live is not None:
             max_ms = max(max_ms, live.timeout_ms)  # a lock holder counts on it, and may never see this response
         timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), max_ms)
         can_attach = self._backend.writable or self._backend.sessions_only

@@ -40,9 +40,8 @@ class Limiter:
         self._availability = availability
         self._backend = backend
         self._quota_allows = quota_allows
-        min_writes = MIN_WINDOW_WRITES if state.limits.adaptive_outstanding else state.limits.outstanding
-        self._window = WriteWindow(min_writes, clock_s, read_delay_s)
-        self._max_writes = min(state.limits.outstanding, min_writes)
+        self._window = WriteWindow(MIN_WINDOW_WRITES, clock_s, read_delay_s)
+        self._max_writes = min(state.limits.outstanding, MIN_WINDOW_WRITES)
         self.client_memory = ClientMemory(state)
         #: How often each limit was hit.
         self.hits: Counter[str] = Counter()

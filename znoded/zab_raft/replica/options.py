@@ -59,7 +59,6 @@ class ReplicaOptions:
     election_ms: int = 1_000
     log_tail_bytes: int = 32 << 20
     batch_delays: bool = True
-    has_adaptive_window: bool = True
     log_backlog_bytes: int = LOG_BACKLOG_BYTES
     waiting_bytes: int = WAITING_BYTES
     #: The operator's cap on the feature level; 0 for none. See `Levels.hold`.

@@ -145,21 +145,6 @@ def test_after_a_quiet_time_a_flood_of_multis_starts_with_a_small_window(fsync_m
     assert abs(weight_of(own.take()) - times * MIN_WINDOW_COST_BYTES) < 10_003
 
 
-def test_a_window_that_does_not_adapt_starts_at_its_maximum():
-    own = OwnProposals(bytes)
-    throttle = Throttle(
-        own,
-        flow_of,
-        COSTS,
-        limit_bytes=LIMIT_BYTES,
-        waiting_limit_bytes=WAITING_BYTES,
-        clock_s=lambda: 0,
-        is_adaptive=False,
-    )
-    throttle.add([b"aWM" + bytes(10_000)] * 1000)
-    assert 0.99 < weight_of(own.take()) / WINDOW_COST_BYTES < 1.01
-
-
 def costly(cost_bytes):
     """Each command with an M costs so much, however short it is."""
     own = OwnProposals(bytes)

@@ -55,7 +55,6 @@ class Proposals:
             waiting_limit_bytes=options.waiting_bytes,
             clock_s=driver.reactor.seconds,
             read_delay_s=application.read_delay_s,
-            is_adaptive=options.has_adaptive_window,
         )
         self.notices = CommitNotices(node, driver, options.batch_delays)
         self.removal_notice = RemovalNotice(node, driver, peers.connected)

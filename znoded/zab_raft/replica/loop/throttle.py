@@ -45,7 +45,6 @@ class Throttle:
         waiting_limit_bytes: int,
         clock_s: Callable[[], float],
         read_delay_s: Callable[[], float] = lambda: 0,
-        is_adaptive: bool = True,
     ) -> None:
         #: The number and total size of the queued proposals.
         self.count = self.size_bytes = 0
@@ -57,8 +56,7 @@ class Throttle:
         self._full_reserve_bytes = self._reserve_bytes = limit_bytes // RESERVE_PARTS
         self._passed = self._paced_until = self._heavy_bytes = 0
         self._heavy: deque[tuple[int, int]] = deque()  # heavy commands in flight: (sequence by `_passed`, cost)
-        min_bytes = MIN_WINDOW_COST_BYTES if is_adaptive else WINDOW_COST_BYTES
-        self._heavy_window = WriteWindow(min_bytes, clock_s, read_delay_s)
+        self._heavy_window = WriteWindow(MIN_WINDOW_COST_BYTES, clock_s, read_delay_s)
         self._applied_heavy_bytes = self._max_heavy_bytes = 0
         self._is_paced = False
         self._credit_bytes = 0.0
