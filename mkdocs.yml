@@ -6,10 +6,6 @@ hooks: [docs/site_links.py]
 exclude_docs: |
   *.py
   __pycache__/
-# The pages at the paths that released programs, alerts and units name.
-not_in_nav: |
-  /*.md
-  !/index.md
 validation:
   omitted_files: warn
   absolute_links: warn
@@ -21,22 +17,6 @@ theme:
   features: [content.code.copy, navigation.footer, search.highlight]
 plugins:
   - search
-  - redirects:
-      redirect_maps:
-        configuration.md: reference/configuration.md
-        containers.md: operate/containers.md
-        fencing.md: develop/fencing.md
-        kubernetes.md: operate/kubernetes.md
-        limits.md: reference/limits.md
-        performance.md: reference/performance.md
-        proxies.md: operate/proxies.md
-        python.md: reference/python.md
-        resizing.md: operate/resizing.md
-        security.md: operate/security.md
-        several-cells.md: operate/several-cells.md
-        testing.md: develop/testing.md
-        upgrades.md: operate/upgrades.md
-        workers.md: operate/workers.md
 markdown_extensions:
   - pymdownx.superfences
   - toc:

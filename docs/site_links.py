@@ -1,17 +1,14 @@
 """A MkDocs hook: the site has only docs/, so a link to another file of the repository becomes that file's path.
 
-tests/test_layout.py checks that those files exist. The hook also keeps the pages that only redirect out of the search.
+tests/test_layout.py checks that those files exist.
 """
 
 import re
-from typing import Any
 
 OUTSIDE_LINK = re.compile(r"\[([^]]+)\]\(\.\./\.\./([^)#]+)[^)]*\)")
 
 
-def on_page_markdown(markdown: str, page: Any, **_: object) -> str:
-    if markdown.startswith("# Moved\n"):
-        page.meta["search"] = {"exclude": True}
+def on_page_markdown(markdown: str, **_: object) -> str:
     return OUTSIDE_LINK.sub(_as_text, markdown)
 
 

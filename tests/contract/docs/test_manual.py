@@ -10,7 +10,7 @@ from tests.layout import LAYERS, LIBRARIES, SOURCES
 from tests.support.server_process import ROOT
 
 DOCS = ROOT / "docs"
-PAGES = {"index.md", *(str(page.relative_to(DOCS)) for page in DOCS.glob("*/*.md"))}
+PAGES = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")}
 #: The words of Twisted and of the operating system.
 FOREIGN_MESSAGES = {
     "Couldn't listen on …",
