@@ -61,7 +61,6 @@ STARTED_BY_EXEC = (
     "tests/daemon/test_service.py",
     "tests/systems/platforms/",
     "tests/process/",
-    "tests/released/",
     "tests/testing/",
     "tests/contract/upgrade/",
 )

@@ -28,7 +28,7 @@ MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 #: The folders of tests/ that belong to no single package.
-OTHER_TEST_FOLDERS = {"contract", "faults", "methods", "released", "support", "systems"}
+OTHER_TEST_FOLDERS = {"contract", "faults", "methods", "support", "systems"}
 
 PURE_PACKAGES = [PACKAGE / name for name in ("jute", "deploy/planner", "tree", "watches")]
 IMPURE_MODULES = {

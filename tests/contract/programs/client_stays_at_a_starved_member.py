@@ -1,4 +1,4 @@
-# Release: 0.5.0
+# Page: operate/slow-members.md
 """A follower runs for a fifth of the time, as under a CPU quota. Its client is served, and never disconnected."""
 
 import time

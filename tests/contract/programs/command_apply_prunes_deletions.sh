@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# Release: 0.8.0
+# Page: reference/command-line.md
 # Needs: server
 # `apply --prune` deletes the znodes of the files that somebody removed from a git checkout, in any usual way.
 set -euo pipefail
-command -v git > /dev/null || exit 0
 export GIT_AUTHOR_NAME=Ann GIT_AUTHOR_EMAIL=ann@example.org GIT_COMMITTER_NAME=Ann GIT_COMMITTER_EMAIL=ann@example.org
 
 mkdir -p origin/conf

@@ -1,4 +1,4 @@
-# Release: 0.7.0
+# Page: operate/changes.md
 """`init` and `certs` work while the CA's key is offline or lost, and after a client's key was handed over."""
 
 import subprocess

@@ -1,4 +1,4 @@
-# Release: 0.5.0
+# Page: reference/command-line.md
 # Needs: server
 """The fields that scripts take from `--json`."""
 

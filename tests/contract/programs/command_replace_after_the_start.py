@@ -1,6 +1,5 @@
-# Release: 0.7.0
-# Needs: ports
-"""`znoded members replace` with a new address succeeds long after the new machine was started."""
+# Page: operate/resizing.md
+"""`znoded members replace` refuses a member that runs, and takes a new address after its machine has started."""
 
 import os
 import subprocess
@@ -41,7 +40,7 @@ with ExitStack() as stack:
         wait_until_ready(machine)
     processes[3].kill()
     serve(4, [1, 2, 4])
-    wait_until_ready(4, patience_s=30)  # a later release needs no command
+    wait_until_ready(4, patience_s=30)  # the leader may accept the new address by itself
     assert replace(2, 2) == 1, "a member that runs was replaced"
     assert replace(3, 4) == 0
     wait_until_ready(4)

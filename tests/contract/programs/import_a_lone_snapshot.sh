@@ -1,6 +1,5 @@
-# Release: 0.9.0
-# Needs: ports
-# A snapshot without its logs is imported, and served with the settings that are new in this release.
+# Page: migrate/offline.md
+# A snapshot without its logs is imported with --accept-partial, and then served.
 set -euo pipefail
 read -r client_port admin_port _ <<<"$FREE_PORTS"
 export ZNODED_HOSTS=127.0.0.1:$client_port
@@ -18,7 +17,6 @@ mkdir nightly
 cp exported/version-2/snapshot.* nightly
 
 znoded import nightly --data-dir second --accept-partial
-printf '%s\n' 'limits.expiry_hold_ms = 0' 'audit.enabled = true' 'audit.when_slow = "drop"' >znoded.toml
-serve --data-dir second --config znoded.toml
+serve --data-dir second
 [ "$(znoded get /colour)" = blue ]
 kill $! && wait $!

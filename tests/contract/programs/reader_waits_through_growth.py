@@ -1,5 +1,4 @@
-# Release: 0.5.0
-# Needs: ports
+# Page: operate/resizing.md
 """A server that has had only health probes grows to three members. A client that waits for a znode gets it."""
 
 import os

@@ -1,5 +1,4 @@
-# Release: 0.5.0
-# Needs: ports
+# Page: operate/disaster-recovery.md
 """Two of three members are lost. After `recover` the holder has its lock, and tokens still rise."""
 
 import os

@@ -1,5 +1,4 @@
-# Release: 0.5.0
-# Needs: ports
+# Page: operate/backup-and-restore.md
 """A data directory is its volume's root. A backup is restored into a directory on that volume, and served there."""
 
 import os

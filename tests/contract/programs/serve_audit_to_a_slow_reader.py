@@ -1,5 +1,4 @@
-# Release: 0.8.0
-# Needs: ports
+# Page: operate/security.md
 """A collector that is slower than the writers gets the audit line of every write, from a file or from the log."""
 
 import os

@@ -1,5 +1,4 @@
-# Release: 0.8.0
-# Needs: ports
+# Page: reference/process.md
 """A program that runs a member keeps its own name resolver, and its stop waits for its own jobs in the thread pool."""
 
 import copy
