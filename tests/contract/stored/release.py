@@ -1,0 +1,37 @@
+"""Runs the programs of an installed release, for the generator."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.contract.stored.fixtures import since
+
+TIMEOUT_S = 120
+
+
+@dataclass(frozen=True)
+class Release:
+    version: str
+    python: Path
+
+    def since(self, first: str) -> bool:
+        return since(first, self.version)
+
+    def znoded(self, *arguments: object) -> str:
+        """What the release's command prints."""
+        return self.run(self.python.with_name("znoded"), *arguments).stdout
+
+    def run(self, *command: object) -> subprocess.CompletedProcess[str]:
+        """Run a command that must succeed, and that sees neither this checkout nor the user's settings."""
+        environment = {"PATH": f"{self.python.parent}:{os.defpath}", "HOME": os.getcwd(), "TMPDIR": os.getcwd()}
+        done = subprocess.run([*map(str, command)], env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
+        assert done.returncode == 0, done
+        return done
+
+
+def save(path: Path, report: object) -> None:
+    path.write_text(json.dumps(report, indent=1))
