@@ -132,3 +132,5 @@ nav:
       - internals/start.md
       - internals/consistency-checks.md
       - internals/protocol.md
+      - internals/common-changes.md
+      - internals/test-tools.md

@@ -87,7 +87,7 @@ RAFT_MESSAGES = {
 }
 ADDED = (
     "is new in a released level, and a member of that release would not know it. Give it a level that is not "
-    "released: see 'Add a feature level' in CONTRIBUTING.md"
+    "released: see 'Add a feature level' in docs/internals/common-changes.md"
 )
 CHANGED = "was released so, and is in use: undo the change of its number or level. Only a name may be changed here"
 

@@ -1,4 +1,4 @@
-"""The command behind `make mutate`; CONTRIBUTING.md says when to use it."""
+"""The command behind `make mutate`; docs/internals/test-tools.md says when to use it."""
 
 import argparse
 import compileall

@@ -1,4 +1,4 @@
-"""The worked examples of CONTRIBUTING.md: their diffs apply to the source, and work on a real server."""
+"""The diffs of docs/internals/common-changes.md apply to the source, and work on a real server."""
 
 import json
 import re
@@ -28,7 +28,7 @@ def apply_diffs(text, root):
         for hunk in body.split("@@\n"):
             old, new = ("".join(line[1:] + "\n" for line in hunk.splitlines() if line[:1] != sign) for sign in "+-")
             source = path.read_text()
-            assert source.count(old) == 1, f"update CONTRIBUTING.md: {head} does not have exactly one\n{old}"
+            assert source.count(old) == 1, f"update common-changes.md: {head} does not have exactly one\n{old}"
             path.write_text(source.replace(old, new))
 
 
@@ -40,7 +40,7 @@ def run_command(root, *arguments):
 
 def test_the_examples_work(tmp_path, monkeypatch):
     shutil.copytree(PACKAGE, tmp_path / "znoded")
-    apply_diffs((ROOT / "CONTRIBUTING.md").read_text(), tmp_path)
+    apply_diffs((ROOT / "docs/internals/common-changes.md").read_text(), tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     with Server(CONFIG) as server:
         ann, other = clients = KazooClient(server.hosts, auth_data=[("token", SECRET)]), KazooClient(server.hosts)
