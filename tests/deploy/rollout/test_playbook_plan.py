@@ -33,6 +33,7 @@ REQUEST = Request(
     has_identity=False,
     bootstrap=False,
     force=False,
+    peeks=(),
 )
 PLAN = Plan((), ID, "bob", {A.name: Options(), PROXY.name: Options()}, {}, ())
 
@@ -99,7 +100,8 @@ def test_steps_end_where_facts_are_needed_and_the_text_goes_on(scripted, planner
     assert (made["round"], made["is_last"]) == (3, False)
     assert [(each["number"], each["title"]) for each in made["steps"]] == [(1, str(steps[0])), (2, str(steps[1]))]
     listed = replace(A, addresses=("a:2281", "was:2281", "was:2181", "a:2181")), B, PROXY
-    assert decode(LocalStep, made["steps"][1]["input"]) == LocalStep("REMOVE", (DELETED,), listed, ID, "bob.toml")
+    local = decode(LocalStep, json.dumps(made["steps"][1]["input"]))
+    assert local == LocalStep("REMOVE", (DELETED,), listed, ID, "bob.toml")
     assert [line.split()[0].rstrip(":") for line in made["text"][:6]] == [A.name] * 4 + [PROXY.name] * 2
     assert all(map(str.endswith, made["text"], ["program, unit", "+ new = 3", "- old = 2", "beware"]))
     assert made["text"][6:] == ["a note", f"1. {steps[1]}", f"2. {steps[3]}"]
@@ -142,14 +144,26 @@ def test_members_outside_the_limit_are_claimed_apart(state, planner, tmp_path):
     assert wait["outside"] == {}
 
 
-def test_the_playbook_of_0_8_passes_no_peeks():
-    fields = json.loads(json.dumps(asdict(REQUEST)))
-    del fields["peeks"]
-    assert decode(Request, fields) == REQUEST
+def test_the_playbook_of_0_9_passes_more_fields_and_a_number_as_text():
+    fields = asdict(REQUEST) | {"require_quorum": False, "claims_outside": True, "round": "3"}
+    assert decode(Request, json.dumps(fields)) == REQUEST
+
+
+def test_unreadable_input_is_refused_in_one_line(scripted):
+    for request, cause in (
+        (A, "not from the playbook of this release: required field missing @ $.run"),
+        (
+            replace(REQUEST, reports=("{}", "", "")),
+            "install.sh of member-1 has printed: required field missing @ $.name",
+        ),
+        (replace(REQUEST, reports=("hello", "", "")), "install.sh of member-1 has printed"),
+    ):
+        done = scripted.run("plan", request)
+        (line,) = done.err.splitlines()
+        assert (done.status, cause in line) == (1, True), line
 
 
 def test_refusals(scripted, planner):
-    assert scripted.run("plan", A).status == 1
     assert [scripted.run("plan", replace(REQUEST, round=each)).status for each in (6, 7)] == [0, 1]
     planner.side_effect = InstallError("Unsafe.")
     first, later = (scripted.run("plan", replace(REQUEST, round=each)) for each in (1, 2))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
@@ -50,7 +49,7 @@ class Request:
     bootstrap: bool
     force: bool
     #: The output of `install.sh --peek` on each member outside --limit.
-    peeks: tuple[str, ...] = ()
+    peeks: tuple[str, ...]
 
 
 def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
@@ -58,7 +57,7 @@ def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
     if request.round > MAX_ROUNDS:
         raise click.ClickException("The cluster or the directory keeps changing. See `znoded status`, and run again.")
     reports = zip(request.selected, request.reports, strict=True)
-    machines = {name: decode(Machine, json.loads(text)) for name, text in reports if text}
+    machines = {name: _parse_report(name, text) for name, text in reports if text}
     targets = {each.name: _with_installed(each, machines.get(each.name)) for each in request.targets.servers}
     peeks = {each.name: each for each in _parse_peeks(request.peeks)}
     try:
@@ -92,11 +91,18 @@ def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
     }
 
 
+def _parse_report(name: str, output: str) -> Machine:
+    try:
+        return decode(Machine, output)
+    except ValueError as error:
+        raise click.ClickException(f"cannot read what the install.sh of {name} has printed: {error}") from error
+
+
 def _parse_peeks(outputs: Iterable[str]) -> Iterator[Peek]:
     """Yield the answers among `outputs`. Warnings may come before an answer, or an error in its place."""
     for output in outputs:
-        with suppress(ValueError, TypeError):
-            yield decode(Peek, json.loads(output.strip().rpartition("\n")[2]))
+        with suppress(ValueError):
+            yield decode(Peek, output.strip().rpartition("\n")[2])
 
 
 def _with_installed(target: Target, machine: Machine | None) -> Target:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import sys
 from collections.abc import Collection
@@ -155,6 +154,6 @@ def _version(directory: Path) -> str:
 
 def _read_input(kind: type[T]) -> T:
     try:
-        return decode(kind, json.load(sys.stdin))
-    except (ValueError, TypeError, KeyError) as error:
-        raise click.ClickException(f"the input is not from the playbook of this release: {error!r}") from error
+        return decode(kind, sys.stdin.read())
+    except ValueError as error:
+        raise click.ClickException(f"the input is not from the playbook of this release: {error}") from error
