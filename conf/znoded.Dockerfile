@@ -26,7 +26,7 @@ FROM runtime
 COPY --from=build /opt/znoded /opt/znoded
 COPY conf/docker-entrypoint.sh /
 # Any user may write to the volumes, and a new one takes the mode of its mount point: so those of Bitnami and Confluent are here.
-# /var/lib/znoded is for the Helm chart and for containers made for znoded 0.3.
+# /var/lib/znoded is for the Helm chart.
 RUN chmod 755 /docker-entrypoint.sh \
     && ln -s /docker-entrypoint.sh /usr/bin/zkServer.sh \
     && ln -s /docker-entrypoint.sh /usr/bin/zkCli.sh \

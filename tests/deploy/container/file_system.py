@@ -25,8 +25,8 @@ def root(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "environ", {**environment, "TMPDIR": str(root)})
     monkeypatch.setattr(user, "drop_root", lambda *arguments: None)
     monkeypatch.setattr(volumes, "MOUNT_TABLE", str(root / "mountinfo"))
-    monkeypatch.setattr(volumes, "FORMER_DATA_DIR", str(root / "former" / "data"))
-    monkeypatch.setattr(volumes, "OTHER_IMAGES", (volumes.FORMER_DATA_DIR, f"{root}/other/*"))
+    monkeypatch.setattr(volumes, "ZNODED_VOLUME", str(root / "znoded"))
+    monkeypatch.setattr(volumes, "OTHER_IMAGES", (f"{root}/znoded/data", f"{root}/other/*"))
     for name in ("OTHER_DATA_DIRS", "OTHER_LOG_DIRS"):
         monkeypatch.setattr(volumes, name, [(f"{root}{top}", below) for top, below in getattr(volumes, name)])
     monkeypatch.setattr(volumes, "OTHER_CONF_DIRS", [f"{root}{path}" for path in volumes.OTHER_CONF_DIRS])

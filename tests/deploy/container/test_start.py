@@ -221,19 +221,28 @@ def test_a_mounted_zoo_cfg_does_not_pass_over_the_volumes_silently(root, capsys)
     assert "is not served" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("is_empty", [False, True])
-def test_the_volume_of_the_former_image_is_used(root, is_empty):
-    (root / "former/data").mkdir(parents=True)
-    assert start.prepare_server([])[0].startswith("--zoo-cfg")
+@pytest.mark.parametrize("variables", [{}, {"ZOO_TICK_TIME": "500"}])
+@pytest.mark.parametrize("sign", ["mount", "data that only root sees"])
+def test_no_new_tree_begins_beside_a_volume_at_var_lib_znoded(root, monkeypatch, sign, variables):
+    (root / "znoded/data").mkdir(parents=True)
+    assert configured().data_dir == str(root / "data")
     (root / "conf/zoo.cfg").unlink()
-    if is_empty:
-        mount(root, former=NAMED)
+    if sign == "mount":
+        mount(root, znoded=NAMED)
     else:
-        (root / "former/data/meta").touch()
-    assert start.prepare_server([]) == [f"--data-dir={root}/former/data", "--client=tcp:2181"]
-    if not is_empty:
-        with pytest.raises(ContainerError, match="would start empty"):
-            configured(ZOO_TICK_TIME="500")
+        (root / "znoded/data/meta").touch()
+        monkeypatch.setattr(start.user, "drop_root", lambda *_: (root / "znoded/data/meta").unlink())
+    with pytest.raises(ContainerError, match=f"--user 10001 .*znoded serve --data-dir={root}/znoded/data "):
+        configured(**variables)
+    assert not (root / "conf/zoo.cfg").exists()
+
+
+@pytest.mark.parametrize("data_dir", ["data", "znoded/data"])
+def test_a_volume_at_var_lib_znoded_may_be_named_or_lie_beside_the_servers_data(root, data_dir):
+    mount(root, znoded=NAMED)
+    if data_dir == "data":
+        (root / "data/meta").touch()
+    assert configured(ZOO_DATA_DIR=str(root / data_dir)).data_dir == str(root / data_dir)
 
 
 @pytest.mark.parametrize("number", [1, 2, 3])

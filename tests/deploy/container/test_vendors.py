@@ -9,7 +9,7 @@ import pytest
 from tests.deploy.container.file_system import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
 from tests.deploy.container.file_system import root as root
 from tests.support.pki import Pki
-from znoded.deploy.container import ContainerError, start, user
+from znoded.deploy.container import ContainerError, user
 from znoded.deploy.container.variables import Variables
 
 BITNAMI, DATA, LOG = "bitnami/zookeeper/data", "var/lib/zookeeper/data", "var/lib/zookeeper/log"
@@ -229,14 +229,13 @@ def test_two_volumes_with_data_are_not_chosen_between(root):
     assert directories(root) == (BITNAMI, None)
 
 
-def test_the_former_images_data_wins_over_the_zookeeper_files_that_it_replaced(root):
-    mount(root, **OURS, **{BITNAMI: NAMED, "former": NAMED})
+def test_zookeepers_files_are_not_imported_again_beside_the_data_in_var_lib_znoded(root):
+    mount(root, **OURS, **{BITNAMI: NAMED, "znoded": NAMED})
     put_zookeeper_data(root, BITNAMI, "unmounted")
-    assert directories(root)[0] == BITNAMI
-    (root / "conf/zoo.cfg").unlink()
-    (root / "former/data").mkdir()
-    (root / "former/data/meta").touch()
-    assert start.prepare_server([])[0] == f"--data-dir={root}/former/data"
+    (root / "znoded/data").mkdir()
+    (root / "znoded/data/meta").touch()
+    with pytest.raises(ContainerError, match=f"volume at {root}/znoded, but the server would start without its data"):
+        configured()
 
 
 def test_bitnamis_zoo_cfg_does_not_bring_back_old_data(root):

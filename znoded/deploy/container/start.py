@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
+from pathlib import Path
 
 from znoded.common.addresses import is_loopback
 from znoded.common.atomic_file import atomic_file
@@ -31,22 +32,17 @@ def prepare_server(options: list[str]) -> list[str]:
     Raises ContainerError or OSError.
     """
     variables = Variables(os.environ)
-    if _has_former_volume(variables):
-        user.drop_root(user.FORMER)
-        warn(
-            f"found a volume at {os.path.dirname(volumes.FORMER_DATA_DIR)}, where the image of znoded 0.3 kept its"
-            f" data: the data directory is {volumes.FORMER_DATA_DIR}, and ZOO_ variables are ignored."
-            " To configure this server, add options of `znoded serve` to the container's command"
-        )
-        return [f"--data-dir={volumes.FORMER_DATA_DIR}", "--client=tcp:2181", *options]
     for name in variables.unknown():
         warn(f"{name} has no effect")
     os.environ.update(variables.flags())
+    has_znoded_volume = volumes.has_znoded_volume()  # only root may be able to look into it
     user.drop_root(variables.user, _volumes(variables))
     _provide_jaas(variables.jaas())
     with ExitStack() as undo:  # a rejected value must not stay in a volume, or it would override the correction
         path = _provide_zoo_cfg(variables, undo)
         config = _load(path, variables, undo)
+        if has_znoded_volume:
+            _check_znoded_volume(config.data_dir)
         _check_volumes(config, variables)
         undo.pop_all()
     probes.record(_listeners(config))
@@ -60,11 +56,9 @@ def prepare_program(name: str, arguments: list[str]) -> None:
     that a script can add to that file before it starts the server.
     """
     variables = Variables(os.environ)
-    if name == "twistd" or (name == "znoded" and _has_former_volume(variables)):
-        user.drop_root(user.FORMER)
-    elif name == "znoded":
+    if name in ("znoded", "twistd"):
         user.drop_root(variables.user, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
-    elif not _has_former_volume(variables):
+    else:
         with suppress(OSError):  # zoo.cfg exists, or the server's startup will write it elsewhere
             _create(_own_zoo_cfg(variables), _zoo_cfg_text(variables), ExitStack())
 
@@ -75,18 +69,6 @@ def _volumes(variables: Variables) -> list[str]:
 
 def _own_zoo_cfg(variables: Variables) -> str:
     return os.path.join(variables.conf_dir, "zoo.cfg")
-
-
-def _has_former_volume(variables: Variables) -> bool:
-    """Return whether the container is set up for the image of znoded 0.3, and not for ZooKeeper's image."""
-    if os.path.lexists(_own_zoo_cfg(variables)) or any(map(variables.get, FOR_ZOO_CFG)) or variables.protections():
-        return False
-    if volumes.has_data(volumes.FORMER_DATA_DIR):
-        return not any(map(volumes.has_data, variables.own_dirs))
-    is_mounted = os.path.isdir(os.path.dirname(volumes.FORMER_DATA_DIR)) and volumes.is_persistent(
-        volumes.FORMER_DATA_DIR
-    )
-    return is_mounted and not any(map(volumes.has_data, (variables.data_dir, variables.data_log_dir)))
 
 
 def _zoo_cfg_text(variables: Variables) -> str:
@@ -149,7 +131,7 @@ def _check_overruled_variables(path: str, variables: Variables) -> None:
 
     Raises ContainerError if the file lacks a security setting from Bitnami's or Confluent's variables.
     """
-    text = read_text(path, fallback="latin-1")
+    text = read_text(path, strict=False)
     with suppress(ContainerError):
         if text.startswith(_zoo_cfg_text(variables)):
             return
@@ -208,6 +190,16 @@ def _corrects_default_id(data_dir: str, variables: Variables) -> bool:
     if not variables.get(variables.id_variable) or _stored_id(data_dir) != 1 or variables.my_id() == 1:
         return False
     return not find_zookeeper_data(data_dir) and is_unused_at(data_dir, OfflineTree())
+
+
+def _check_znoded_volume(data_dir: str) -> None:
+    """Raise ContainerError if the server would begin a new tree in `data_dir`, outside the volume `ZNODED_VOLUME`."""
+    volume = volumes.ZNODED_VOLUME
+    if not (is_znoded_directory(data_dir) or Path(data_dir).resolve().is_relative_to(volume)):
+        raise ContainerError(
+            f"there is a volume at {volume}, but the server would start without its data in {data_dir}: unmount it, or "
+            f"give the container --user 10001 and the command `znoded serve --data-dir={volume}/data --client=tcp:2181`"
+        )
 
 
 def _check_volumes(config: Config, variables: Variables) -> None:

@@ -11,8 +11,6 @@ from znoded.deploy.container import ContainerError, warn
 ZOOKEEPER = (1000, 1000)
 #: The uid and gid in Bitnami's image.
 BITNAMI = (1001, 0)
-#: The uid and gid in the image of znoded 0.3.
-FORMER = (10001, 0)
 
 
 def drop_root(user: tuple[int, int], volumes: Iterable[str] = ()) -> None:

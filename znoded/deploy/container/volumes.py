@@ -13,10 +13,10 @@ from znoded.config.zoo_cfg.sources import SCRIPTS
 from znoded.config.zookeeper_data import find_zookeeper_data
 
 MOUNT_TABLE = "/proc/self/mountinfo"
-#: Where the image of znoded 0.3 kept its data.
-FORMER_DATA_DIR = "/var/lib/znoded/data"
-#: The data directories in the images of znoded 0.3, Bitnami, Confluent and wurstmeister.
-OTHER_IMAGES = (FORMER_DATA_DIR, "/bitnami/zookeeper/data", "/var/lib/zookeeper/*", "/opt/zookeeper*/data")
+#: Where the Helm chart and the image of znoded 0.3 mount their volume. User 10001 owns it, and the data is in `data`.
+ZNODED_VOLUME = "/var/lib/znoded"
+#: The data directories of that volume, and in the images of Bitnami, Confluent and wurstmeister.
+OTHER_IMAGES = (f"{ZNODED_VOLUME}/data", "/bitnami/zookeeper/data", "/var/lib/zookeeper/*", "/opt/zookeeper*/data")
 #: The data directories of Bitnami, Confluent and wurstmeister, as (highest expected mount point, path below it).
 OTHER_DATA_DIRS = (
     *(("/bitnami", "zookeeper/data"), ("/var/lib/zookeeper", "data")),
@@ -43,6 +43,11 @@ def is_persistent(path: str) -> bool:
     """Return whether a directory is on a named volume or a bind mount, and so outlives the container."""
     point, source = _mount_of(path)
     return point != "/" and not _ANONYMOUS.search(source)
+
+
+def has_znoded_volume() -> bool:
+    """Return whether `ZNODED_VOLUME` has data, or is a persistent volume, whose data this user may be unable to see."""
+    return has_data(f"{ZNODED_VOLUME}/data") or (is_persistent(ZNODED_VOLUME) and os.path.isdir(ZNODED_VOLUME))
 
 
 def _mounted_dirs(patterns: Iterable[tuple[str, str]]) -> list[str]:
