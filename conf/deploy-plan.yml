@@ -49,7 +49,7 @@
       {{ run.installers[item] | quote }} --run={{ run.id }} --peek {{ '--dry-run' if ansible_check_mode else '' }}
       --waited={{ now().timestamp() - asked_at | float }}
     executable: sh
-  loop: "{{ outside | default([]) if ansible_play_hosts_all | select('match', 'member-') | list else [] }}"
+  loop: "{{ outside if ansible_play_hosts_all | select('match', 'member-') | list else [] }}"
   delegate_to: "{{ item }}"
   run_once: true
   timeout: 90

@@ -13,7 +13,7 @@
   ansible.builtin.script:
     cmd: "{{ run.installers[item.key] | quote }} --run={{ run.id }} {{ item.value | quote }}"
     executable: sh
-  loop: "{{ step.outside | default({}) | dict2items }}"
+  loop: "{{ step.outside | dict2items }}"
   loop_control: {label: "{{ item.key }}"}
   delegate_to: "{{ item.key }}"
   run_once: true
@@ -34,7 +34,7 @@
   ansible.builtin.command:
     cmd: znoded rollout step {{ playbook_dir | quote }}
     stdin: "{{ step.input | to_json }}"
-  when: step.options == {} and step.outside | default({}) == {}
+  when: step.options == {} and step.outside == {}
   delegate_to: localhost
   become: false
   run_once: true

@@ -60,7 +60,7 @@
     has_folder: "{{ machine is reachable and machine is success }}"
     installer: sh {{ inventory_hostname }}/install.sh --run={{ run.id }}
     # The members that --limit leaves out. They are only claimed, by their installer alone.
-    outside: "{{ run.installers | default({}) | reject('in', ansible_play_hosts_all) | list }}"
+    outside: "{{ run.installers | reject('in', ansible_play_hosts_all) | list }}"
     backup: "{{ restore | default('') }}"
     staged_backup: "{{ backup if backup == '' or '://' in backup else 'restore' }}"
   tasks:

@@ -161,11 +161,10 @@ def test_a_voter_without_a_client_address_beside_one_that_has_it_gets_a_warning(
         assert re.findall(r"\d+", capsys.readouterr().err) == named
 
 
-def test_a_deleted_server_is_to_be_removed_only_by_its_own_cluster_and_while_it_is_installable():
-    deleted = {"member-1": "a", "proxy-1": "p"}
-    for host, removed in ("b", {name: {"ansible_host": each} for name, each in deleted.items()}), ("other", None):
-        cluster = read_cluster(HERE, f'operators = []\nmembers.2.host = "{host}"')
-        assert yaml.safe_load(cluster_directory.generate(HERE, cluster)["inventory.yml"])["removed"]["hosts"] == removed
+def test_a_deleted_server_is_to_be_removed_while_it_is_installable():
+    cluster = read_cluster(HERE, 'operators = []\nmembers.2.host = "b"')
+    removed = yaml.safe_load(cluster_directory.generate(HERE, cluster)["inventory.yml"])["removed"]["hosts"]
+    assert removed == {"member-1": {"ansible_host": "a"}, "proxy-1": {"ansible_host": "p"}}
     for name in "install.sh", "history", "proxy-1.crt":
         aside = Path("proxy-1", name).rename("aside")
         assert cluster_directory.deleted_servers(HERE, cluster) == {"member-1": "a"}

@@ -1,18 +1,12 @@
 """What an update does with a generated file that may have been edited by hand."""
 
-import shutil
-import subprocess
-
 import click
 import pytest
 
 from tests.config.messages import mentions
 from tests.deploy.init.directory import contents
-from tests.support.server_process import ROOT
-from znoded.deploy.init.bundles import installer, read_template
-from znoded.deploy.init.generated_files import GeneratedFiles, update_installer
+from znoded.deploy.init.generated_files import GeneratedFiles
 
-RELEASE_0_6 = "3efb299d"
 CONFLICT = None
 PROFILE, EDIT = 'hosts = "a:71,[::2]:71"\n', "timeout = 30\n"
 JOB, NEW_JOB = '- targets: ["a:7", "b:7"]\n- targets: []\n', '- targets: ["a:7"]\n- targets: ["p:7"]\n'
@@ -74,7 +68,7 @@ def test_no_hand_edit_is_lost(quick_path, capsys, name):
             update(directory, name, generated)
             path.unlink()
         if stored:
-            path.write_text(stored, "latin-1")
+            path.write_text(stored, "utf-8")
         if written is CONFLICT:
             with pytest.raises(click.ClickException, match=f"{path}.*{'ca.crt' if 'crt' in name else 'cluster.toml'}"):
                 update(directory, name, new)
@@ -103,21 +97,3 @@ def test_a_script_is_executable_and_a_file_keeps_its_mode_and_its_link(quick_pat
         update(quick_path, name, "text")
     assert [(quick_path / name).stat().st_mode & 0o700 for name in ("a.sh", "a.yml")] == [0o700, 0o600]
     assert ((quick_path / "private").read_text(), (quick_path / "private").stat().st_mode & 0o777) == ("text", 0o600)
-
-
-@pytest.mark.skipif(not shutil.which("git"), reason="needs git")
-def test_the_unedited_files_of_0_6_are_replaced(quick_path):
-    def released(name):
-        shown = subprocess.run(["git", "show", f"{RELEASE_0_6}:conf/{name}"], cwd=ROOT, capture_output=True, text=True)
-        return shown.stdout or pytest.skip("needs the history of the repository")
-
-    for name in "prometheus-alerts.yml", "grafana-dashboard.json":
-        (quick_path / name).write_text(released(name))
-        assert update(quick_path, name, "new") == [name]
-    old = released("install-bundle.sh").replace("@NAME@", "member-7")
-    (path := quick_path / "member-7/install.sh").parent.mkdir()
-    for stored, expected in (old + EDIT, old + EDIT), (old, installer("member-7", read_template)):
-        path.write_text(stored)
-        update_installer(path.parent)
-        assert path.read_text() == expected
-    assert path.stat().st_mode & 0o100

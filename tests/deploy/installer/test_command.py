@@ -80,7 +80,7 @@ def test_only_an_update_restarts_the_server_for_a_new_setting(machine, capsys):
     edit("bundle/member-1.key", "key", "renewed")
     before = contents(machine.root)
     assert machine.install("--update --dry-run") == machine.install("--remove --dry-run") == UNDISTURBED
-    assert "member-1: running, has data; changes: files configuration restart\n" in capsys.readouterr().out
+    assert "member-1: changes: files configuration restart\n" in capsys.readouterr().out
     assert contents(machine.root) == before
     for options, has_setting in ("", False), ("--replace", True):
         assert (machine.install(options), (machine.etc / "member-1.key").read_text()) == (UNDISTURBED, "renewed")

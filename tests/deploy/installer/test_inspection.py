@@ -46,7 +46,7 @@ def test_a_report_has_no_secret_and_is_read_back_whole(paths):
     report = json.dumps(asdict(machine))
     assert "horse" not in report
     assert machine.installed.configuration.client_ports == (2281, 2181)
-    assert decode(Machine, json.loads(report)) == machine
+    assert decode(Machine, report) == machine
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,6 @@ import pytest
 
 from tests.deploy.init.directory import add, contents, edit, run, update
 from znoded.deploy.init.cluster_directory import deleted_servers, read_cluster
-from znoded.deploy.init.generated_files import checksum
 from znoded.deploy.rollout import local_steps
 
 HERE = Path()
@@ -59,9 +58,6 @@ def test_a_bundle_is_packed_whole_and_private(capsys):
     with tarfile.open(fileobj=io.BytesIO(base64.b64decode(packed["bundles"]["member-2"]))) as archive:
         assert {Path(each.name): archive.extractfile(each).read() for each in archive} == contents(Path("member-2"))
         assert {each.mode for each in archive} == {0o600}
-    Path("member-2/install.sh").write_text("an edited script")
-    assert run(f"rollout {pack}") == 1
-    assert "member-2/install.sh" in capsys.readouterr().err
 
 
 def test_the_inventory_of_another_cluster_is_refused(capsys):
@@ -147,14 +143,13 @@ def test_a_deleted_server_without_an_address_is_sought_at_the_first_name_in_its_
     assert deleted_servers(HERE, read_cluster(HERE)) == {"member-2": "b"}
 
 
-def test_members_are_claimed_by_an_installer_of_this_release(capsys):
-    Path("member-2/install.sh.new").touch()
+def test_members_are_claimed_by_the_installer_in_their_bundle(capsys):
+    add("proxies", '1 = {host = "p"}')
+    assert update() == 0
+    add("members", '3 = {host = "c"}')
     shutil.copytree("member-1", "member-1.old")
     installers = output("begin . . admin.toml", capsys)["installers"]
-    assert installers == {
-        "member-1": f"{Path.cwd()}/member-1/install.sh",
-        "member-2": f"{Path.cwd()}/member-2/install.sh.new",
-    }
+    assert installers == {name: f"{Path.cwd()}/{name}/install.sh" for name in ("member-1", "member-2")}
 
 
 def test_a_check_needs_no_key_of_the_ca(capsys):
@@ -171,25 +166,6 @@ def test_a_check_needs_no_key_of_the_ca(capsys):
     Path("../ca.key").rename("ca.key")
     begun = output("begin . . admin.toml --check", capsys)
     assert (len(begun["servers"]), begun["is_before_edit"]) == (3, False)
-
-
-def test_an_edited_installer_of_0_7_keeps_its_playbook(capsys):
-    playbook, record = Path("deploy.yml"), json.loads(Path("generated.json").read_text())
-    new = playbook.read_text()
-    playbook.write_text("of 0.7")
-    Path("generated.json").write_text(json.dumps(record | {"deploy.yml": checksum("of 0.7")}))
-    Path("member-2/install.sh").write_text("an edited script")
-    assert (update(), playbook.read_text()) == (0, "of 0.7")
-    assert "member-2/install.sh" in capsys.readouterr().err
-    Path("member-2/install.sh").unlink()
-    assert (update(), playbook.read_text()) == (0, new)
-
-
-@pytest.mark.parametrize(("host", "is_removed"), [("a", True), ("spare", False)])
-def test_the_playbook_of_0_7_uninstalls_nothing_for_a_copy_with_other_hosts(host, is_removed):
-    edit("cluster.toml", '"a"}\n2 = {host = "b"}', f'"{host}"}}')
-    assert update() == 0
-    assert ("member-2" in Path("inventory.yml").read_text()) == is_removed
 
 
 def test_no_backup_is_overwritten(monkeypatch):

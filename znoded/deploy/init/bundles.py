@@ -22,7 +22,7 @@ from znoded.deploy.init.pki import ANY_PROXY, CA, METRICS_CA
 CLIENT_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 8080, 7000, 2380
 ADMIN, PROMETHEUS = "admin", "prometheus"
 CONFIG_FILE = "znoded.toml"
-INSTALLER, PLAYBOOK, INVENTORY = "install.sh", "deploy.yml", "inventory.yml"
+INSTALLER, INVENTORY = "install.sh", "inventory.yml"
 SUPERUSERS = ("auth", "superusers")
 #: The CAs that the metrics port trusts.
 METRICS_TRUST_FILE = "metrics-clients.crt"
@@ -64,7 +64,7 @@ def generate(
         files[f"{name}/{METRICS_TRUST_FILE}"] = cas[CA] + cas[METRICS_CA]
     files |= {f"{PROMETHEUS}/prometheus.yml": _prometheus_job(cluster), f"{PROMETHEUS}/{CA}.crt": cas[CA]}
     files |= {f"{PROMETHEUS}/{name}": template(name) for name in ("prometheus-alerts.yml", "grafana-dashboard.json")}
-    files |= {name: template(name) for name in ("ansible.cfg", "deploy-plan.yml", "deploy-step.yml", PLAYBOOK)}
+    files |= {name: template(name) for name in ("ansible.cfg", "deploy-plan.yml", "deploy-step.yml", "deploy.yml")}
     files[INVENTORY] = _inventory(cluster, removed)
     return files | {f"{name}.toml": _profile(cluster, name) for name in cluster.operators}
 
@@ -227,11 +227,6 @@ client_ca = "{METRICS_TRUST_FILE}"
 def installer(name: str, template: Callable[[str], str]) -> str:
     """Return the text of install.sh for the server `name`, such as "member-1"."""
     return template("install-bundle.sh").replace("@NAME@", name).replace("@MODULES@", _installer_modules())
-
-
-def can_report(installer_text: str) -> bool:
-    """Return whether an install.sh has the options that the playbook needs. Those before 0.8 lack them."""
-    return "znoded.deploy.installer" in installer_text
 
 
 def _installer_modules() -> str:

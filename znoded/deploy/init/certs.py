@@ -11,7 +11,7 @@ from znoded.cli.output import stacked
 from znoded.cli.seconds import Days
 from znoded.deploy.init.cluster_directory import read_cluster, warn_if_clone
 from znoded.deploy.init.cluster_file import CLUSTER_FILE, with_added
-from znoded.deploy.init.generated_files import GeneratedFiles, update_installer
+from znoded.deploy.init.generated_files import GeneratedFiles
 from znoded.deploy.init.pki import ANY_PROXY, CA, CA_DAYS, DEFAULT_DAYS, Pki, client_names, server_names
 from znoded.net.tls.revocation import LIST_FILE
 
@@ -147,8 +147,6 @@ def _revoke(directory: Path, named: list[str]) -> None:
         if name not in found and len(found) > 1:
             raise click.ClickException(f"{name} is a host of {', '.join(found)}; name the one to revoke")
         names += [name] if name in found else found
-    for bundle in pki.bundles:
-        update_installer(bundle)
     pki.revoke(names)
     for name in dict.fromkeys(names):
         click.echo(_revoked_message(directory, name))
@@ -159,7 +157,7 @@ def _revoke(directory: Path, named: list[str]) -> None:
     else:
         click.echo(f"Copy {directory / LIST_FILE} to each member and proxy, into the directory of its CA file.")
         click.echo(f"Where {LIST_FILE} has the list of another CA, append this one to it instead.")
-    click.echo("None needs a restart, but releases before 0.7 do not look for this file: upgrade them.")
+    click.echo("None needs a restart.")
 
 
 def _revoked_message(directory: Path, name: str) -> str:
@@ -187,6 +185,5 @@ def _certificates_to_add(
         raise click.UsageError("this directory has bundles: add members and proxies with `znoded init`")
     wanted |= {name: [] for name in clients if name not in wanted}
     pki.check(wanted)
-    if pki.has_bundles or not hosts:  # otherwise allow a client named like a host, as 0.5 did for proxies
-        pki.check_client_names(wanted)
+    pki.check_client_names(wanted)
     return wanted

@@ -20,7 +20,7 @@ from znoded.common.input_files import read_tables, read_text
 from znoded.config import ConfigError, parse
 from znoded.deploy.init import bundles
 from znoded.deploy.init.adoption import derive_cluster_file
-from znoded.deploy.init.bundles import CONFIG_FILE, INSTALLER, INVENTORY, PLAYBOOK, PROMETHEUS
+from znoded.deploy.init.bundles import CONFIG_FILE, INSTALLER, INVENTORY, PROMETHEUS
 from znoded.deploy.init.cluster_file import CLUSTER_FILE, Cluster, Server, parse_cluster
 from znoded.deploy.init.generated_files import GeneratedFiles, checksum
 from znoded.deploy.init.git_repository import IGNORE_FILE, committed_lines, warn_of_exposed_secrets, with_ignore_rules
@@ -113,23 +113,12 @@ def plan_update(directory: Path) -> Update:
     new = {name: wanted[name] for name in own if pki.needs_key(name) or wanted[name] != pki.hosts_of(name)}
     hosts = [*wanted.values(), *map(pki.hosts_of, holders)]
     for name, text in generate(directory, cluster).items():
-        if name == PLAYBOOK and _keeps_playbook(cluster, files):
-            continue
         listed = [each for each in hosts if name.startswith(f"{PROMETHEUS}/") or ANY_PROXY not in each]
         files.update(name, text, {host for each in listed for host in each})
     files.changes[IGNORE_FILE] = with_ignore_rules(files.text(IGNORE_FILE))
     for name in cluster.servers:
         _restore_history(directory, f"{name}/{HISTORY}", files)
     return Update(cluster, files, wanted, new)
-
-
-def _keeps_playbook(cluster: Cluster, files: GeneratedFiles) -> bool:
-    """Return whether the present playbook must stay, since only it can run a hand-edited installer of 0.7."""
-    old = [name for name in cluster.servers if not bundles.can_report(files.text(f"{name}/{INSTALLER}"))]
-    if not old or not files.text(PLAYBOOK):
-        return False
-    warn(f"warning: {PLAYBOOK} is not updated while {old[0]}/{INSTALLER} is an edited one of an earlier release")
-    return True
 
 
 def _restore_history(directory: Path, name: str, files: GeneratedFiles) -> None:
@@ -181,15 +170,8 @@ def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
     if unpublished and any(each.get("client") for each in cluster.entries.values()):
         warn(f"warning: Curator would not use member {unpublished[0]}: give every member a `client` address, or none")
     pki = Pki(directory)
-    # The 0.7 playbook uninstalls every `removed` host, even if this directory is a copy that describes another cluster.
-    peers = {each["peer"] for each in cluster.entries.values()}
-    removed = {
-        name: host
-        for name, host in deleted_servers(directory, cluster).items()
-        if peers.intersection(parse_configuration(read(directory / name / CONFIG_FILE)).other_peers)
-    }
     cas = {name: pki.path(name).read_text() for name in (CA, METRICS_CA)}
-    return bundles.generate(cluster, removed, cas, bundles.read_template)
+    return bundles.generate(cluster, deleted_servers(directory, cluster), cas, bundles.read_template)
 
 
 def deleted_servers(directory: Path, cluster: Cluster) -> dict[str, str]:

@@ -16,16 +16,10 @@ import click
 from znoded.cli.output import warn
 from znoded.common.addresses import host_of
 from znoded.common.input_files import read_text
-from znoded.deploy.init.bundles import CONFIG_FILE, INSTALLER, installer, read_template
+from znoded.deploy.init.bundles import CONFIG_FILE
 from znoded.deploy.init.pki import PUBLIC, write_file
 
 RECORD = "generated.json"
-#: The SHA-256 checksums of the installer, alert rules and dashboard of 0.6.0, which wrote no generated.json.
-_CHECKSUMS_0_6 = (
-    "165c7aef5a2101a3dcfe4d1f9b8b7abe997716a9b6b81f31828844f58088099d",
-    "bbe4240e55feb25ab2e7122f6915fe387a8a731c9084c5f7bd9d055fbbbb1314",
-    "12af69a69e17a363c75ebf0bac70ba02e3421d4a365aff152580e02e60c72673",
-)
 _SERVER_LIST = re.compile(r'(?:(?<=^hosts = )|(?<=- targets: ))(?:".*?"|\[.*?\])', re.MULTILINE)
 
 
@@ -34,18 +28,7 @@ def checksum(text: str) -> str:
 
 
 def _text(path: Path) -> str:
-    return read_text(str(path), fallback="latin-1") if path.exists() else ""
-
-
-def _is_from_0_6(path: Path) -> bool:
-    text = _text(path)
-    return checksum(text.replace(path.parent.name, "@NAME@") if path.name == INSTALLER else text) in _CHECKSUMS_0_6
-
-
-def update_installer(bundle: Path) -> None:
-    """Regenerate a server's install.sh if it is the unedited one of 0.6.0, which may install an outdated CRL."""
-    if _is_from_0_6(bundle / INSTALLER):
-        write_file(bundle / INSTALLER, installer(bundle.name, read_template).encode(), 0o755)
+    return read_text(str(path)) if path.exists() else ""
 
 
 class GeneratedFiles:
@@ -81,8 +64,7 @@ class GeneratedFiles:
     def is_edited(self, name: str) -> bool:
         """Return whether a file was hand-edited since it was generated, or since `cluster.toml` was derived from it."""
         text = self.text(name)
-        is_ours = checksum(text) == self._record.get(name) or _is_from_0_6(self._directory / name)
-        return not is_ours and text not in ("", self.text(f"{name}.adopted"))
+        return checksum(text) != self._record.get(name) and text not in ("", self.text(f"{name}.adopted"))
 
     def update(self, name: str, new: str, hosts: Collection[str] = ()) -> None:
         """Stage a file's newly generated text. Raises ClickException if a hand edit conflicts with that text.

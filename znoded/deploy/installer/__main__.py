@@ -114,13 +114,11 @@ class _Command:
         return Options(Mode(args.task), args.force, bool(args.restore), args.bootstrap, args.join)
 
     def _describe(self) -> None:
-        """Print the server's state and pending changes for --dry-run. Release 0.7's Ansible playbook parses this."""
+        """Print the pending changes for --dry-run."""
         if self._args.task in list(Mode):
-            machine = self._facts()
-            changes = plan_changes(machine, self._options)
+            changes = plan_changes(self._facts(), self._options)
             sys.stderr.writelines(f"{each}\n" for each in changes.warnings)
-            state = ("running" if machine.is_running else "stopped") + ", has data" * machine.data.has_tree
-            print(f"{self._name}: {state}; changes: {' '.join(changes.names) or 'none'}")
+            print(f"{self._name}: changes: {' '.join(changes.names) or 'none'}")
 
     def _change(self) -> None:
         args, paths = self._args, self._paths

@@ -29,9 +29,6 @@ from znoded.deploy.installer.system import (
     succeeds,
 )
 
-#: The exit status of release 0.6 for `check-config --strict`, which it lacks.
-_UNKNOWN_OPTION = 2
-
 
 class Installation:
     """Installs a server's files. Call `prepare`, optionally `restore`, then `put_files` and `start`, in this order."""
@@ -157,16 +154,13 @@ class Installation:
             self._put(f"{paths.record.name}/{CONFIG_FILE}", new)
 
     def _check_paths(self) -> None:
-        """Raise InstallError if a configured file or directory would keep the server from starting.
-
-        This runs `check-config --strict`. The systemd unit omits --strict, so that it can start earlier releases too.
-        """
+        """Raise InstallError if a configured file or directory would keep the server from starting."""
         paths = self._paths
         if Path(f"{paths.unit}.d").exists():
             return  # a systemd drop-in may create more directories
         paths.logs.mkdir(parents=True, exist_ok=True)  # systemd chowns it to the server's user
         check = attempt(paths.program, "check-config", "--strict", paths.etc / CONFIG_FILE)
-        if check.returncode not in (0, _UNKNOWN_OPTION):
+        if check.returncode:
             raise InstallError(
                 f"{check.stdout}{check.stderr}{self._machine.name} is installed, but not started with these files. "
                 "Correct the cause above, and run this again."

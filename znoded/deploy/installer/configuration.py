@@ -37,13 +37,13 @@ def _port_of(endpoint: str) -> str:
 
 def parse_configuration(content: bytes) -> Configuration:
     try:
-        return _from_tables(tomllib.loads(content.decode("utf-16" if b"\0" in content else "utf-8-sig")), content)
+        return _from_tables(tomllib.loads(content.decode("utf-8-sig")), content)
     except (ValueError, TypeError, KeyError, AttributeError):
         return Configuration(checksum(content))
 
 
 def _from_tables(tables: dict[str, Any], content: bytes) -> Configuration:
-    cluster = tables.get("cluster", tables.get("cell", {}))
+    cluster = tables.get("cluster", {})
     lines = {int(number): line for number, line in cluster.pop("members", {}).items()}
     members = tuple(
         Member(number, str(line["peer"]), str(line.get("role", VOTER)), str(line.get("client", "")))

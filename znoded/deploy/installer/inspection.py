@@ -173,7 +173,7 @@ def _reachable_peers(peers: list[str]) -> tuple[str, ...]:
 
 
 def _live_members(name: str, installed: Configuration, paths: Paths) -> str:
-    """Get the member list from the running server `name`, or "". znoded 0.6 needs the address and TLS options."""
+    """Get the member list from the running server `name`, or ""."""
     login = [f"--tls-ca={paths.etc}/ca.crt", f"--tls-cert={paths.etc}/{name}.crt", f"--tls-key={paths.etc}/{name}.key"]
     with suppress(ValueError, LookupError, TypeError):
         address = with_port(installed.peer, installed.client_ports[0])

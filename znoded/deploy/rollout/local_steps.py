@@ -73,7 +73,7 @@ def _run_cluster_step(directory: Path, step: LocalStep, survey: Survey) -> None:
                 raise click.ClickException(f"The cluster is not healthy. {_REPAIR_HINT}")
         case Action.BACKUP:
             save_backup(directory, survey.flags(step.cluster_id))
-        case Action.ADD | Action.REPLACE | Action.REMOVE:  # a deploy-step.yml of 0.8 also passes some claims here
+        case Action.ADD | Action.REPLACE | Action.REMOVE:
             for server in step.servers:
                 _change_member(action, server, step.cluster_id, survey)
 

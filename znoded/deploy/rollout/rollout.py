@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Collection
 from contextlib import nullcontext
 from dataclasses import asdict
 from pathlib import Path
@@ -72,7 +71,8 @@ def begin(directory: Path, inventory_directory: Path, profile: str, check: bool)
     program = PROGRAM if (directory / PROGRAM).exists() else ""
     chosen = "" if profile == inventory.profile and not is_edited else profile
     run = {"id": os.urandom(8).hex(), "version": version, "is_before_edit": is_before_edit}
-    installers = _member_installers(directory, {each["name"] for each in servers})
+    paths = (directory / each["name"] / INSTALLER for each in servers if each["name"].startswith("member-"))
+    installers = {each.parent.name: str(each) for each in paths if each.exists()}  # to claim those outside --limit
     print_json(run | {"servers": servers, "program": program, "profile": chosen, "installers": installers})
 
 
@@ -120,15 +120,6 @@ def _read_inventory(files: GeneratedFiles) -> Inventory:
             f"cannot read the hosts in {INVENTORY}: {error}. Nothing was changed. Make it plain YAML, with secrets in "
             "group_vars/ or in !vault values; or delete it, and `znoded init . --update` writes a new one"
         ) from error
-
-
-def _member_installers(directory: Path, names: Collection[str]) -> dict[str, str]:
-    """Return the path of each member's install.sh, with which a run claims the member if --limit leaves it out.
-
-    A hand-edited one may be too old for that. It then has the generated one beside it, which takes its place.
-    """
-    paths = sorted([*directory.glob(f"member-*/{INSTALLER}"), *directory.glob(f"member-*/{INSTALLER}.new")])
-    return {each.parent.name: str(each) for each in paths if each.parent.name in names}
 
 
 def _can_sign(directory: Path) -> bool:

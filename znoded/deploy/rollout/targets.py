@@ -8,8 +8,6 @@ import tarfile
 from dataclasses import dataclass
 from pathlib import Path
 
-import click
-
 from znoded.common.addresses import Address
 from znoded.deploy.init import bundles
 from znoded.deploy.init.bundles import ADMIN, CONFIG_FILE, INSTALLER
@@ -68,9 +66,6 @@ def packed_bundle(directory: Path, server: Target) -> str:
     files = {each.name: each.read_bytes() for each in (directory / server.name).iterdir() if each.is_file()}
     if server.is_deleted:
         files[INSTALLER] = bundles.installer(server.name, bundles.read_template).encode()
-    elif not bundles.can_report(files[INSTALLER].decode(errors="replace")):
-        path = f"{server.name}/{INSTALLER}"
-        raise click.ClickException(f"{path} is an edited one of an earlier release; delete it, or merge {path}.new")
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w:gz") as archive:
         for name, content in files.items():
