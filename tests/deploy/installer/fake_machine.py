@@ -36,6 +36,7 @@ class FakeMachine:
         self.bundle, self.etc, self.data = self.paths.bundle, self.paths.etc, self.paths.state / "data"
         self.is_running = self.is_enabled = False
         self.failing, self.listening, self.owners, self.uid, self.members = set(), set(), {}, "0", ""
+        self.release = "0.9.0"
         self.bundle.mkdir()
         self.paths.program.parent.mkdir(parents=True)
         self.paths.program.touch()
@@ -64,7 +65,8 @@ class FakeMachine:
         if self.failing.intersection(words) or ("is-active" in words and not self.is_running):
             return CompletedProcess(command, 1, "", "it failed")
         self._carry_out(words)
-        return CompletedProcess(command, 0, self.uid if words[0] == "id" else self.members, "")
+        outputs = {("id", "-u"): self.uid, ("znoded", "--version"): f"znoded {self.release}\n"}
+        return CompletedProcess(command, 0, outputs.get(tuple(words), self.members), "")
 
     def _own(self, path):
         assert Path(path).is_relative_to(self.root)

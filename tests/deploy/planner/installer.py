@@ -51,6 +51,7 @@ def read_facts(world: World, bundle: Bundle, program: str, *, restore: bool) -> 
     data = Data(disk.is_used, disk.cluster_id, host.number if disk.is_used else None, disk.is_seed, disk.marks)
     peers = (*wanted.configuration.other_peers, *(installed.configuration.other_peers if installed else ()))
     asks = cluster and installed.configuration.members != wanted.configuration.members
+    works = bool(host.program) and not host.is_venv_broken
     return Machine(
         name=bundle.config.name,
         bundle=wanted,
@@ -63,7 +64,7 @@ def read_facts(world: World, bundle: Bundle, program: str, *, restore: bool) -> 
         installed_data=data,
         has_backups=host.has_backups,
         is_restored=restore and host.is_restored,
-        program=Program(bool(host.program) and not host.is_venv_broken, host.program, program, host.built == program),
+        program=Program(works, host.program, program, host.built == program, release=host.program),
         # systemd shows a crash loop as active at some moments.
         is_running=bool(host.process) or (host.is_crash_looping and host.starts % 2 == 0),
         is_peer_port_closed=bool(installed and host.number and not host.process),

@@ -188,7 +188,10 @@ class Run:
 
 
 def _report(cluster: Cluster) -> Membership:
+    releases = {number: host.program for number, host in cluster.connected.items()}
     return {
-        number: LiveMember(seat.line, seat.votes == (seat.line.role == VOTER), number in cluster.connected)
+        number: LiveMember(
+            seat.line, seat.votes == (seat.line.role == VOTER), number in releases, release=releases.get(number, "")
+        )
         for number, seat in cluster.seats.items()
     }

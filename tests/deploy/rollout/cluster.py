@@ -28,10 +28,12 @@ class Cluster:
         self.servers = {f"{host}:2281": Server(ID, member=n) for host, n in zip("abcp", (1, 4, 7, None), strict=True)}
         healthy = {"phase": "voter", "blocks": "", "connected": True}
         self.rows = {each.line.number: asdict(each.line) | healthy | {"leads": each is A} for each in MEMBERS}
+        #: What the servers say of themselves in the cluster's report.
+        self.reports = []
 
     def connection_of(self, flags):
         self.profiles.add(flags["profile"])
-        answers = {(ID, CLUSTER): {"members": list(self.rows.values())}}
+        answers = {(ID, CLUSTER): {"members": list(self.rows.values()), "servers": self.reports}}
         admin = SimpleNamespace(json=lambda endpoint: answers.get((flags["cluster_id"], endpoint), {}))
         return SimpleNamespace(addresses=[Address("tunnel", 9)], tls_context="TLS", admin=admin)
 

@@ -75,6 +75,18 @@ def test_the_planner_gets_all_facts(scripted, state, tmp_path):
     assert not state().clusters[ID][4].is_up
 
 
+def test_the_planner_gets_what_each_member_says_of_itself(scripted, state, tmp_path):
+    (tmp_path / "bob.toml").touch()
+    scripted.reports = [
+        {"member": 1, "release": "0.8.0", "metrics": {}},
+        {"member": 4, "release": "0.9.0", "metrics": {"files_lost": 1}},
+        {"member": 7},
+        {"member": None, "release": "0.7.0", "metrics": {}},
+    ]
+    found = {number: (each.release, each.has_lost_files) for number, each in state().clusters[ID].items()}
+    assert found == {1: ("0.8.0", False), 4: ("0.9.0", True), 7: ("", False)}
+
+
 def test_the_planner_gets_each_variable(state):
     plain = state()
     assert (plain.clusters, {each.serves for each in plain.servers}) == ({}, {""})

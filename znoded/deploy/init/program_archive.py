@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 
 from znoded.cli.output import warn
+from znoded.deploy.installer.facts import is_too_old
 
 #: The files of a checkout that pip needs. Only these are packed, since a checkout may also hold data and keys.
 _SOURCES = ("LICENSE", "README.md", "constraints.txt", "pyproject.toml", "setup.cfg", "conf/*.*", "conf/cell/*.toml")
@@ -32,6 +33,8 @@ def packed_program(program: Path) -> bytes:
 def _files_of(program: Path) -> dict[str, Path]:
     """Return the files to pack, by their names in the archive."""
     if all((program / name).exists() for name in ("znoded/__init__.py", "setup.cfg", "constraints.txt")):
+        if found := re.search(r'__version__ = "(.*)"', (program / "znoded/__init__.py").read_text(encoding="utf-8")):
+            _check_release(program, found[1])
         paths = sorted(each for pattern in _SOURCES + _PACKAGES for each in program.glob(pattern) if each.is_file())
         return {path.relative_to(program).as_posix(): path for path in paths}
     if program.is_file() and program.suffix == ".whl":
@@ -42,7 +45,7 @@ def _files_of(program: Path) -> dict[str, Path]:
         if len(wheels) == 1:
             warn(f"warning: {program} has no dependencies; for servers to download them, give --program {wheels[0]}")
         return {f"wheels/{path.name}": path for path in wheels}
-    raise _bad_program(f"{program} is not a checkout of znoded 0.6 or later, a wheel, or a folder of wheels")
+    raise _bad_program(f"{program} is not a checkout of znoded, a wheel, or a folder of wheels")
 
 
 def _check_wheels(program: Path, wheels: list[Path]) -> None:
@@ -54,6 +57,12 @@ def _check_wheels(program: Path, wheels: list[Path]) -> None:
     own = [path.name for path in wheels if path.name.startswith("znoded-")]
     if len(own) != 1:
         raise _bad_program(f"exactly one wheel of znoded is needed, and {program} has {', '.join(own) or 'none'}")
+    _check_release(program, own[0].split("-")[1])
+
+
+def _check_release(program: Path, release: str) -> None:
+    if is_too_old(release):
+        raise _bad_program(f"{program} is znoded {release}; roll back to 0.9.0, and go on with that release's command")
 
 
 def _bad_program(message: str) -> click.BadParameter:

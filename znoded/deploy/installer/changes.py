@@ -7,7 +7,15 @@ from dataclasses import dataclass
 from enum import StrEnum, auto
 
 from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
-from znoded.deploy.installer.facts import Files, InstallError, Machine, member_lists_in, members_text, parse_members
+from znoded.deploy.installer.facts import (
+    Files,
+    InstallError,
+    Machine,
+    is_too_old,
+    member_lists_in,
+    members_text,
+    parse_members,
+)
 
 FORCE = "To install it all the same, give --force, or to the playbook -e force=true."
 
@@ -130,7 +138,10 @@ def reverts_settings(machine: Machine) -> bool:
 
 
 def _check_program(machine: Machine, mode: Mode) -> None:
-    if mode is Mode.UPDATE and machine.program.changes:
+    is_replaced = mode is Mode.UPDATE and machine.program.changes
+    if machine.is_member and is_too_old(machine.program.release) and (machine.is_running or not is_replaced):
+        raise too_old_error(machine.name, machine.program.release)
+    if is_replaced:
         return
     if not machine.program.works:
         raise InstallError(
@@ -139,6 +150,15 @@ def _check_program(machine: Machine, mode: Mode) -> None:
         )
     if machine.program.config_error:
         raise InstallError(machine.program.config_error)
+
+
+def too_old_error(name: str, release: str) -> InstallError:
+    """Return the error for a member whose release the upgraded members would refuse."""
+    return InstallError(
+        f"{name} has znoded {release}, and only members of 0.9.0 or later can be upgraded one at a time. Either take a "
+        "backup, stop all servers (`ansible members:proxies -b -a 'systemctl stop znoded'`), and roll out with this "
+        "release as --program. Or first upgrade to 0.9.0, with the command `znoded` of that release."
+    )
 
 
 def _runs_without_files(machine: Machine) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -12,6 +13,12 @@ VOTER, LEARNER = "voter", "learner"
 
 class InstallError(Exception):
     """An installation or roll-out was rejected or failed. The message tells the operator what to do next."""
+
+
+def is_too_old(release: str) -> bool:
+    """Return whether `release`, such as "0.8.0", is known to be before the last one, and so cannot be a peer."""
+    found = re.match(r"([0-9]+)\.([0-9]+)", release)
+    return found is not None and (int(found[1]), int(found[2])) < (0, 9)
 
 
 @dataclass(frozen=True)
@@ -161,6 +168,8 @@ class Program:
     #: The error, or else the warnings, from checking the bundle's configuration with the installed program.
     config_error: str = ""
     config_warnings: tuple[str, ...] = ()
+    #: The version of the installed program; empty if it is unknown.
+    release: str = ""
 
     @property
     def changes(self) -> bool:

@@ -26,6 +26,7 @@ def read_program(paths: Paths, source: Path | None, wheels: Path) -> Program:
         is_built=wheels.exists(),
         config_error=(check.stderr.strip() or "znoded check-config failed") if check.returncode else "",
         config_warnings=() if check.returncode else tuple(check.stderr.splitlines()),
+        release=attempt(paths.program, "--version").stdout.strip().removeprefix("znoded "),
     )
 
 

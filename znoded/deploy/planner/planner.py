@@ -50,6 +50,7 @@ class _Planner:
         self._outside = claims.outside_limit(state, self._cluster_id)
         self._has_leader = self._cluster_id in state.clusters
         self._live = state.clusters[self._cluster_id] if self._has_leader else membership.forecast(state)
+        rounds.check_releases(self._live)
         if state.selects_a_member:
             identity.check_lost_files(self._live)
         self._start = identity.start_options(state, self._cluster_id)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from znoded.common.addresses import host_of
-from znoded.deploy.installer.changes import FORCE
-from znoded.deploy.installer.facts import SECRET_IN_FILE, InstallError
+from znoded.deploy.installer.changes import FORCE, too_old_error
+from znoded.deploy.installer.facts import SECRET_IN_FILE, InstallError, is_too_old
 from znoded.deploy.planner.state import Membership, OrderError, Server, is_quorum, voters_of
 
 OFFLINE = "stop all members with `ansible members -b -a 'systemctl stop znoded'`, and roll out with the same members"
@@ -24,6 +24,13 @@ def can_reload_keys(server: Server) -> bool:
     if machine is None or not machine.program.works or machine.program.config_error:
         return False
     return machine.has_new_keys and not loses_name(server)
+
+
+def check_releases(live: Membership) -> None:
+    """Raise InstallError if a member runs a release that upgraded servers would refuse, even outside --limit."""
+    for number, member in live.items():
+        if is_too_old(member.release):
+            raise too_old_error(f"member-{number}", member.release)
 
 
 def check_without_leader(running: Sequence[Server], with_data: Sequence[Server], live: Membership) -> None:

@@ -73,6 +73,8 @@ class LiveMember:
     is_up: bool = True
     #: Whether the member runs on although its data files are gone.
     has_lost_files: bool = False
+    #: The version of znoded that the member runs; empty if it has not answered.
+    release: str = ""
 
 
 Membership = Mapping[int, LiveMember]

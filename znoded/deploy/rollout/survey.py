@@ -22,8 +22,9 @@ from znoded.status.rows import MemberRow
 
 
 class SurveyedMember(MemberRow):
-    """A row of the member list, and whether files of that member's data directory are gone."""
+    """A row of the member list, that member's version, and whether files of its data directory are gone."""
 
+    release: str
     files_lost: bool
 
 
@@ -82,11 +83,13 @@ class Survey:
         """Return the rows of `znoded members --json` by number. Raises ClickException unless there is a leader."""
         report = connection_of(self.flags(cluster_id)).admin.json(CLUSTER)
         rows = report.get("members", ())
-        lost = {each["name"] for each in report.get("servers", ()) if each.get("metrics", {}).get("files_lost")}
+        servers = report.get("servers", ())
+        releases = {each["member"]: each.get("release", "") for each in servers}
+        lost = {each["member"] for each in servers if each.get("metrics", {}).get("files_lost")}
         if not any(each["leads"] for each in rows):
             raise click.ClickException("the cluster has no leader")
-        staying = (each for each in rows if each["phase"] != "leaving")
-        return {each["number"]: {**each, "files_lost": f"member {each['number']}" in lost} for each in staying}
+        staying = {each["number"]: each for each in rows if each["phase"] != "leaving"}
+        return {n: {**row, "release": releases.get(n, ""), "files_lost": n in lost} for n, row in staying.items()}
 
     def membership(self, cluster_id: str) -> Membership:
         """Fetch the cluster's current members, and return them in the planner's format."""
@@ -97,6 +100,7 @@ class Survey:
                 has_role=row["phase"] == row["role"],
                 is_up=number in serving or (row["connected"] and not row.get("not_serving")),
                 has_lost_files=row["files_lost"],
+                release=row["release"],
             )
             for number, row in self.members(cluster_id).items()
         }
