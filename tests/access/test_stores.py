@@ -20,6 +20,7 @@ from znoded.net.tls.contexts import TlsSettings, make_contexts
 from znoded.net.tls.key_stores import (
     AS_CLIENT,
     AS_SERVER,
+    Password,
     TlsFilesError,
     choose_keys,
     load_keys,
@@ -138,10 +139,16 @@ def test_self_signed_clients_may_share_a_name(namesakes: list[Pki], tmp_path: Pa
 
 
 @pytest.mark.parametrize("form", [Issued.pkcs12, Issued.encrypted_pem])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_password_file_is_read_as_people_save_it(pki: Pki, tmp_path: Path, form, encoding: str) -> None:
     password_file = write(tmp_path / "password", f"{PASSWORD} \r\n\r\n".encode(encoding))
     assert "TLSv" in handshake(server(pki, certificate=form(pki.issue("own")), password_file=password_file))
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "latin-1"])
+def test_a_password_file_in_another_encoding_is_refused(tmp_path: Path, encoding: str) -> None:
+    with pytest.raises(TlsFilesError, match=r"password cannot be read: .*save the file as UTF-8"):
+        Password(path=str(write(tmp_path / "password", "sésame".encode(encoding)))).read()
 
 
 def test_a_password_may_end_in_a_blank(pki: Pki, tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from tests.cli.running import Znoded
 from znoded import proxy_service, service
 from znoded.config import ConfigError, load_zoo_cfg, parse
 
-EMPTY = [b"", b" \n\t\r\n", b"# member = 1\n", b"\xef\xbb\xbf", "# none\r\n".encode("utf-16")]
+EMPTY = [b"", b" \n\t\r\n", b"# member = 1\n", b"\xef\xbb\xbf", "# none\r\n".encode("utf-8-sig")]
 STARTS = [(service, "--config"), (service, "--zoo-cfg"), (proxy_service, "--config")]
 
 

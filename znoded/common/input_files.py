@@ -1,11 +1,10 @@
-"""Reads files that operators provide, with size limits, and in the text encodings that editors and shells produce.
+"""Reads files that operators provide, with size limits. Text is UTF-8.
 
 When a function raises OSError, `strerror` explains what is wrong with the file.
 """
 
 from __future__ import annotations
 
-import codecs
 import errno
 import os
 import re
@@ -21,13 +20,8 @@ MAX_STORE_BYTES = 16 << 20
 #: While a named pipe has no data, its path is checked at this interval.
 PIPE_CHECK_MS = 500
 
-#: Detects UTF-16 and UTF-32 from a file's first bytes: a byte order mark, or two ASCII characters.
-_WIDE_ENCODINGS = {
-    rb"\xff\xfe\0\0|\0\0\xfe\xff": "UTF-32",
-    rb"\xff\xfe|\xfe\xff": "UTF-16",
-    rb"([\t-~]\0){2}": "UTF-16-LE",
-    rb"(\0[\t-~]){2}": "UTF-16-BE",
-}
+#: The start of UTF-16 or UTF-32 text: a byte order mark, or two ASCII characters.
+_WIDE_TEXT = re.compile(rb"\xff\xfe|(\0\0)?\xfe\xff|([\t-~]\0){2}|(\0[\t-~]){2}")
 
 
 def read_bytes(path: str, max_bytes: int) -> bytes:
@@ -66,13 +60,24 @@ def _is_replaced(path: str, descriptor: int) -> bool:
         return False
 
 
-def read_text(path: str, *, fallback: str = "utf-8", max_bytes: int = MAX_TEXT_BYTES) -> str:
-    """Read a text file, detecting its encoding with `decode`. Raises OSError."""
+def read_text(path: str, *, strict: bool = True, max_bytes: int = MAX_TEXT_BYTES) -> str:
+    """Read a UTF-8 file. Raises OSError. Unless `strict`, bytes that are not UTF-8 become surrogates."""
     content = read_bytes(path, max_bytes)
     try:
-        return decode(content, fallback)
+        return _decode(content, "strict" if strict else "surrogateescape")
     except ValueError as error:
-        raise OSError(errno.EILSEQ, str(error), path) from error
+        raise OSError(errno.EILSEQ, f"{error}; save the file as UTF-8", path) from error
+
+
+def _decode(content: bytes, errors: str = "strict") -> str:
+    if b"\0" in content:
+        raise ValueError("it has NUL bytes: it is UTF-16, is padded, or is not text")
+    try:
+        text = content.decode("utf-8-sig", errors)
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise ValueError(f"line {line} is not UTF-8") from None
+    return re.sub("(?m)^\ufeff+", "", text)  # files that were joined with `cat` have several byte order marks
 
 
 def read_tables(path: str) -> dict[str, object]:
@@ -97,45 +102,26 @@ def _odd_character(text: str, error: Exception) -> str:
     return f"; the character there is U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
 
 
-def decode(content: bytes, fallback: str = "utf-8") -> str:
-    """Decode text as UTF-8, UTF-16 or UTF-32, or failing that as `fallback`. Raises ValueError with the cause.
-
-    Byte order marks at the start of a line are dropped: files that were joined with `cat` have several.
-    """
-    wide = _wide_encoding(content)
-    try:
-        text = content.decode(wide or "utf-8")
-    except UnicodeDecodeError as error:
-        if wide:
-            raise ValueError(f"it begins as {wide}, but is cut short or continues in another encoding") from None
-        if fallback == "utf-8":
-            line = content.count(b"\n", 0, error.start) + 1
-            raise ValueError(f"line {line} is not UTF-8; save the file as UTF-8") from None
-        text = content.removeprefix(codecs.BOM_UTF8).decode(fallback)
-    if "\0" in text:
-        raise ValueError("it has NUL bytes: it is padded, is not text, or is partly UTF-16")
-    return re.sub("(?m)^\ufeff+", "", text)
+def read_text_or_binary(path: str, max_bytes: int) -> bytes:
+    """Read a file that may be binary. Raises OSError, also for UTF-16 text, which would pass for binary data."""
+    content = read_bytes(path, max_bytes)
+    if _WIDE_TEXT.match(content) or _WIDE_TEXT.match(content.strip()):
+        raise OSError(errno.EILSEQ, "it is UTF-16 or UTF-32 text; save the file as UTF-8", path)
+    return content
 
 
 def read_pem_or_der(path: str, max_bytes: int = MAX_STORE_BYTES) -> bytes:
     """Read a file of keys, certificates or revocation lists. Raises OSError, also for UTF-16 or truncated PEM."""
-    content = read_bytes(path, max_bytes)
-    if wide := _wide_encoding(content):
-        raise OSError(errno.EILSEQ, f"it is {wide} text; save it as ASCII or UTF-8", path)
+    content = read_text_or_binary(path, max_bytes)
     if content.count(b"-----BEGIN ") > content.count(b"-----END "):
         raise OSError(errno.EINVAL, "it is cut short: a PEM block has no END line", path)
     return content
 
 
 def secret_text(secret: bytes) -> bytes:
-    """Normalize a secret from a file: convert it to UTF-8 and strip each line. A binary secret is unchanged."""
-    is_split = len(secret) % 2 == 1 and _wide_encoding(secret)  # an earlier strip cut a UTF-16 newline in half
+    """Normalize a secret from a file: drop byte order marks and strip each line. A binary secret is unchanged."""
     try:
-        text = decode(secret.removesuffix(b"\0") if is_split else secret)
+        text = _decode(secret)
     except ValueError:
         return secret
     return b"\n".join(line.strip() for line in text.encode().strip().splitlines()) or secret
-
-
-def _wide_encoding(content: bytes) -> str | None:
-    return next((name for start, name in _WIDE_ENCODINGS.items() if re.match(start, content)), None)

@@ -5,7 +5,6 @@ As in ZooKeeper, the lines go to `zoo.cfg.dynamic.VERSION`, and `dynamicConfigFi
 
 from __future__ import annotations
 
-import codecs
 import errno
 import os
 import re
@@ -14,12 +13,11 @@ import stat
 import javaproperties
 
 from znoded.common.atomic_file import atomic_file
-from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes
+from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes, read_text
 
 #: Keys of zoo.cfg that the dynamic file replaces.
 _MEMBERSHIP_KEY = re.compile(r"(zookeeper\.)?((server|group|weight)\..*|dynamicConfigFile|peerType)")
 _CLIENT_PORT_KEY = re.compile(r"(zookeeper\.)?clientPort(Address)?")
-_BOM_ENCODINGS = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
 _SERVER_KEY = re.compile(r"server\.([0-9]{1,3})")
 _VERSIONED_NAME = re.compile(r".*\.dynamic\.[0-9a-f]+")
 
@@ -40,7 +38,7 @@ class DynamicFile:
         return {number: ";".join(parts[:2]).rstrip("; ") for number, parts in self._parts().items()}
 
     def _parts(self) -> dict[int, list[str]]:
-        keys = javaproperties.loads(_read(self.path)[0])
+        keys = javaproperties.loads(read_text(self.path, strict=False))
         return {int(match[1]): text.split(";") for key, text in keys.items() if (match := _SERVER_KEY.fullmatch(key))}
 
     def _with_tls_ports(self, lines: str) -> str:
@@ -67,14 +65,14 @@ class DynamicFile:
             except (OSError, ValueError):
                 if self.path == self._zoo_cfg:
                     raise
-                _replace(self.path, lines, like=self.path)
+                _replace(self.path, lines.encode(), like=self.path)
         if self._named is not None and (self._zoo_cfg is None or not _VERSIONED_NAME.fullmatch(self._named)):
-            _replace(self._named, lines, like=self._named)
+            _replace(self._named, lines.encode(), like=self._named)
 
     def _switch(self, zoo_cfg: str, lines: str, version: int, drop_client_port: bool) -> str:
         """Write `lines` to a new versioned dynamic file, point zoo.cfg at that file, and return its path."""
         _check_writable(zoo_cfg)
-        before, encoding = _read(zoo_cfg)
+        before = read_text(zoo_cfg, strict=False)
         path = f"{zoo_cfg}.dynamic.{version:x}"
         kept = "".join(
             entry.source
@@ -85,20 +83,13 @@ class DynamicFile:
             )
         )
         if self.path == zoo_cfg:
-            _replace(f"{zoo_cfg}.bak", before, like=zoo_cfg, encoding=encoding)
-        _replace(path, lines, like=zoo_cfg)
+            _replace(f"{zoo_cfg}.bak", read_bytes(zoo_cfg, MAX_TEXT_BYTES), like=zoo_cfg)
+        _replace(path, lines.encode(), like=zoo_cfg)
         if not kept.endswith("\n") or kept.rstrip().endswith("\\"):
             kept += "\n\n"  # a backslash joins the next line
         pointer = javaproperties.join_key_value("dynamicConfigFile", path)
-        _replace(zoo_cfg, f"{kept}{pointer}\n", like=zoo_cfg, encoding=encoding)
+        _replace(zoo_cfg, f"{kept}{pointer}\n".encode(errors="surrogateescape"), like=zoo_cfg)
         return path
-
-
-def _read(path: str) -> tuple[str, str]:
-    """Return a file's text, and the encoding with which to write it back unchanged."""
-    content = read_bytes(path, MAX_TEXT_BYTES)
-    encoding = next((name for mark, name in _BOM_ENCODINGS.items() if content.startswith(mark)), "latin-1")
-    return content.decode(encoding, "surrogateescape"), encoding
 
 
 def _check_writable(path: str) -> None:
@@ -107,10 +98,10 @@ def _check_writable(path: str) -> None:
         raise PermissionError(errno.EACCES, "the file is read-only", path)
 
 
-def _replace(path: str, text: str, like: str, encoding: str = "latin-1") -> None:
+def _replace(path: str, content: bytes, like: str) -> None:
     """Replace a file atomically. It gets the permissions of the file `like`."""
     path = os.path.realpath(path)
     _check_writable(path)
     with atomic_file(path) as file:
         os.fchmod(file.fileno(), stat.S_IMODE(os.stat(like).st_mode))
-        file.write(text.encode(encoding, "surrogateescape"))
+        file.write(content)

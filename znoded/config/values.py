@@ -20,7 +20,7 @@ from twisted.internet.protocol import Factory
 from twisted.plugin import getPlugins
 
 from znoded.common.addresses import HOST, MAX_PORT, endpoint_at, is_ip_address, is_port
-from znoded.common.input_files import read_bytes, read_pem_or_der
+from znoded.common.input_files import read_bytes, read_pem_or_der, read_text_or_binary
 from znoded.common.login_schemes import VERIFIED, forms_of
 from znoded.common.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
 from znoded.common.word_traits import WORDS
@@ -250,7 +250,7 @@ def read_secret(path: str) -> bytes:
     """Read a secret file, stripping whitespace. Raises ValueError if it is unreadable, or has a bad mode or size."""
     try:
         mode = os.stat(path).st_mode
-        secret = read_bytes(path, MAX_SECRET_BYTES).strip()
+        secret = read_text_or_binary(path, MAX_SECRET_BYTES).strip()
     except OSError as error:
         raise ValueError(f"a file with {_SECRET} ({path}: {error.strerror})") from error
     if mode & (stat.S_IWOTH if _is_container_secret(path) else stat.S_IRWXO):

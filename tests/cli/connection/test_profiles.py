@@ -17,7 +17,7 @@ def profile(tmp_path, monkeypatch):
     return tmp_path / "znoded" / "prod.toml"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_profile_by_name_or_by_path(profile, encoding):
     text = "hosts = ['a:1', ' b:2/app']\ntls-ca = 'pki/ca.crt'\ntls_cert = '~/own'\ntimeout = 3\ntls = true\n"
     profile.write_text(text, encoding, newline="\r\n")

@@ -161,7 +161,7 @@ def test_the_operator_token_stands_for_the_superuser(server, znoded, tmp_path):
     assert "refuses the operator token" in znoded.fails("tenant", "remove", "by-admin", "--data-dir", tmp_path)
     with connected(server.address) as client, pytest.raises(AuthFailedError):
         client.add_auth("operator", "")
-    (tmp_path / "operator-token").write_text((server.data_dir / "operator-token").read_text(), "utf-16", newline="\r\n")
+    (tmp_path / "operator-token").write_text((server.data_dir / "operator-token").read_text(), "utf-8-sig")
     znoded.ok("tenant", "remove", "by-admin", "--data-dir", tmp_path)
 
 
@@ -177,8 +177,8 @@ def test_the_same_policy_file_gives_the_same_policy(server, znoded, encoding):
 
 def test_each_form_of_a_client_certificate(server, pki, tls_address, tmp_path):
     znoded, own, password = Znoded(tls_address), pki.issue("app"), tmp_path / "password"
-    password.write_text(f"{PASSWORD} \n", "utf-16", newline="\r\n")
-    (tmp_path / "ca").write_text(pki.ca.read_text(), "utf-16", newline="\r\n")
+    password.write_text(f"{PASSWORD} \n", "utf-8-sig", newline="\r\n")
+    (tmp_path / "ca").write_text(pki.ca.read_text(), "utf-8-sig", newline="\r\n")
     for certificate in own.pem, own.pkcs12(), own.encrypted_pem():
         assert znoded.ok("ls", "--tls-ca", tmp_path / "ca", "--tls-cert", certificate, "--tls-password-file", password)
     assert "password" in znoded.fails("ls", "--tls-cert", own.encrypted_pem())

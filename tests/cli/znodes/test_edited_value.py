@@ -1,4 +1,4 @@
-"""The editor's newline in every encoding, and JSON that an edit breaks."""
+"""The editor's newline in text and in binary data, and JSON that an edit breaks."""
 
 import os
 import subprocess
@@ -11,11 +11,9 @@ from tests.cli.znodes.user_programs import kept
 from znoded.cli.znodes.edited_value import broken_json, without_added_newline
 from znoded.testing import Server
 
-WIDE = ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"]
 TEXTS = [
     *[(each, "名字=old\r\n表") for each in ("utf-8", "utf-8-sig", "gbk", "shift-jis", "big5", "iso-2022-jp")],
     *[(each, "straße=old") for each in ("latin-1", "cp437")],
-    *[(each, text) for each in WIDE for text in ("k=old", "\ufeff名字名字old上")],
 ]
 
 
@@ -38,6 +36,7 @@ def test_text_ends_with_a_newline_only_if_it_did(encoding, text, newline):
         (b"\x08\x96\x01", b"\x08\x97\n"),
         (b"\xff\x01", b"\xff\n"),
         (b"\xff\xfe\0\x01", b"\xff\xfe\0\x02\n"),
+        ("old".encode("utf-16-be"), "new\n".encode("utf-16-be")),
         (b"text", b"\x89\x01\n"),
     ],
 )
@@ -57,7 +56,6 @@ def test_binary_data_loses_a_newline_only_if_nothing_else_changed(old, saved):
         (b"[]", b"\xef\xbb\xbf[]", "byte order mark"),
         (b"\xef\xbb\xbf[]", b"\xef\xbb\xbf[", "column 2"),
         (b"[]", b'["\xff"]', "byte 3 is not UTF-8"),
-        ("[1]".encode("utf-16"), "[1".encode("utf-16"), "column 3"),
         pytest.param(b"[]", b"[" * 500_000, "too deeply", id="deep"),
         pytest.param(b"[%s]" % (b"9" * 9000), b"[", "column 2", id="huge"),
     ],

@@ -154,7 +154,8 @@ LOGINS = [
     PLAIN.with_jaas('Server { a.B required user_bob="" user_c="${{d}}"; };')(
         keys={"auth.sasl_users.c": "${{d}}"}, notes=f"{JAAS}: bob"
     ),
-    PLAIN.with_jaas(b'Server { a.B required user_c="\xe9"; };')(keys={"auth.sasl_users.c": "é"}),
+    PLAIN.with_jaas(b'Server { a.B required user_c="\xc3\xa9"; };')(keys={"auth.sasl_users.c": "é"}),
+    PLAIN.with_jaas(b'Server { a.B required user_c="\xe9"; };')(refused=f"{JAAS}: conf/jaas.conf UTF-8"),
     PLAIN.with_jaas('Server { a.B required user_bob="x${y}"; };')(refused=f"{JAAS}: bob"),
     PLAIN.with_jaas("\n\nServer")(refused=f"{JAAS}: conf/jaas.conf 3"),
     PLAIN.with_jaas(None)(refused=f"{JAAS}: conf/jaas.conf"),

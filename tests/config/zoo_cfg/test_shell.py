@@ -41,8 +41,8 @@ def test_what_only_a_shell_could_give_is_unknown():
         assert read(f'V="<{text}>"').variables["V"] == f"<{UNKNOWN}>"
 
 
-def test_latin_1_and_carriage_returns_are_read():
-    assert read(b"V=\xe9\\\r\nb\rA=c\\").variables == {"V": "éb", "A": "c"}
+def test_a_byte_order_mark_and_carriage_returns_are_read():
+    assert read(b"\xef\xbb\xbfV=\xc3\xa9\\\r\nb\rA=c\\").variables == {"V": "éb", "A": "c"}
 
 
 def test_what_depends_on_a_condition_is_remembered():

@@ -34,7 +34,7 @@ def breaking_off(content, error):
 
 
 def test_any_key_of_a_file_with_comments_opens_a_backup(tmp_path):
-    (tmp_path / "key").write_bytes(f"# cl\xe9\n\n{OTHER}\r\n  {KEY} \n".encode("latin-1"))
+    (tmp_path / "key").write_bytes(f"# cl\xe9\n\n{OTHER}\r\n  {KEY} \n".encode("utf-8-sig"))
     assert decrypted(io.BytesIO(SEALED).read, tmp_path / "key") == (PLAIN[:7], PLAIN[7:])
 
 

@@ -25,7 +25,7 @@ MUTANTS = [
         "NamedBy.DEFAULTS and not is_known",
         "NamedBy.DEFAULTS and False",
     ),
-    Mutant("edit-cuts-binary-data", "znodes/edited_value.py", 'old_encoding is None and encoding != "utf-8"', "False"),
+    Mutant("edit-cuts-binary-data", "znodes/edited_value.py", "search(old + new)", "search(new)"),
     Mutant("lock-exits-0-after-a-failed-command", "lock/watchdog.py", "code if code >= 0", "0 if code >= 0"),
     Mutant(
         "set-ignores-the-version", "znodes/writing.py", "set_async(path, content, version)", "set_async(path, content)"

@@ -86,7 +86,7 @@ def operator_token(data_dir: str) -> str:
             ) from error
     if not (token := token or token_in_memory.find(data_dir)):
         raise click.ClickException(
-            f"{path} holds no token: delete it, and restart the member if `znoded status` shows no lost files"
+            f"{path} holds no token in UTF-8: delete it, and restart the member if `znoded status` shows no lost files"
         )
     return token.decode()
 

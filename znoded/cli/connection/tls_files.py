@@ -23,7 +23,6 @@ from znoded.net.tls.key_stores import (
     is_binary_store,
     load_keys,
     load_trusted,
-    with_password,
 )
 
 
@@ -55,22 +54,15 @@ def load_identity(context: ssl.SSLContext, certificate: str, key: str | None, pa
     else:
         chain = _read(certificate)
         private = _read(key) if key else chain
-
-    def load(password: str) -> None:
-        try:
-            with _as_file(chain) as chain_path, _as_file(private) as key_path:
-                context.load_cert_chain(chain_path, key_path, password)
-        except ssl.SSLError as error:
-            raise ValueError(error.reason) from error
-
     try:
-        with_password(load, password)
-    except ValueError as error:
+        with _as_file(chain) as chain_path, _as_file(private) as key_path:
+            context.load_cert_chain(chain_path, key_path, password)
+    except (ssl.SSLError, ValueError) as error:
         if b"-----BEGIN CERTIFICATE" not in chain:
             cause = f"{certificate} has no certificate as PEM, and is not a PKCS12 or JKS store"
         elif b"PRIVATE KEY-----" not in private:
             cause = f"{key or certificate} has no private key as PEM"
-        elif error.args[0] in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH"):
+        elif getattr(error, "reason", "") in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH"):
             cause = f"the key in {key or certificate} does not belong to {certificate}"
         elif b"ENCRYPTED" in private:
             cause = f"the key in {key or certificate} is encrypted, and its password is missing or wrong"
@@ -82,10 +74,10 @@ def load_identity(context: ssl.SSLContext, certificate: str, key: str | None, pa
 
 def _read(path: str) -> bytes:
     try:
-        text = read_text(path, fallback="latin-1", max_bytes=MAX_STORE_BYTES)
+        text = read_text(path, strict=False, max_bytes=MAX_STORE_BYTES)
     except OSError as error:
         raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
-    return "".join(f"{line.strip()}\n" for line in text.splitlines()).encode()
+    return b"".join(line.strip() + b"\n" for line in text.encode(errors="surrogateescape").splitlines())
 
 
 def _pem(certificates: Iterable[Certificate]) -> bytes:

@@ -14,7 +14,6 @@ from znoded.cli.subtree.acl_text import entry_text, lacks_hash, parse_entries
 from znoded.cli.subtree.limits import Expansion
 from znoded.cli.subtree.paths import tree_order
 from znoded.cli.subtree.tree_reader import Znode
-from znoded.common.input_files import decode
 from znoded.tree.paths import check_path
 from znoded.tree.znode import created_count
 
@@ -85,13 +84,12 @@ def _chunks(file: BinaryIO) -> Iterator[bytes]:
 def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
     """Validate and parse a dump. Raises BadDump, or Refusal if it omits too many parents."""
     try:
-        text = decode(content).rstrip()
-    except ValueError as error:
-        raise BadDump(str(error)) from error
-    del content
-    try:
-        document = json.loads(text, object_pairs_hook=_reject_duplicate_keys)
+        document = json.loads(content, object_pairs_hook=_reject_duplicate_keys)
+    except UnicodeDecodeError as error:
+        cause = f"byte {error.start + 1} is not {error.encoding.upper()}"
+        raise BadDump(f"{cause}: the file is cut short, or must be saved as UTF-8") from error
     except json.JSONDecodeError as error:
+        text = error.doc.rstrip()
         is_cut = text and (error.pos >= len(text) or error.msg.startswith("Unterminated"))
         cause = "the file is cut short" if is_cut else error.msg
         raise BadDump(f"not valid JSON at line {error.lineno}, column {error.colno}: {cause}") from error

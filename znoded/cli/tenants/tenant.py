@@ -21,7 +21,6 @@ from znoded.cli.subtree.access_rights import is_open
 from znoded.cli.subtree.new_acls import CREATE_FIRST, inherited_acl
 from znoded.cli.subtree.tree_reader import LiveTree, is_missing, similar_path, typo_hints
 from znoded.cli.tenants.move import forget, move, name_argument
-from znoded.common.input_files import decode as decode_text
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import SIZE_FORM, size_bytes
 from znoded.tree.moves.state import Phase
@@ -217,10 +216,9 @@ def _read_policy(name: str, file: IO[bytes]) -> Fields:
     if len(content) > MAX_FILE_BYTES:
         raise click.ClickException(f"{source}: it is too large for a policy, which has at most {POLICY_BYTES} bytes")
     try:
-        text = decode_text(content).strip()
-        if not text:  # for example, the previous command in a pipe failed
+        if not content.strip():  # for example, the previous command in a pipe failed
             raise ValueError("it is empty; a policy without roles and limits is written {}")
-        return _validate(name, json.dumps(_with_plain_sizes(decode(text.encode()))).encode())
+        return _validate(name, json.dumps(_with_plain_sizes(decode(content))).encode())
     except (ValueError, InvalidPolicy, click.ClickException) as error:
         raise click.ClickException(printable(f"{source}: {error}")) from None
 
@@ -235,7 +233,7 @@ def _require_support(connection: Connection, client: KazooLike) -> None:
     probe.check("/zookeeper", -2)
     if isinstance(connection.result(probe.commit_async())[0], exceptions.RolledBackError):
         raise click.ClickException(
-            "this cluster would not enforce a policy: tenants need znoded 0.2 on every member, and no live migration "
+            "this cluster would not enforce a policy: tenants need znoded at feature level 2, and no live migration "
             "that still follows ZooKeeper"
         )
 

@@ -260,5 +260,5 @@ def _text(directory: str, name: str) -> str:
     """Return the text of a regular file, or "" if it is missing or unreadable."""
     with suppress(OSError):
         if os.path.isfile(file := os.path.join(directory, name)):
-            return read_text(file, fallback="latin-1")
+            return read_text(file, strict=False)
     return ""

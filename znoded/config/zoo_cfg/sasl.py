@@ -48,7 +48,7 @@ def read_sections(result: Translation) -> tuple[str, dict[str, list[jaas.LoginMo
         return None
     path = jaas_path(named, result)
     try:
-        return path, jaas.parse(read_text(path, fallback="latin-1"))
+        return path, jaas.parse(read_text(path))
     except (OSError, ValueError) as error:
         result.refuse(JAAS_FILE, f"{path} cannot be read: {reason(error)}", error)
         return None

@@ -202,7 +202,7 @@ def _put_member(numbers: list[int], result: Translation) -> None:
         return
     path = next(filter(os.path.exists, paths), paths[0])
     try:
-        text = read_text(path, fallback="latin-1")
+        text = read_text(path, strict=False)  # only the first line counts
     except OSError as error:
         if len(numbers) > 1 or not isinstance(error, FileNotFoundError):
             result.refuse("myid", f"{path} cannot be read: {error.strerror}")

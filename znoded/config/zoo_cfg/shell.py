@@ -52,7 +52,7 @@ class Script:
         self._files += 1
         if self._files > MAX_FILES:
             raise ValueError(f"more than {MAX_FILES} files are sourced")
-        for words, chained in _commands(read_text(path, fallback="latin-1")):
+        for words, chained in _commands(read_text(path)):
             while words and words[0] in _KEYWORDS:
                 depth += _NESTING.get(words.pop(0), 0)
             if words:

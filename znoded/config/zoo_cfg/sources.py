@@ -94,7 +94,9 @@ def properties(text: str) -> Iterator[Setting]:
 
 def _file_settings(path: str, result: Translation) -> dict[str, Setting]:
     found: dict[str, Setting] = {}
-    for setting in properties(read_text(path, fallback="latin-1")):
+    for setting in properties(read_text(path, strict=False)):  # ZooKeeper takes any bytes in a comment
+        if re.search("[\udc80-\udcff]", setting.key + setting.raw):
+            raise ValueError(f"the line of {setting.key!a} is not UTF-8; save the file as UTF-8")
         if found.get(setting.key, setting).value != setting.value:
             result.notes.append(f"{setting.name}: is there more than once, the last one counts")
         found[setting.key] = setting

@@ -116,7 +116,7 @@ def _run(call: Callable[..., None], read: Read, sink: BinaryIO, keys: list[Any])
 
 def _identities(key_file: str) -> list[Any]:
     try:
-        lines = [line.strip() for line in read_text(key_file, fallback="latin-1").splitlines()]
+        lines = [line.strip() for line in read_text(key_file).splitlines()]
     except OSError as error:
         raise BackupError(f"{key_file} cannot be read: {error.strerror}") from error
     try:

@@ -39,7 +39,6 @@ from znoded.net.tls.key_stores import (
     load_trusted,
     next_change,
     pem_certificates,
-    with_password,
 )
 from znoded.net.tls.removed_cas import RemovedCas
 from znoded.net.tls.revocation import DistributionPoints, read_lists
@@ -214,7 +213,7 @@ def _load_pem_identity(settings: TlsSettings, context: SSL.Context) -> None:
         pem = read_pem_or_der(path)
         check_pem_keys(pem)
         secret = password if b"ENCRYPTED" in pem else ""
-        return with_password(lambda each: load_pem_private_key(pem, each.encode() or None), secret)
+        return load_pem_private_key(pem, secret.encode() or None)
 
     def use_key(_path: str) -> None:
         context.use_privatekey(key)

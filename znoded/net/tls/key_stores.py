@@ -100,14 +100,13 @@ class Password:
     path: str | None = None
 
     def read(self) -> str:
-        """Return the password, without the file's trailing newline. Raises TlsFilesError."""
+        """Return the password, without the white space around it in a file. Raises TlsFilesError."""
         if not self.path:
             return self.text
         try:
-            text = read_text(self.path, fallback="latin-1", max_bytes=MAX_PASSWORD_BYTES)
+            return read_text(self.path, max_bytes=MAX_PASSWORD_BYTES).strip()
         except OSError as error:
             raise TlsFilesError(f"{self.path} cannot be read: {error.strerror}") from error
-        return text.removesuffix("\n").removesuffix("\r")
 
 
 class KeyEntry(NamedTuple):
@@ -158,21 +157,13 @@ def pem_certificates(content: bytes) -> Iterator[Certificate]:
             yield load_pem_x509_certificate(block)
 
 
-def with_password(open_with: Callable[[str], Opened], password: str) -> Opened:
-    """Call `open_with(password)`, and retry without outer whitespace, which editors and Windows' `echo` add."""
-    if password != password.strip():
-        with suppress(ValueError):
-            return open_with(password)
-    return open_with(password.strip())
-
-
 def _load(
     path: str, password: str, from_jks: Callable[[bytes, str], Opened], from_pkcs12: Callable[[bytes, str], Opened]
 ) -> Opened:
     try:
         data = read_pem_or_der(path)
         parse = from_jks if data.startswith(_JKS_MAGIC) else from_pkcs12
-        return with_password(lambda each: parse(data, each), password)
+        return parse(data, password)
     except OSError as error:
         raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidVersion) as error:
