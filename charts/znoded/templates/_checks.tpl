@@ -68,8 +68,7 @@ quorum. The stop hook guards the same for a rollback or `helm template`, but can
 {{- if and (include "znoded.stopWait" $ | int) (eq $account $pod.spec.serviceAccountName) }}
 {{- $hasHook := false }}
 {{- range $pod.spec.containers }}
-{{- /* Images before 0.5 lack the hook's command, and `--reuse-values` keeps their tag. */}}
-{{- if and (eq .name "znoded") .lifecycle (not (regexMatch `:v?0\.[1-4]\b[^/]*$` .image)) }}{{ $hasHook = true }}{{ end }}
+{{- if and (eq .name "znoded") .lifecycle }}{{ $hasHook = true }}{{ end }}
 {{- end }}
 {{- range $pod.status.containerStatuses }}{{ if and $hasHook (eq .name "znoded") (hasKey .state "running") }}yes{{ end }}{{ end }}
 {{- end }}

@@ -26,8 +26,7 @@ def main() -> int:
     if arguments[:1] == ["--short"]:
         arguments[0] = "-k=test_in_short"
     else:
-        for version in "0.4", "0.5", "0.6":
-            python_of(version)  # it is installed here, where packages can be downloaded
+        python_of("0.9")  # it is installed here, where packages can be downloaded
     pytest = [sys.executable, "-m", "pytest", "--override-ini=python_files=check_*.py", str(Path(__file__).parent)]
     return subprocess.run(isolated([*pytest, *arguments]), check=False).returncode
 
