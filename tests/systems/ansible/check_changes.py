@@ -1,4 +1,4 @@
-"""A cluster of 0.6 goes through docs/operate/changes.md, while a Kazoo and a Curator client hold locks and write."""
+"""A cluster of 0.9 goes through docs/operate/changes.md, while a Kazoo and a Curator client hold locks and write."""
 
 import json
 import tomllib
@@ -6,12 +6,11 @@ import tomllib
 from tests.contract.upgrade.conftest import COMMITS, check_out, python_of
 from tests.support.waiting import wait_until
 from tests.systems.ansible.applications import Applications
-from tests.systems.ansible.machines import COMMIT_ALL
 from tests.systems.ansible.manual import CHANGES, blocks, installation
 
 THREE, FIVE, REPLACED = "zk1 zk2 zk3", "zk1 zk2 zk3 zk4 zk5", "zk1 zk2 zk6"
 LAST_SERVERS = f"{REPLACED} proxy1"
-HAND_EDIT = "sed -i 's/^\\[backup\\]$/&\\nkeep = 48/' member-*/znoded.toml\n"
+SETTING = "sed -i 's/^\\[settings\\]$/&\\nbackup.keep = 48/' cluster.toml\n"
 
 
 def test_each_change_is_one_edit_and_one_roll_out(machines, operator):
@@ -26,20 +25,18 @@ def test_each_change_is_one_edit_and_one_roll_out(machines, operator):
 
 
 def install_the_release(operator):
-    """Follow the page of 0.6 with its own program, and edit the bundles before they are installed."""
+    """Follow the page of 0.9 with its own program, and add a setting before the first roll-out."""
     checkout = operator.machine.root / "tmp/release"
     checkout.mkdir()
-    check_out(COMMITS["0.6"], checkout)
-    page = checkout / "docs/operate/cluster.md"
+    check_out(COMMITS["0.9"], checkout)
+    commands = installation(checkout / "docs/operate/cluster.md").replace("~/znoded", "/tmp/release")
     script = [
-        f"PATH={python_of('0.6').parent}:$PATH; cp -r /tmp/release .; cd release; {COMMIT_ALL}\n",
-        *blocks(page, "1. Install the program"),
-        installation(page).replace("cd ~/prod\n", f"cd ~/prod\n{HAND_EDIT}"),
+        f"PATH={python_of('0.9').parent}:$PATH\n",
+        commands.replace("cd ~/prod\n", f"cd ~/prod\n{SETTING}"),
         "znoded certs . --clients kazoo,curator --pkcs12",
     ]
     with operator.expecting(starts=THREE):
         operator.machine.run("".join(script))
-    assert not (operator.directory / "cluster.toml").exists()
 
 
 def installed(machine):
@@ -47,7 +44,7 @@ def installed(machine):
 
 
 def upgrade(machines, operator):
-    with operator.step("upgrade from 0.6", restarts=THREE):
+    with operator.step("upgrade from 0.9", restarts=THREE):
         operator.type(*blocks(CHANGES, "Upgrade"))
         operator.type(operator.roll_out)
     operator.run("znoded backup --verify before-upgrade.backup")

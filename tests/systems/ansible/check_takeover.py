@@ -1,32 +1,55 @@
-"""A directory and a machine of 0.7 are taken over, and rolled back with that release's own playbook."""
+"""A cluster of 0.9 is upgraded and rolled back. An older one is upgraded while it is stopped."""
 
 from tests.contract.upgrade.conftest import COMMITS, check_out, python_of
 
-HAS_NEW_PROGRAM = "ls /opt/znoded/lib/*/site-packages/znoded/rollout"
+HAS_NEW_PROGRAM = "ls /opt/znoded/lib/*/site-packages/znoded/deploy"
+THREE, UPGRADE = "zk1 zk2 zk3", "znoded init . --update --program ~/znoded"
 
 
-def test_a_cluster_of_0_7_is_upgraded_and_rolled_back(machines, operator):
-    checkout, server = operator.machine.root / "tmp/release", machines["zk1"]
+def roll_out_with(release, operator):
+    """Make a cluster with the release's own command and playbook. Return the shell line that selects that command."""
+    checkout = operator.machine.root / "tmp/release"
     checkout.mkdir()
-    check_out(COMMITS["0.7"], checkout)
-    with_release = f"PATH={python_of('0.7').parent}:$PATH\n"
-    operator.machine.run(f"{with_release}znoded init ~/prod --hosts zk1.example --program /tmp/release")
+    check_out(COMMITS[release], checkout)
+    with_release, hosts = f"PATH={python_of(release).parent}:$PATH\n", "zk1.example,zk2.example,zk3.example"
+    operator.machine.run(f"{with_release}znoded init ~/prod --hosts {hosts} --program /tmp/release")
     operator.run(f"{with_release}{operator.roll_out}znoded create /colour blue")
+    return with_release
+
+
+def test_a_cluster_of_0_9_is_upgraded_and_rolled_back(machines, operator):
+    with_release = roll_out_with("0.9", operator)
+    operator.run("echo '# edited' >>member-2/install.sh")
 
     # Ansible has loaded the old playbook before that generates the new one, so it runs with the new installer.
-    with operator.step("a setting, by the old playbook", restarts="zk1"):
+    with operator.step("a setting, by the old playbook", restarts=THREE):
         operator.edit(" [settings]\n+backup.keep = 48\n+hold_feature_level = 6\n")
         operator.type(operator.roll_out)
-    with operator.step("upgrade from 0.7", restarts="zk1"):
-        operator.type("znoded init . --update --program ~/znoded")
+    with operator.step("upgrade from 0.9", restarts=THREE):
+        operator.type(UPGRADE)
         operator.type(operator.roll_out)
-    server.run(HAS_NEW_PROGRAM)
+    for name in THREE.split():
+        machines[name].run(HAS_NEW_PROGRAM)
 
     operator.run("cp -r ~/znoded ~/broken; echo 'raise SystemExit(3)' >~/broken/znoded/command.py")
     with operator.expecting():
         operator.is_refused(f"znoded init . --update --program ~/broken; {operator.roll_out}", "is not installed")
 
-    with operator.expecting(restarts="zk1"):
-        operator.run(f"{with_release}znoded init . --update --program /tmp/release; {operator.roll_out}")
-    server.run(f"! {HAS_NEW_PROGRAM}")
+    with operator.expecting(restarts=THREE):
+        operator.run(f"znoded init . --update --program /tmp/release; {operator.roll_out}")
+    for name in THREE.split():
+        machines[name].run(f"! {HAS_NEW_PROGRAM}")
+    with operator.expecting():
+        operator.run(f"{with_release}znoded init . --update; {operator.roll_out}")
+    assert "blue" in operator.run("znoded get /colour")
+
+
+def test_an_older_cluster_is_upgraded_only_while_it_is_stopped(machines, operator):
+    roll_out_with("0.8", operator)
+    with operator.expecting():
+        operator.is_refused(f"{UPGRADE}; {operator.roll_out}", r"has znoded 0\.8\.0")
+    operator.run("ansible members:proxies -b -a 'systemctl stop znoded'")
+    with operator.step("upgrade from 0.8", starts=THREE):
+        operator.type(operator.roll_out)
+    machines["zk1"].run(HAS_NEW_PROGRAM)
     assert "blue" in operator.run("znoded get /colour")

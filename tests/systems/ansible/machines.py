@@ -59,7 +59,6 @@ def wheelhouse() -> Path:
         setup = ConfigParser()
         setup.read(ROOT / "setup.cfg")
         wanted = f"setuptools wheel {setup['options']['install_requires']} {setup['options.extras_require']['backup']}"
-        wanted += " tomli-w"  # for releases 0.6 and 0.7, which some checks install first
         with tempfile.TemporaryDirectory() as scratch:
             pip = sys.executable, "-m", "pip", "--python=/usr/bin/python3", "--quiet"
             run(*pip, "wheel", f"--constraint={constraints}", f"--wheel-dir={scratch}/wheels", *wanted.split())
