@@ -15,7 +15,7 @@ from OpenSSL import crypto
 from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from znoded.access.tls import certificate_identities
-from znoded.config import AuthConfig, ConfigError
+from znoded.config import ConfigError, parse
 from znoded.net.tls.contexts import TlsSettings, make_contexts
 from znoded.net.tls.key_stores import (
     AS_CLIENT,
@@ -57,14 +57,17 @@ def test_the_chain_of_a_key_is_shown_and_not_trusted(pki: Pki, tmp_path: Path, c
         tmp_path,
         f"openssl pkcs12 -export -in own.pem -certfile ca.crt -caname ca -passout pass:{PASSWORD} -out {store}",
     )
-    assert names(load_trusted(str(store), PASSWORD)) == ["CN=own"]
     scheme = f"-J-Dkeystore.pkcs12.certProtectionAlgorithm={cipher}"
     run(tmp_path, f"keytool {scheme} -importcert -noprompt -alias clients -file clients.crt {STORE} new.p12")
     copy = f"-srckeystore {store} -srcstorepass {PASSWORD} -destkeystore new.p12 -deststorepass {PASSWORD}"
     run(tmp_path, f"keytool {scheme} -importkeystore {copy} && mv new.p12 {store}")
-    assert names(load_trusted(str(store), PASSWORD)) == ["CN=clients", "CN=own"]
+    with pytest.raises(TlsFilesError, match="must hold no private key") as refusal:
+        load_trusted(str(store), PASSWORD)
+    advice = str(refusal.value).split("`")[1].replace("THIS_FILE", str(store))
+    run(tmp_path, f"{advice} -srcstorepass {PASSWORD} -deststorepass {PASSWORD}")
+    assert names(load_trusted(str(trust := tmp_path / "trust.jks"), PASSWORD)) == ["CN=clients", "CN=own"]
     assert names(load_keys(str(store), PASSWORD)[0].chain) == ["CN=ca", "CN=own"]
-    context = server(pki, certificate=store, password=PASSWORD, client_ca=store, ca_password=PASSWORD)
+    context = server(pki, certificate=store, password=PASSWORD, client_ca=trust, ca_password=PASSWORD)
     assert "TLSv" in handshake(context, clients.issue("app"))
     assert "not signed by a trusted CA" in handshake(context, pki.issue("stranger"))
 
@@ -193,6 +196,12 @@ def test_a_superuser_is_named_as_the_tools_print_the_subject(tmp_path: Path) -> 
     run(tmp_path, "keytool -J-Duser.language=en -printcert -file ops.crt | grep Owner >> names")
     shown = crypto.load_certificate(crypto.FILETYPE_PEM, (tmp_path / "ops.crt").read_bytes())
     transport = SimpleNamespace(getPeerCertificate=lambda: shown)
-    printed = (tmp_path / "names").read_text().splitlines()
-    configs = [AuthConfig(superusers=(f"x509:{name}",)) for name in (*printed, "CN=ops")]
-    assert [SUPER in certificate_identities(transport, config) for config in configs] == [True] * 4 + [False]
+    right, *others = (tmp_path / "names").read_text().splitlines()
+
+    def is_superuser(name: str) -> bool:
+        return SUPER in certificate_identities(transport, parse({"auth": {"superusers": [f"x509:{name}"]}}).auth)
+
+    assert (is_superuser(right.removeprefix("subject=")), is_superuser("CN=ops")) == (True, False)
+    for name in right, *others:
+        with pytest.raises(ConfigError, match=r"auth\.superusers.*-nameopt RFC2253"):
+            is_superuser(name)

@@ -123,7 +123,7 @@ def test_a_certificate_counts_if_a_client_port_would_accept_it(files):
 @pytest.mark.parametrize("plain", ["127.0.0.1", "localhost"])
 def test_a_caller_who_would_need_a_certificate_at_the_client_ports_needs_it_here(files, plain):
     client = {"listen": [f"tcp:2181:interface={plain}"], "tls": files.tls | {"listen": [":2281"]}}
-    viewers = viewers_of(client=client, auth=AUTH | {"superusers": ["x509:CN = ops", "sasl:CN=ann"]})
+    viewers = viewers_of(client=client, auth=AUTH | {"superusers": ["x509:CN=ops", "sasl:CN=ann"]})
     found = [outcome(viewers.of, None, each) for each in (None, files.eve, files.ann, files.ops)]
     assert found == ["refused", "refused", Viewer((ANN,)), Viewer((SUPER,))]
     assert outcome(viewers.as_client, None, files.ops) == ((b"x509", b"CN=ops"), SUPER)

@@ -9,10 +9,10 @@ from znoded.common.login_schemes import X509
 from znoded.config import AuthConfig
 from znoded.config.tls_tables import TLS_1_2_SUITES, TLS_1_3_SUITES, TlsTable
 from znoded.net.reactor.interface import Reactor
+from znoded.net.tls.asn1 import subject_of
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
-from znoded.net.tls.distinguished_name import subject_of
 from znoded.net.tls.key_stores import Password
-from znoded.net.tls.printed_names import is_printed_as
+from znoded.net.tls.printed_names import decode_name, parse_name
 from znoded.net.tls.transport import TlsFactory
 from znoded.tree.acl import SUPER, Identity
 
@@ -50,6 +50,6 @@ def certificate_identities(transport: Any, config: AuthConfig) -> tuple[Identity
     own = certificate.to_cryptography()
     identity = (X509.name, subject_rfc2253(own))
     names = [name for scheme, _, name in (each.partition(":") for each in config.superusers) if scheme == X509.text]
-    if any(is_printed_as(subject_of(own.tbs_certificate_bytes), name) for name in names):
+    if names and decode_name(subject_of(own.tbs_certificate_bytes)) in map(parse_name, names):
         return identity, SUPER
     return with_superuser(identity, config)

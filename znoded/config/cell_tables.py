@@ -29,10 +29,11 @@ def _matching(pattern: str, expected: str) -> Reader:
 
 
 _server_name = _matching(r"[\w-]+(\.[\w-]+)*\.?", f"a host name without a port or *; one label may be {ANY_TENANT}")
-_SUBJECT_PART = r"\s*[A-Za-z0-9.]+\s*=(\\.|[^\\,+{}])+"
-_subject = _matching(
-    rf"{_SUBJECT_PART}([,+]{_SUBJECT_PART})*", f'attributes of a subject, such as "CN=billing" or "OU={ANY_TENANT}"'
-)
+_attributes = _matching(r"[^{}]+", f'attributes of a subject, such as "CN=billing" or "OU={ANY_TENANT}"')
+
+
+def _subject(value: object, key: str, problems: list[Problem]) -> object:
+    return _attributes(value, key, problems) and values.subject(value, key, problems)
 
 
 def _tenant(value: object, key: str, problems: list[Problem]) -> str | None:

@@ -21,7 +21,7 @@ from twisted.plugin import getPlugins
 
 from znoded.common.addresses import HOST, MAX_PORT, endpoint_at, is_ip_address, is_port
 from znoded.common.input_files import read_bytes, read_pem_or_der, read_text_or_binary
-from znoded.common.login_schemes import VERIFIED, forms_of
+from znoded.common.login_schemes import VERIFIED, X509, forms_of
 from znoded.common.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
 from znoded.common.word_traits import WORDS
 
@@ -420,6 +420,18 @@ def _matching(pattern: str) -> Callable[[object], str]:
     return convert
 
 
+def _subject(value: object) -> str:
+    from znoded.net.tls.printed_names import parse_name  # it loads cryptography, which most commands do not need
+
+    parse_name(text := _text(value))
+    return text
+
+
+def _superuser(value: object) -> str:
+    scheme, _, name = _matching(f"({'|'.join(VERIFIED)}):.+")(value).partition(":")
+    return f"{scheme}:{_subject(name) if scheme == X509.text else name}"
+
+
 boolean = _reader(_boolean, "true or false")
 directory = _reader(_path, "the path of a directory")
 file_path = _reader(_path, "the path of a file")
@@ -433,7 +445,8 @@ word = _reader(_word, f'"*" for all, or one of {", ".join(FOUR_LETTER_WORDS)}')
 secret = _reader(_secret, f"a text of {MIN_SECRET_BYTES} to {MAX_SECRET_BYTES} bytes", secret=True)
 store_file = pem_file("CERTIFICATE", or_store=True)
 readable_file = _reader(_readable_file, "the path of a file")
-superuser = _reader(_matching(f"({'|'.join(VERIFIED)}):.+"), forms_of(VERIFIED.values()))
+subject = _reader(_subject, "the subject of a certificate")
+superuser = _reader(_superuser, forms_of(VERIFIED.values()))
 secret_file = _reader(_secret_file, "the path of a file with a secret")
 backup_destination = _reader(_backup_destination, "the path of a directory, or s3://BUCKET/PREFIX")
 http_url = _reader(_matching(r"https?://[^\s/]+/?"), "a URL such as https://s3.example.org:9000")

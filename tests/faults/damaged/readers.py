@@ -223,8 +223,8 @@ def _of_tls(folder):
         Path(path).write_bytes(data)
         make_contexts(settings)
 
-    def store(password):
-        return partial(read, TlsSettings(path, path, path, password=Password(password), ca_password=Password(password)))
+    def store(password, ca=path):
+        return partial(read, TlsSettings(path, path, ca, password=Password(password), ca_password=Password(password)))
 
     p12s = [
         stores.p12(own, pki.certificate, each)
@@ -236,7 +236,7 @@ def _of_tls(folder):
         lists.append(pki.crl.read_bytes())
     readers = {
         "jks": (store(""), [stores.jks(own, pki.certificate)]),
-        "pkcs12": (store(PASSWORD), p12s),
+        "pkcs12": (store(PASSWORD, str(pki.ca)), p12s),
         "pem": (store(PASSWORD), [own.pem.read_bytes() + pki.ca.read_bytes(), own.encrypted_pem().read_bytes()]),
         "crl": (partial(read, TlsSettings(str(own.pem), str(own.pem), str(pki.ca), crl=path)), lists),
     }

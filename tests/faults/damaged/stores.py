@@ -40,9 +40,9 @@ def jks(issued, ca):
     )
 
 
-def p12(issued, ca, cipher, rounds=1):
+def p12(issued, ca, cipher):
     """`cipher` is a `pkcs12.PBES`."""
-    encryption = PrivateFormat.PKCS12.encryption_builder().kdf_rounds(rounds).key_cert_algorithm(cipher)
+    encryption = PrivateFormat.PKCS12.encryption_builder().kdf_rounds(1).key_cert_algorithm(cipher)
     return pkcs12.serialize_key_and_certificates(
         b"own", issued.key, issued.certificate, [ca], encryption.build(PASSWORD.encode())
     )

@@ -1,19 +1,15 @@
 """Every reader refuses a damaged file with its own error, in time that follows the file's size and not its fields."""
 
-import base64
 import struct
 from contextlib import closing, suppress
 
 import pyrage
 import pytest
-from cryptography.hazmat.primitives.serialization.pkcs12 import PBES
 
 from tests.faults.damaged.readers import SALT, SEGMENT_HEADER, SEPARATOR, all_readers
-from tests.faults.damaged.stores import der, p12
+from tests.faults.damaged.stores import der
 from tests.support.effort import no_more_work_than
-from tests.support.pki import Pki
 from znoded.command import main
-from znoded.net.tls.der import elements
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
 from znoded.zab_raft.errors import CheckpointDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
@@ -26,11 +22,6 @@ from znoded.zab_raft.storage.segment import encode_entries
 MIB = 1 << 20
 #: Some seconds. What these tests look for takes minutes or never ends.
 STEPS = 100_000_000
-HUGE_COUNT = der(2, b"\x7f\xff\xff\xff")
-PBES2, PBKDF2, SCRYPT = (
-    der(6, bytes.fromhex(each)) for each in ("2a864886f70d01050d", "2a864886f70d01050c", "2b06010401da47040b")
-)
-AES = der(0x30, der(6, bytes.fromhex("60864801650304012a")), der(4, bytes(16)))
 
 
 @pytest.fixture(scope="module")
@@ -121,50 +112,6 @@ def test_a_logged_membership_change_that_is_none(readers):
 def test_a_segment_full_of_long_invalid_records(readers):
     start = struct.pack(">QII", SALT, 0, 4 * MIB)
     assert "full of invalid records" in refusal(readers["log"], SEGMENT_HEADER + start * (8 * MIB // len(start)))
-
-
-def with_counts(data, counts):
-    """DER in which each INTEGER 1234, also within octet strings, is the next of `counts`."""
-    old = der(2, (1234).to_bytes(2))
-    return b"".join(
-        next(counts)
-        if each.whole == old
-        else der(each.tag, with_counts(each.content, counts))
-        if old in each.content
-        else each.whole
-        for each in elements(data)
-    )
-
-
-@pytest.mark.parametrize("cipher", [PBES.PBESv2SHA256AndAES256CBC, PBES.PBESv1SHA1And3KeyTripleDESCBC])
-def test_each_iteration_count_of_a_pkcs12_store_is_bounded(readers, tmp_path, cipher):
-    pki, old = Pki(tmp_path), der(2, (1234).to_bytes(2))
-    own = pki.issue("own")
-    readers["pkcs12"].read(p12(own, pki.certificate, cipher, rounds=100_000))
-    version, content, checksum = next(elements(p12(own, pki.certificate, cipher, rounds=1234))).parts
-    stores = [
-        der(0x30, version.whole, content.whole, der(0x30, *(each.whole for each in checksum.parts[:2]), HUGE_COUNT))
-    ]
-    for_certificates, for_key = iter([HUGE_COUNT, old]), iter([old, HUGE_COUNT])
-    stores += [der(0x30, version.whole, with_counts(content.whole, each)) for each in (for_certificates, for_key)]
-    for store in stores:
-        assert "iterations of key derivation" in refusal(readers["pkcs12"], store)
-
-
-@pytest.mark.parametrize(
-    ("function", "numbers"), [(PBKDF2, HUGE_COUNT), (SCRYPT, der(2, b"\x40\0") + der(2, b"\x08") + der(2, b"\x7f\xff"))]
-)
-def test_the_cost_of_an_encrypted_pem_key_is_bounded(readers, function, numbers):
-    scheme = der(0x30, PBES2, der(0x30, der(0x30, function, der(0x30, der(4, bytes(8)), numbers)), AES))
-    key = base64.encodebytes(der(0x30, scheme, der(4, bytes(32))))
-    pem = b"-----BEGIN ENCRYPTED PRIVATE KEY-----\n" + key + b"-----END ENCRYPTED PRIVATE KEY-----\n"
-    assert "iterations of key derivation" in refusal(readers["pem"], pem + readers["pem"].valid[0])
-
-
-def test_der_that_is_nested_deeply_or_has_an_endless_identifier(readers):
-    assert "nested more than" in refusal(readers["pkcs12"], b"\x30\x80" * 100 + bytes(200))
-    checksum = der(0x30, der(0x30, der(6, b"\xff" * MIB), der(0x30)), der(4))
-    assert "object identifier of" in refusal(readers["pkcs12"], der(0x30, der(2, b"\3"), der(0x30), checksum))
 
 
 @pytest.mark.parametrize("find", [bytes.index, bytes.rindex], ids=["of the key", "trusted"])

@@ -12,7 +12,7 @@ from tests.support.pki import Pki
 from znoded.config import ConfigError, parse
 from znoded.config.cell_tables import RouteConfig
 from znoded.config.several_cells import cell_config
-from znoded.net.tls.printed_names import attributes_of, parse_names
+from znoded.net.tls.printed_names import attributes_of, parse_name
 from znoded.proxy.cells.routes import Routes, Target
 
 ROOT = Path(__file__).parents[3]
@@ -43,7 +43,8 @@ ERRORS = {
     "proxy.routes[0].port: 2182 is invalid: it must be a port of client.listen": ROUTE + 'port = 2182\ncell = "a"',
     "without its slash": ROUTE + 'port = 2181\ntenant = "/t"',
     "without a port or *": ROUTE + 'server_name = "*.example.org"\ncell = "a"',
-    "attributes of a subject": ROUTE + 'certificate = "/CN=app"\ncell = "a"',
+    "attributes of a subject": ROUTE + 'certificate = "CN={app}"\ncell = "a"',
+    "-nameopt RFC2253": ROUTE + 'certificate = "CN=app, O=x"\ncell = "a"',
     "server_name: needs a listener with TLS": ROUTE + 'server_name = "{tenant}.example.org"',
     "certificate: needs port 2181 to be a listener with client_ca": ROUTE + 'port = 2181\ncertificate = "O={tenant}"',
     "proxy.routes[1]: is never used": CELLS + '[[proxy.routes]]\nport = 2181\ncell = "a"\n' * 2,
@@ -87,11 +88,11 @@ def test_the_first_route_that_matches_counts(port, server_name, subject, expecte
     routes = [
         RouteConfig(port=1, cell="first"),
         RouteConfig(server_name="{tenant}.ZK.example.org."),
-        RouteConfig(certificate="o = Example, OU={tenant}"),
+        RouteConfig(certificate="O=Example,OU={tenant}"),
         RouteConfig(port=3, certificate=r"CN=Doe\, J.", tenant="fixed"),
     ]
     caller = SimpleNamespace(
-        port=port, server_name=server_name, subject=attributes_of(parse_names(subject)[0]) if subject else []
+        port=port, server_name=server_name, subject=attributes_of(parse_name(subject)) if subject else []
     )
     assert Routes(routes).target(caller) == expected
 
@@ -110,8 +111,8 @@ def test_the_examples_of_the_page_are_usable(tmp_path):
 
 
 def test_a_route_names_attributes_as_openssl_prints_them():
-    (name,) = parse_names("1.2.840.113549.1.9.1=#16056140622e63,O=Müller")
+    name = parse_name("1.2.840.113549.1.9.1=#16056140622e63,O=Müller")
     caller = SimpleNamespace(port=1, server_name="", subject=attributes_of(name))
-    texts = "emailAddress=a@b.c", r"O=M\C3\BCller", "emailAddress=x@b.c", "O=#zz"
+    texts = "emailAddress=a@b.c", r"O=M\C3\BCller", "emailAddress=x@b.c"
     cells = [Routes([RouteConfig(certificate=text, cell="a")]).target(caller).cell for text in texts]
-    assert cells == ["a", "a", "", ""]
+    assert cells == ["a", "a", ""]

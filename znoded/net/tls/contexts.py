@@ -26,7 +26,6 @@ from zope.interface import implementer
 from znoded.common.input_files import read_pem_or_der
 from znoded.net.reloaded import Reloaded, shared
 from znoded.net.tls.distinguished_name import subject_rfc2253
-from znoded.net.tls.key_derivation import check_pem_keys
 from znoded.net.tls.key_stores import (
     AS_CLIENT,
     AS_SERVER,
@@ -211,7 +210,6 @@ def _load_pem_identity(settings: TlsSettings, context: SSL.Context) -> None:
     def read_key(path: str) -> Any:
         """Load a PEM private key with `cryptography`. OpenSSL would prompt on the terminal for a missing passphrase."""
         pem = read_pem_or_der(path)
-        check_pem_keys(pem)
         secret = password if b"ENCRYPTED" in pem else ""
         return load_pem_private_key(pem, secret.encode() or None)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from cryptography.x509 import Certificate
 
-from znoded.net.tls.der import Element, elements
+from znoded.net.tls.asn1 import name_parts, string_bytes, subject_of
 
 #: The attribute types that RFC 2253 gives a keyword; Java writes all others as dotted numbers.
 KEYWORDS = {
@@ -28,7 +28,6 @@ KEYWORDS = {
 STRING_TAGS = frozenset((0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E))
 SHOWN_SUBJECT_CHARACTERS = 200
 ESCAPED = ',=+<>#;"\\'
-EXPLICIT_VERSION = 0xA0
 
 
 def quoted_subject(certificate: Certificate) -> str:
@@ -41,27 +40,15 @@ def subject_rfc2253(certificate: Certificate) -> bytes:
     return rfc2253(subject_of(certificate.tbs_certificate_bytes)).encode()
 
 
-def subject_of(tbs_certificate: bytes) -> bytes:
-    """The DER of the subject's name, from the signed part of a certificate (RFC 5280, 4.1)."""
-    (sequence,) = elements(tbs_certificate)
-    fields = [field for field in elements(sequence.content) if field.tag != EXPLICIT_VERSION]
-    _serial_number, _signature, _issuer, _validity, subject, *_ = fields
-    return subject.whole
-
-
 def rfc2253(name: bytes) -> str:
     """Format a DER-encoded name like `X500Principal.getName()`, with the most specific part first."""
-    (sequence,) = elements(name)
-    parts = ["+".join(map(_assertion, elements(part.content))) for part in elements(sequence.content)]
-    return ",".join(reversed(parts))
+    return ",".join("+".join(_assertion(*each) for each in part) for part in reversed(name_parts(name)))
 
 
-def _assertion(attribute: Element) -> str:
-    kind, value = elements(attribute.content)
-    dotted = kind.oid
-    if dotted not in KEYWORDS or value.tag not in STRING_TAGS:
-        return f"{KEYWORDS.get(dotted, dotted)}=#{value.whole.hex()}"
-    return f"{KEYWORDS[dotted]}={_escaped(value.content.decode(errors='replace'))}"
+def _assertion(kind: str, value: bytes) -> str:
+    if kind not in KEYWORDS or value[0] not in STRING_TAGS:
+        return f"{KEYWORDS.get(kind, kind)}=#{value.hex()}"
+    return f"{KEYWORDS[kind]}={_escaped(string_bytes(value).decode(errors='replace'))}"
 
 
 def _escaped(value: str) -> str:

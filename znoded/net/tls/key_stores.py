@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
-import struct
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -25,9 +24,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from twisted.logger import Logger
 
 from znoded.common.input_files import read_head, read_pem_or_der, read_text
-from znoded.net.tls import pkcs12_bags
-from znoded.net.tls.der import elements
-from znoded.net.tls.key_derivation import check_iterations
 
 AS_SERVER, AS_CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 
@@ -136,7 +132,7 @@ def load_keys(path: str, password: str = "") -> list[KeyEntry]:
 def load_trusted(path: str, password: str = "") -> list[Certificate]:
     """Load the trusted certificates of a JKS or PKCS12 store: as in Java, its trusted entries and each key's leaf.
 
-    The CAs in a key's chain are not trusted. Raises TlsFilesError.
+    The CAs in a key's chain are not trusted. Raises TlsFilesError, also for a PKCS12 store with a key.
     """
     entries, chains = _load(path, password, _jks_certificates, _pkcs12_certificates)
     if not entries and not chains:
@@ -169,43 +165,44 @@ def _load(
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidVersion) as error:
         kind = PasswordError if isinstance(error, PasswordError) else TlsFilesError
         raise kind(f"{path} cannot be used for TLS: {error}") from error
-    except (IndexError, StopIteration, RuntimeError, struct.error) as error:
-        raise TlsFilesError(f"{path} cannot be used for TLS: it is not a well-formed store") from error
 
 
 # ---- PKCS12
 
 
-def _pkcs12(data: bytes, password: str) -> tuple[list[KeyEntry], list[Certificate]]:
-    """Parse a PKCS12 store. Return its keys and all its certificates."""
-    check_iterations(pkcs12_bags.iteration_counts(data))
+def _pkcs12(data: bytes, password: str) -> tuple[PrivateKeyTypes | None, list[Certificate]]:
+    """Parse a PKCS12 store. Return its first key and all its certificates."""
     try:
-        first, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
+        key, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
     except ValueError as error:
-        raise PasswordError(str(error)) from error
-    certificates = [own, *others] if own else others
-    keys = [first] if first else []
-    for encoded, is_encrypted in list(pkcs12_bags.private_keys(data))[len(keys) :]:
-        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
-            keys.append(load_der_private_key(encoded, password.encode() if is_encrypted else None))
-    pairs = ((key, each) for key in keys for each in dict.fromkeys(certificates) if _key_matches(key, each))
-    return [KeyEntry(key, _chain(own, certificates)) for key, own in pairs], certificates
+        raise PasswordError(f"the password is wrong, or the file is cut short or damaged ({error})") from error
+    return key, [own, *others] if own else others
 
 
 def _pkcs12_keys(data: bytes, password: str) -> list[KeyEntry]:
-    return _pkcs12(data, password)[0]
+    from znoded.net.tls.asn1 import pkcs12_keys  # a command with PEM files does not need pyasn1
+
+    first, certificates = _pkcs12(data, password)
+    keys = [first] if first else []
+    for encoded, is_encrypted in pkcs12_keys(data)[len(keys) :]:
+        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+            keys.append(load_der_private_key(encoded, password.encode() if is_encrypted else None))
+    pairs = ((key, each) for key in keys for each in dict.fromkeys(certificates) if _key_matches(key, each))
+    return [KeyEntry(key, _chain(own, certificates)) for key, own in pairs]
 
 
 def _pkcs12_certificates(data: bytes, password: str) -> tuple[list[Certificate], list[list[Certificate]]]:
-    """Return a PKCS12 store's trusted certificates, and the certificate chain of each of its keys.
+    """Return all certificates of a PKCS12 store as trusted, and no chains. Raises ValueError if it holds a key.
 
-    In a store without keys all certificates are trusted, because `openssl pkcs12 -nokeys` marks none as trusted.
+    `cryptography` hides Java's mark for trusted entries, which tells them from the CAs in a key's chain.
     """
-    keys, certificates = _pkcs12(data, password)
-    if not keys:
-        return certificates, []
-    entries = map(load_der_x509_certificate, pkcs12_bags.trusted_certificates(data, password))
-    return list(entries), [key.chain for key in keys]
+    key, certificates = _pkcs12(data, password)
+    if key:
+        raise ValueError(
+            "a PKCS12 trust store must hold no private key; use a PEM file of the CAs, or convert it with "
+            "`keytool -importkeystore -srckeystore THIS_FILE -destkeystore trust.jks -deststoretype JKS`"
+        )
+    return certificates, []
 
 
 def _key_matches(key: PrivateKeyTypes, certificate: Certificate) -> bool:
@@ -284,7 +281,9 @@ def _jks_key(protected: bytes, secret: bytes) -> PrivateKeyTypes | None:
 
     `protected` is a DER sequence of the algorithm and a string: a salt, the key XOR a SHA-1 chain, and a checksum.
     """
-    value = next(elements(protected)).parts[1].content
+    from znoded.net.tls.asn1 import encrypted_data
+
+    value = encrypted_data(protected)
     block, encrypted, mask = value[:_SHA1_BYTES], value[_SHA1_BYTES:-_SHA1_BYTES], bytearray()
     while len(mask) < len(encrypted):
         block = _sha1(secret + block)

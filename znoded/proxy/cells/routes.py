@@ -8,8 +8,8 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
-from znoded.net.tls.distinguished_name import subject_of
-from znoded.net.tls.printed_names import attributes_of, decode_name, parse_names
+from znoded.net.tls.asn1 import subject_of
+from znoded.net.tls.printed_names import attributes_of, decode_name, parse_name
 
 
 class Target(NamedTuple):
@@ -68,13 +68,12 @@ class _Route:
         self._port = config.port
         name = (config.server_name or "").lower().removesuffix(".")
         self._server_name = _pattern(name, "[^.]+") if name else None
-        names = parse_names(config.certificate or "")
-        self._is_unreadable = bool(config.certificate) and not names
-        self._subject = [(kind, _pattern(value, ".+")) for kind, value in attributes_of(names[0] if names else ())]
+        subject = parse_name(config.certificate or "")
+        self._subject = [(kind, _pattern(value, ".+")) for kind, value in attributes_of(subject)]
         self._target = Target(config.cell or "", (config.tenant or "").encode())
 
     def target(self, caller: Caller) -> Target | None:
-        if self._is_unreadable or (self._port is not None and self._port != caller.port):
+        if self._port is not None and self._port != caller.port:
             return None
         matches = [self._server_name.fullmatch(caller.server_name)] if self._server_name else []
         for wanted, pattern in self._subject:
