@@ -408,12 +408,24 @@ def test_a_mount_that_is_updated_meanwhile_is_read_again(tmp_path, part):
         ("a?[!0-9]", "abc", "ab1 a/c"),
         ("a[(", "a[(", "a"),
         (r"a\*", "a*", "ab"),
+        ("!a", "!a", "a"),
+        ("#a", "b/#a", "a"),
         ("", "", "a"),
     ],
 )
 def test_patterns(glob, excluded, included):
     exclusions = Exclusions("/shop", [glob])
     assert [name for name in f"{excluded} {included}".split() if exclusions.covers(f"/shop/{name}")] == excluded.split()
+
+
+@pytest.mark.parametrize(("glob", "advice"), [("./", r"write \*"), ("[z-a]", "in order"), ("a\\", "backslash")])
+def test_an_invalid_pattern_is_refused(glob, advice):
+    with pytest.raises(Refusal, match=advice):
+        Exclusions("/shop", [glob])
+
+
+def test_the_root_is_no_pattern():
+    assert [Exclusions("/s[1]", ["locks"]).covers(f"{root}/locks") for root in ("/s[1]", "/s1")] == [True, False]
 
 
 def test_branching_links_are_refused_and_a_few_are_followed(tmp_path):
