@@ -57,7 +57,6 @@ class Database:
     """
 
     kind: str
-    paramstyle: str
     connect: Callable[[], Any]
     connect_plain: Callable[[], Any]
     no_waiting: str
@@ -83,7 +82,7 @@ def sqlite(directory: Path) -> Iterator[Database]:
         return connection
 
     no_waiting = "PRAGMA busy_timeout = 0"
-    yield Database("sqlite", sqlite3.paramstyle, connect, lambda: connect(isolation_level=None), no_waiting, str(file))
+    yield Database("sqlite", connect, lambda: connect(isolation_level=None), no_waiting, str(file))
 
 
 @contextmanager
@@ -121,7 +120,6 @@ def postgresql(parts: Parts) -> Iterator[Database]:
         try:
             yield Database(
                 "postgresql",
-                psycopg.paramstyle,
                 lambda: psycopg.connect(address),
                 lambda: psycopg.connect(address, autocommit=True),
                 "SET lock_timeout = '1ms'",
@@ -173,7 +171,6 @@ def mariadb(parts: Parts) -> Iterator[Database]:
             no_waiting = "SET innodb_lock_wait_timeout = 0"
             yield Database(
                 "mariadb",
-                pymysql.paramstyle,
                 connect,
                 lambda: connect(autocommit=True),
                 no_waiting,

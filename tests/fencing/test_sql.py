@@ -10,12 +10,11 @@ import threading
 import uuid
 from collections.abc import Iterator
 from contextlib import closing, nullcontext
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.fencing.databases import MYSQLD, NAMES, Database, execute, only, sqlite
+from tests.fencing.databases import MYSQLD, NAMES, Database, execute, only
 from znoded.fencing import FencingGuard, OutsideTransaction, StaleSnapshot, StaleToken
 
 
@@ -28,7 +27,7 @@ def kind(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def guard(database: Database) -> FencingGuard:
-    return FencingGuard(database.paramstyle)
+    return FencingGuard()
 
 
 @pytest.fixture
@@ -131,7 +130,7 @@ def test_checks_of_many_at_once_let_no_older_one_in_behind_a_newer_one(guard: Fe
 
 
 def test_the_table_may_have_another_name(database: Database, connection: Any) -> None:
-    guard = FencingGuard(database.paramstyle, "tokens_of_mine")
+    guard = FencingGuard(table="tokens_of_mine")
     guard.create_table(connection)
     guard.create_table(connection)
     guard.check(connection, "account", 3)
@@ -150,7 +149,7 @@ def test_the_table_may_be_named_with_its_schema(kind: str, connection: Any) -> N
 @pytest.mark.parametrize("how", ["in a transaction", "outside"])
 def test_many_may_make_the_table_at_one_time(database: Database, connection: Any, how: str) -> None:
     """PostgreSQL fails one that waited for another: `IF NOT EXISTS` was true when both looked."""
-    guard = FencingGuard(database.paramstyle, "tokens_of_many")
+    guard = FencingGuard(table="tokens_of_many")
     connect = database.connect if how == "in a transaction" else database.connect_plain
     workers = 4
     begin = threading.Barrier(workers)
@@ -190,7 +189,7 @@ def test_what_else_is_in_the_transaction_stays_when_the_table_is_made(guard: Fen
 def test_a_table_that_cannot_be_made_leaves_no_transaction(guard: FencingGuard, database: Database) -> None:
     with closing(database.connect_plain()) as failed, closing(database.connect()) as other:
         with pytest.raises(Exception, match="(?i)nowhere"):
-            FencingGuard(database.paramstyle, "nowhere.tokens").create_table(failed)
+            FencingGuard(table="nowhere.tokens").create_table(failed)
         failed.cursor().execute("UPDATE account SET balance = 7")
         assert balance(other) == 7
 
@@ -198,7 +197,7 @@ def test_a_table_that_cannot_be_made_leaves_no_transaction(guard: FencingGuard, 
 def test_the_table_is_made_in_a_pipeline(database: Database) -> None:
     for connect in (database.connect, database.connect_plain):
         table = f"tokens_{uuid.uuid4().hex}"
-        guard = FencingGuard(database.paramstyle, table)
+        guard = FencingGuard(table=table)
         with closing(connect()) as connection, closing(database.connect()) as other:
             with getattr(connection, "pipeline", nullcontext)():
                 guard.create_table(connection)
@@ -209,7 +208,7 @@ def test_the_table_is_made_in_a_pipeline(database: Database) -> None:
 @only("postgresql")
 def test_waiting_for_the_table_can_be_interrupted(database: Database) -> None:
     """The interrupt is raised, not an error of the cleanup after it. SQLite's wait cannot be interrupted."""
-    guard = FencingGuard(database.paramstyle, "tokens_of_one")
+    guard = FencingGuard(table="tokens_of_one")
     with closing(database.connect()) as first, closing(database.connect()) as second:
         guard.create_table(first)
         interrupt = threading.Timer(0.5, os.kill, (os.getpid(), signal.SIGINT))
@@ -220,23 +219,9 @@ def test_waiting_for_the_table_can_be_interrupted(database: Database) -> None:
         first.rollback()
 
 
-def test_a_name_that_is_none_and_an_unknown_style_are_refused() -> None:
+def test_a_table_name_that_is_not_plain_is_refused() -> None:
     with pytest.raises(ValueError, match="plain name"):
-        FencingGuard("qmark", "tokens; DROP TABLE account")
-    with pytest.raises(ValueError, match="one of qmark, numeric, named, format, pyformat, not 'dollar'"):
-        FencingGuard("dollar")
-
-
-@pytest.mark.parametrize("paramstyle", ["qmark", "named"])
-def test_every_style_that_sqlite_knows_does(tmp_path: Path, paramstyle: str) -> None:
-    with sqlite(tmp_path) as database, closing(database.connect()) as connection:
-        guard = FencingGuard(paramstyle)
-        guard.create_table(connection)
-        guard.check(connection, "account", 3)
-        with pytest.raises(StaleToken):
-            guard.check(connection, "account", 2)
-        assert guard.highest(connection, "account") == 3
-        connection.rollback()
+        FencingGuard(table="tokens; DROP TABLE account")
 
 
 def test_what_has_no_name_is_no_object(guard: FencingGuard, connection: Any) -> None:

@@ -22,7 +22,7 @@ def guard(request):
         yield show, lambda: local.highest("a")
         return
     with closing(sqlite3.connect(":memory:")) as database:
-        sql = FencingGuard(sqlite3.paramstyle)
+        sql = FencingGuard()
         sql.create_table(database)
         yield lambda token: sql.check(database, "a", token), lambda: sql.highest(database, "a")
 
@@ -56,7 +56,7 @@ def test_what_is_no_whole_number_is_refused_before_it_is_stored(guard, bad):
 @pytest.mark.parametrize("stored", [b"9", "junk"])
 def test_a_row_that_holds_no_number_is_named_and_not_taken_for_a_newer_holder(stored):
     with closing(sqlite3.connect(":memory:")) as database:
-        guard = FencingGuard(sqlite3.paramstyle)
+        guard = FencingGuard()
         guard.create_table(database)
         database.execute("INSERT INTO fencing_tokens VALUES ('a', ?)", (stored,))
         with pytest.raises(ValueError, match=f"'a'.*{stored}"):

@@ -17,7 +17,6 @@ from znoded.fencing.tokens import Token, token_number
 
 T = TypeVar("T")
 
-_PARAMSTYLES = ("qmark", "numeric", "named", "format", "pyformat")
 #: The messages with which PostgreSQL, SQLite and MariaDB (with innodb_snapshot_isolation) reject a stale snapshot.
 _ADVICE_BY_CONFLICT = {
     "could not serialize access": SNAPSHOT_ADVICE,
@@ -31,12 +30,10 @@ class FencingGuard:
     """Rejects stale fencing tokens. It stores each object's highest token in SQLite, PostgreSQL, MariaDB or MySQL.
 
     A `connection` is a connection or cursor of the DB-API or of Django, or a Connection or Session of SQLAlchemy. Its
-    exceptions propagate. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
+    exceptions propagate. Any number of guards may use one table.
     """
 
-    def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens") -> None:
-        if paramstyle is not None and paramstyle not in _PARAMSTYLES:
-            raise ValueError(f"paramstyle must be one of {', '.join(_PARAMSTYLES)}, not {paramstyle!r}")
+    def __init__(self, *, table: str = "fencing_tokens") -> None:
         self._table = _Table(table, immediate)
 
     def create_table(self, connection: Any) -> None:

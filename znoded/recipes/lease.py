@@ -7,7 +7,7 @@ import math
 import threading
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any, Self
+from typing import Self
 
 from znoded.common.forks import Origin
 from znoded.common.tenure import Standing, Tenure
@@ -24,8 +24,6 @@ from znoded.recipes.workers import Workers
 RELEASE_TIMEOUT_S = 5.0
 #: How long the release of a lost lease waits for `on_standing`, since the program may exit next.
 NOTIFY_TIMEOUT_S = 1.0
-#: A sentinel default for required arguments that follow `connection`, which is optional because of its alias `client`.
-_REQUIRED: Any = object()
 
 log = logging.getLogger("znoded.recipes")
 OnStanding = Callable[["Lease", Standing], object]
@@ -39,34 +37,27 @@ class Lease:
     `token` is the fencing token, greater than that of every earlier holder. `node` is the znode that holds the lock.
     `on_standing` is called with each new state (SAFE, JEOPARDY or LOST), in order, on a background thread. A release is
     not reported, but a loss before it is. In a forked process the lease is LOST, and using it does not affect the
-    parent. `client` is an alias of `connection`.
+    parent.
     """
 
     def __init__(
         self,
-        connection: Any = _REQUIRED,
-        path: str = _REQUIRED,
-        nodes: list[str] = _REQUIRED,
-        own_id: str = _REQUIRED,
-        token: int = _REQUIRED,
-        session: int = _REQUIRED,
-        tenure: Tenure = _REQUIRED,
-        confirm_every_s: float = _REQUIRED,
-        on_standing: OnStanding | None = _REQUIRED,
-        clock: Clock = _REQUIRED,
-        *,
-        client: Any = _REQUIRED,
+        connection: Connection,
+        path: str,
+        nodes: list[str],
+        own_id: str,
+        token: int,
+        session: int,
+        tenure: Tenure,
+        confirm_every_s: float,
+        on_standing: OnStanding | None,
+        clock: Clock,
     ) -> None:
-        if (connection is _REQUIRED) == (client is _REQUIRED):
-            raise TypeError("Lease() takes either `connection` or `client`")
-        if _REQUIRED in (path, nodes, own_id, token, session, tenure, confirm_every_s, on_standing, clock):
-            raise TypeError("Lease() is missing an argument: all from `path` to `clock` are required")
-        source = client if connection is _REQUIRED else connection
         self.path = path
         self.node = nodes[0]
         self.token = token
-        self._recipe_connection = source if isinstance(source, Connection) else Connection(source)
-        self._client = client = self._recipe_connection.client
+        self._recipe_connection = connection
+        self._client = client = connection.client
         self._origin = Origin()
         self._own_id = own_id
         self._on_standing = on_standing

@@ -26,22 +26,12 @@ def arguments(client):
     }
 
 
-@pytest.mark.parametrize("by", ["position", "keyword"])
-@pytest.mark.parametrize("name", ["client", "connection"])
-def test_it_takes_a_client_or_a_connection(sim, client, arguments, name, by):
-    first, tenure = client if name == "client" else Connection(client), arguments["tenure"]
+def test_it_is_confirmed_at_its_interval_and_released_on_exit(sim, client, arguments):
+    tenure = arguments["tenure"]
     ends_s = tenure.ends_s
-    with Lease(first, *arguments.values()) if by == "position" else Lease(**{name: first}, **arguments) as lease:
+    with Lease(Connection(client), **arguments) as lease:
         with sim.takes(0.7):
             sim.until(lambda: tenure.ends_s > ends_s)
         assert (lease.standing, lease.token) == (Standing.SAFE, 7)
         lease.guarded().commit()
     assert client.get_children(LOCK) == []
-
-
-def test_it_takes_exactly_one_of_them_and_all_the_rest(client, arguments):
-    whole = {**arguments, "client": client}
-    incomplete = [{name: value for name, value in whole.items() if name != missing} for missing in whole]
-    for wrong in (*incomplete, {**whole, "connection": client}):
-        with pytest.raises(TypeError, match="Lease"):
-            Lease(**wrong)
