@@ -64,7 +64,7 @@ class FakeStream:
 
 
 class FakeMember:
-    """A member of version 0.4 that answers what `answers` has for the path of a request, and else says nothing.
+    """A member without multiplexing that answers what `answers` has for a request's path, and else says nothing.
 
     An answer is its status with its fields, or the bytes of it.
     """

@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextvars
 from functools import partial
-from types import SimpleNamespace
 
 from twisted.internet import defer
 
 from znoded.client.asyncio_io import AsyncioIo
 from znoded.client.twisted_io import TwistedIo
 
-#: `own` is an application's `Io` without `signal`, which polls and does not multiplex.
-LOOPS = ("asyncio", "twisted", "own")
+#: `plain` is Twisted behind an HTTP proxy that refuses to multiplex.
+LOOPS = ("asyncio", "twisted", "plain")
 CANCELLED = (asyncio.CancelledError, defer.CancelledError)
 #: What the clock of a process shows at the start. It is not 0, so that a time cannot pass for a duration.
 UPTIME_S = 4096.0
@@ -68,9 +67,7 @@ class Process:
         self._loop = _AsyncioLoop(self) if loop == "asyncio" else None
         self.io = io = AsyncioIo() if self._loop else _TrackedTwistedIo(self)
         io.now_s, io.connect, self.signal = lambda: UPTIME_S + world.now_s, partial(world.connect, self), io.signal
-        if loop == "own":
-            names = ("connect", "sleep", "within", "now_s", "spawn")
-            self.io = SimpleNamespace(**{name: getattr(io, name) for name in names})
+        self.multiplexes = loop != "plain"
 
     def callLater(self, delay_s, call, *arguments):
         return self.world.after(delay_s, partial(call, *arguments), self)

@@ -23,7 +23,6 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.client import Client
 from znoded.client.asyncio_io import AsyncioIo, asyncio_client
-from znoded.client.io import new_signal
 from znoded.client.sockets import Descriptor
 from znoded.client.twisted_io import TwistedIo, TwistedStream, twisted_client
 
@@ -231,13 +230,13 @@ def test_an_asyncio_task_is_referenced_until_it_ends_and_does_not_cancel_itself(
     asyncio.run(main())
 
 
-@worlds("asyncio", "twisted", "own")
+@worlds("asyncio", "twisted")
 def test_a_signal_wakes_all_its_waiters_and_stays_set(world):
     async def cancel_the_next():
         await signal.wait()
         tasks[1].cancel()
 
-    signal = new_signal(world.client.io)
+    signal = world.client.io.signal()
     tasks = [world.start(work) for work in (cancel_the_next(), signal.wait(), signal.wait())]
     world.run(1.1)
     assert not any(task.is_done for task in tasks)

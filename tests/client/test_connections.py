@@ -27,12 +27,6 @@ def test_one_thing_at_a_time_needs_one_connection_and_no_task(world):
     assert not world.process.tasks
 
 
-@worlds("own")
-def test_an_io_without_signals_does_not_multiplex(world):
-    world.result(world.client.get("/"))
-    assert [request.path for request in world.log] == ["get"]
-
-
 def test_urgent_calls_waits_and_other_requests_each_have_their_own_connection(world):
     client, session = world.client, world.session()
     urgent = ("session/keepalive", "session/keepalives", "session/close", "lock/release")
@@ -233,7 +227,7 @@ def test_a_queued_wait_uses_the_member_and_the_protocol_of_its_turn_and_loses_no
     assert world.result(second).standing is Standing.SAFE
 
 
-@worlds("own")
+@worlds("plain")
 def test_a_connection_that_fails_and_a_stream_that_ends_give_their_places_back(world):
     session, client = world.session(), world.new_client("cb", max_plain_waits=RESERVED_LOCK_SLOTS + 2)
     world.members["c"].refuses_connections = True

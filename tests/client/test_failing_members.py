@@ -200,15 +200,14 @@ def test_a_wait_for_a_lock_that_is_over_is_repeated_without_a_wait() -> None:
     assert [request.fields["timeout_ms"] for request in well.requests_to("lock/acquire")] == [0]
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_a_lock_that_fails_is_withdrawn_if_its_member_broke_off_before(is_old) -> None:
+def test_a_lock_that_fails_is_withdrawn_if_its_member_broke_off_before() -> None:
     """The other one need not know what the first one put in line."""
     cell = FakeCell(2)
     first, second = cell.members
     client = cell.client()
     session = session_of(cell, client, 100_000)
     second.answers["lock/acquire"] = refused("disk_full")
-    second.answers["lock/release"] = refused("bad_request", 400) if is_old else (200, {"released": True})
+    second.answers["lock/release"] = 200, {"released": True}
     locking = cell.start(client.lock(session, "/lock", timeout_s=5))
     cell.let_pass(1)
     first.close_connections()
@@ -217,7 +216,7 @@ def test_a_lock_that_fails_is_withdrawn_if_its_member_broke_off_before(is_old) -
     cell.let_pass(1)
     assert second.requests_to("lock/release")[0].fields["contender"] == first.requests[-1].fields["contender"]
     waits = [request.fields["timeout_ms"] > 0 for request in second.requests_to("lock/acquire")]
-    assert waits[:2] == ([True, False] if is_old else [True])
+    assert waits == [True]
 
 
 def test_a_lock_is_asked_for_again_when_an_earlier_request_took_its_place() -> None:

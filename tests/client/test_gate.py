@@ -7,7 +7,7 @@ from tests.client.world import worlds
 from znoded.client.gate import Gate
 
 
-@worlds("asyncio", "twisted", "own")
+@worlds("asyncio", "twisted")
 def test_places_go_to_waiters_in_order_and_none_is_lost_by_a_cancel(world):
     rng, gate, tasks = random.Random(1), Gate(world.client.io, 3), []
     for _ in range(80):

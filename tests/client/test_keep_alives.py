@@ -28,7 +28,7 @@ def test_sessions_share_a_request_while_they_are_many(world):
     assert (len(batches(world)), len(world.requests("session/keepalive"))) == (2, BATCH_THRESHOLD)
 
 
-@pytest.mark.parametrize("answer", [None, refusal("no_such_page", 404)], ids=["current", "0.4"])
+@pytest.mark.parametrize("answer", [None, refusal("bad_request", 400)], ids=["confirmed", "refused"])
 def test_a_session_or_a_lock_that_ends_is_lost_alone(world, answer):
     sessions = open_sessions(world)
     holders = [world.hold(session, shared=True) for session in sessions[2:6]]

@@ -20,7 +20,7 @@ def values(world, prefix):
     return {each.key: each.value for each in world.result(world.client.all(prefix)).items}
 
 
-@worlds("asyncio", "twisted", "own")
+@worlds("asyncio", "twisted", "plain")
 def test_a_key_is_put_read_and_deleted(world):
     client, result = world.client, world.result
     world.pieces = in_thirds
@@ -167,7 +167,6 @@ def test_only_ephemeral_keys_go_with_the_session_of_their_transaction(world):
     with pytest.raises(ValueError, match="session"):
         txn.in_session(other)
     assert [each.session for _, each in world.result(txn.commit()).results] == [None] * 3 + [session.id] * 2
-    assert "ephemeral" not in world.log[-1].fields["then"][2], "servers before 0.6 refuse the field"
     world.result(session.close())
     assert world.refused(world.client.txn().in_session(session).put("/p/late", b"").commit()) == "session_expired"
     assert values(world, "/p") == {"/p": b"", "/p/n-0000000000": b"1", "/p/put": b"2"}

@@ -11,7 +11,7 @@ from znoded.client import LockLost, Standing, Unavailable
 SAFE, JEOPARDY, LOST = Standing
 
 
-@worlds("asyncio", "twisted", "own")
+@worlds("asyncio", "twisted", "plain")
 def test_a_lock_has_a_token_that_guards_writes(world):
     client, session = world.client, world.session()
 
@@ -46,7 +46,7 @@ def test_readers_share_and_all_take_turns_in_order(world):
         assert [each for each in tasks if each.is_done] == tasks[:granted]
         assert world.result(task.result().release()) is True
         world.run()
-    assert "shared" not in world.requests("lock/acquire")[-1].fields, "servers before 0.6 refuse the field"
+    assert "shared" not in world.requests("lock/acquire")[-1].fields
 
 
 def test_the_acl_protects_the_holders_key(world):
@@ -153,22 +153,6 @@ def test_a_withdrawal_is_repeated_until_it_succeeds(world):
     assert world.run(0.1, world.queue)
     world.run(0.4)
     assert (world.queue(), len(world.requests("lock/acquire"))) == ([], 1)
-
-
-@pytest.mark.parametrize(("is_taken", "shared"), [(False, False), (True, False), (False, True)])
-def test_a_server_before_0_6_is_left_by_an_acquire_that_does_not_wait(world, is_taken, shared):
-    def refusing(field, otherwise=None):
-        return lambda request: refusal("bad_request", 400) if field in request.fields else otherwise
-
-    session = world.session()
-    others = [world.hold(session).key] if is_taken else []
-    world.answer("lock/release", refusing("contender"))
-    world.answer("lock/acquire", in_turn(lambda it: cut_off(it) or refusing("shared"), refusing("shared")))
-    with pytest.raises(Unavailable):
-        world.result(world.new_client(patience_s=0).lock(session, "/lock", shared=shared))
-    world.run()
-    assert world.queue() == others
-    assert len(world.requests("lock/release")) == (1 if is_taken else 2)
 
 
 def test_a_release_goes_on_with_growing_pauses_after_its_caller_is_cancelled(world):

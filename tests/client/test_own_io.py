@@ -1,4 +1,4 @@
-"""An `Io` of the application's own, as written for version 0.4, and the clocks of the two that come with the client."""
+"""An `Io` of the application's own, and the clocks of the two that come with the client."""
 
 from __future__ import annotations
 
@@ -30,12 +30,10 @@ class DerivedIo(AsyncioIo):
 
 
 class OwnIo:
-    """It has no `signal`."""
-
     def __init__(self):
         io = DerivedIo()
         self.connect, self.sleep, self.within, self.now_s = io.connect, io.sleep, io.within, io.now_s
-        self.spawn = io.spawn
+        self.spawn, self.signal = io.spawn, io.signal
 
 
 @pytest.mark.parametrize("make_io", [OwnIo, DerivedIo])

@@ -37,7 +37,7 @@ def test_a_read_is_retried_after_any_failure_of_the_member_and_a_write_only_if_n
             world.log.clear()
 
 
-@worlds("asyncio", "own")
+@worlds("asyncio", "plain")
 def test_a_write_passes_over_members_that_refuse_or_ignore_its_connection(world):
     world.members["a"].refuses_connections, world.members["b"].connect_s = True, 100
     world.result(world.client.put("/a", b""), 3.2)
@@ -72,7 +72,7 @@ def test_the_patience_is_30_seconds_by_default_and_can_be_none(world):
     assert world.now_s >= 30
 
 
-@worlds("own")
+@worlds("plain")
 def test_a_member_has_15_seconds_for_the_connection_and_the_answer(world):
     world.members["a"].connect_s = 2
     world.answer("txn", late())
@@ -82,7 +82,7 @@ def test_a_member_has_15_seconds_for_the_connection_and_the_answer(world):
     assert world.now_s == pytest.approx(15)
 
 
-@worlds("asyncio", "own")
+@worlds("asyncio", "plain")
 @pytest.mark.parametrize("connect_s", [0.001, 100])
 def test_a_time_limit_is_divided_among_the_members(world, connect_s):
     world.answer("get", SILENCE, "ab")

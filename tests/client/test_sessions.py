@@ -13,7 +13,7 @@ def times_s(world, path="session/keepalive"):
     return [round(request.at_s, 1) for request in world.requests(path)]
 
 
-@worlds("asyncio", "twisted", "own")
+@worlds("asyncio", "twisted", "plain")
 def test_a_session_is_kept_alive_three_times_in_its_timeout_until_its_block_ends(world):
     async def work():
         async with await world.client.session(6000) as session:
@@ -163,11 +163,10 @@ def test_a_paused_holder_is_not_safe_even_before_its_tasks_run_again(world):
     assert (times_s(world), world.queue()) == ([], [])
 
 
-@pytest.mark.parametrize("code", ["bad_request", "value_too_large"])
-def test_a_server_that_refuses_the_keys_still_confirms_the_session(world, code):
+def test_a_server_that_refuses_the_keys_still_confirms_the_session(world):
     held = world.hold(world.session(6000))
-    without_keys = in_turn(SILENCE)
-    world.answer("session/keepalive", lambda request: refusal(code, 400) if "keys" in request.fields else without_keys)
+    too_large, without_keys = refusal("value_too_large", 413), in_turn(SILENCE)
+    world.answer("session/keepalive", lambda request: too_large if "keys" in request.fields else without_keys)
     world.run(6.5)
     assert held.standing is SAFE
 
@@ -195,7 +194,7 @@ def test_close_waits_for_a_slow_answer_and_goes_on_in_the_background_after_a_fai
     assert world.run(0.2, lambda: not world.is_open(failing))
 
 
-@worlds("asyncio", "twisted", "own")
+@worlds("asyncio", "twisted", "plain")
 def test_the_end_of_a_clients_block_closes_its_sessions_and_connections(world):
     async def work():
         async with world.client as client:

@@ -36,7 +36,7 @@ PRIVATE = [{"perms": ["read", "write", "create", "delete", "admin"], "scheme": "
 
 
 def worlds(*kinds):
-    """Run a test with these kinds of the fixture `world`: those of `LOOPS`, or `plain` for no multiplexing."""
+    """Run a test with these kinds of the fixture `world`: `asyncio`, `twisted`, or `plain` for no multiplexing."""
     return pytest.mark.parametrize("world", kinds, indirect=True)
 
 
@@ -87,6 +87,8 @@ class Member:
         self.connections = 0
 
     def answer_to(self, request):
+        if request.path == "multiplex" and not request.wire.process.multiplexes:
+            return refusal("no_such_page", 404)
         answer = self.answers.get(request.path, None if request.path == "multiplex" else self.answers.get("*"))
         while callable(answer):
             answer = answer(request)
@@ -216,7 +218,7 @@ class World:
         self.tree = self.server.member.tree
         self.commits = Direction(self)
         self._is_committing = False
-        self.multiplexes = multiplexes and loop != "own"
+        self.multiplexes = multiplexes
         self.members = {name: Member(name, multiplexes) for name in "abc"}
         #: The connections that their clients have not closed.
         self.wires = []

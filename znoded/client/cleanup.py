@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from znoded.client.errors import ApiError, Unavailable
-from znoded.client.io import Io, new_signal
+from znoded.client.io import Io
 from znoded.client.retries import Retrier
 from znoded.client.values import Fields
 from znoded.common.forks import Origin
@@ -29,7 +29,7 @@ class Cleanup:
         self._retrier = Retrier(io, name=name)
         self._io = io
         self._outcome: Fields | Exception = Unavailable("the request was cancelled")
-        self._attempted = new_signal(io)
+        self._attempted = io.signal()
         self._origin = origin
         io.spawn(self._run(request, is_needed))
 
@@ -49,7 +49,7 @@ class Cleanup:
                     self._outcome = error
                 if not (_is_transient(self._outcome) and is_needed()):
                     return
-                attempted, self._attempted = self._attempted, new_signal(self._io)
+                attempted, self._attempted = self._attempted, self._io.signal()
                 attempted.set()
                 await self._retrier.pause(self._outcome)
         finally:

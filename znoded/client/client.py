@@ -15,7 +15,7 @@ from znoded.client.calls import Call
 from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
 from znoded.client.http import Lines, ProtocolError, basic
-from znoded.client.io import Io, Signal, new_signal
+from znoded.client.io import Io, Signal
 from znoded.client.keep_alives import KeepAlives
 from znoded.client.locks import Held, OnStanding, acquire
 from znoded.client.members import Member, Members, parse_members
@@ -105,7 +105,7 @@ class Client:
                 closed.set()
 
         try:
-            signals = {session: new_signal(self.io) for session in self._sessions}
+            signals = {session: self.io.signal() for session in self._sessions}
             for session, closed in signals.items():
                 self.io.spawn(close(session, closed))
             for closed in signals.values():

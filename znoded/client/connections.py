@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from znoded.client.calls import CONNECT_TIMEOUT_S, Call
 from znoded.client.gate import Gate
 from znoded.client.http import Exchange, ProtocolError
-from znoded.client.io import Io, Stream, has_signals
+from znoded.client.io import Io, Stream
 from znoded.client.members import Member
 from znoded.client.multiplexed import Link
 from znoded.client.pool import Pool
@@ -127,7 +127,7 @@ class Connections:
 
     async def _route(self, member: Member, lane: Lane, timeout_s: float) -> Link | Pool:
         """Return a multiplexed connection to `member`, or a pool of plain ones if multiplexing is unsupported."""
-        if member not in self._pools and has_signals(self._io):
+        if member not in self._pools:
             link = self._link(member, lane.channel)
             if await link.connected(timeout_s):
                 return link

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable
 
-from znoded.client.io import Io, Signal, new_signal
+from znoded.client.io import Io, Signal
 
 
 class Gate:
@@ -27,7 +27,7 @@ class Gate:
         if not self.is_full:
             self._free -= 1
             return
-        waiter = new_signal(self._io)
+        waiter = self._io.signal()
         self._waiting[waiter] = None
         try:
             await waiter.wait()

@@ -3,14 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol, TypeVar, cast
-
-from znoded.common.backoff import Backoff
+from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
-
-#: The first and the longest polling interval of a `PolledSignal`.
-POLL_S, MAX_POLL_S = 0.001, 0.05
 
 
 class Signal(Protocol):
@@ -40,10 +35,7 @@ class Stream(Protocol):
 
 
 class Io(Protocol):
-    """The operations that the client needs from an event loop. The awaitables are native to that loop.
-
-    An optional method `signal()` creates an event that tasks can wait for. Without it, calls cannot share a connection.
-    """
+    """The operations that the client needs from an event loop. The awaitables are native to that loop."""
 
     async def connect(self, host: str, port: int, tls: Any) -> Stream:
         """Open a connection, with TLS unless `tls` is None. The type of `tls` depends on the loop. Raises OSError."""
@@ -60,29 +52,5 @@ class Io(Protocol):
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
         """Run `work` as a background task, and return a function that cancels it."""
 
-
-class PolledSignal:
-    """A one-shot event whose waiters poll a flag: the fallback for an `Io` without `signal()`."""
-
-    def __init__(self, io: Io) -> None:
-        self._io = io
-        self._is_set = False
-
-    def set(self) -> None:
-        self._is_set = True
-
-    async def wait(self) -> None:
-        backoff = Backoff(POLL_S, MAX_POLL_S)
-        while not self._is_set:
-            await self._io.sleep(backoff.next())
-
-
-def has_signals(io: Io) -> bool:
-    """Return whether the event loop adapter `io` has the optional `signal()`, which wakes a task without polling."""
-    return hasattr(io, "signal")
-
-
-def new_signal(io: Io) -> Signal:
-    """Create an unset one-shot event: a native one if `io` supports that, else a polled one."""
-    signal: Signal = cast(Any, io).signal() if has_signals(io) else PolledSignal(io)
-    return signal
+    def signal(self) -> Signal:
+        """Create an unset one-shot event."""

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from znoded.client.errors import ApiError, Unavailable
-from znoded.client.io import Signal, new_signal
+from znoded.client.io import Signal
 from znoded.client.values import Fields
 from znoded.common.forks import ForkError, Origin
 
@@ -54,7 +54,7 @@ class KeepAlives:
         """Keep the session `secret` alive. Return the lock znodes that were deleted, having asked about `keys`.
 
         Many sessions' keep-alives are batched. One that its batch does not confirm is resent alone, which also covers
-        0.4 servers and a session in another cluster behind a proxy. Raises ApiError, or Unavailable after `within_s`.
+        a session in another cluster behind a proxy. Raises ApiError, or Unavailable after `within_s`.
         """
         io = self._client.io
         until_s = io.now_s() + within_s
@@ -62,7 +62,7 @@ class KeepAlives:
             key = timeout_ms, tenant
             batch = self._collecting.get(key)
             if batch is None or len(batch.secrets) >= BATCH_SESSIONS or len(batch.keys) + len(keys) > BATCH_KEYS:
-                batch = self._collecting[key] = Batch(new_signal(io), until_s)
+                batch = self._collecting[key] = Batch(io.signal(), until_s)
                 batch.cancel = io.spawn(self._send_batch(batch, timeout_ms, tenant))
             batch.secrets.append(secret)
             batch.keys += keys
@@ -80,13 +80,13 @@ class KeepAlives:
         return set(response.get("missing", ()))
 
     async def _call(self, path: str, fields: Fields, keys: list[str], within_s: float) -> Fields:
-        """Send a keep-alive that asks if the lock znodes `keys` exist. If a pre-0.6 server refuses, omit them."""
+        """Send a keep-alive that asks if the lock znodes `keys` exist. If they exceed a frame, omit them."""
         self._origin.check("this keep-alive")
         if keys:
             try:
                 return await self._client.call(path, {**fields, "keys": keys}, within_s=within_s)
             except ApiError as error:
-                if error.code not in ("bad_request", "value_too_large"):
+                if error.code != "value_too_large":
                     raise
         return await self._client.call(path, fields, within_s=within_s)
 

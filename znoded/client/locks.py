@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from znoded.client.cleanup import Cleanup
 from znoded.client.errors import ApiError, LockLost, Unavailable
-from znoded.client.io import Signal, new_signal
+from znoded.client.io import Signal
 from znoded.client.retries import Retrier
 from znoded.client.values import Fields
 from znoded.common.tenure import Standing
@@ -60,7 +60,7 @@ class Held:
     async def wait_until_safe(self) -> bool:
         """Wait while lost contact leaves the lock in doubt. Return True if it is still held, False if it is lost."""
         while (standing := self.standing) is Standing.JEOPARDY:
-            self._changed = self._changed or new_signal(self._client.io)
+            self._changed = self._changed or self._client.io.signal()
             await self._changed.wait()
         return standing is Standing.SAFE
 
@@ -232,14 +232,5 @@ async def _withdraw(client: Client, session: Session, fields: Fields, sent: list
     """
     if all([await call.is_withdrawn() for call in sent]) or session.origin.is_inherited:
         return {}
-    release = {"session": session.secret, "lock": fields["lock"]}
-    try:
-        return await client.call("lock/release", {**release, "contender": fields["contender"]})
-    except ApiError as error:
-        if error.code != "bad_request":
-            raise
-    # A server before 0.6 cannot release by contender id. There a non-blocking acquire takes over the contender, and
-    # either leaves the queue or gets the lock.
-    exclusive = {name: value for name, value in fields.items() if name != "shared"}
-    response = await _request_lock(client, session, exclusive, client.io.now_s(), [])
-    return await client.call("lock/release", {**release, "token": response["token"]})
+    release = {"session": session.secret, "lock": fields["lock"], "contender": fields["contender"]}
+    return await client.call("lock/release", release)

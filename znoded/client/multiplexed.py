@@ -9,7 +9,7 @@ from itertools import count
 
 from znoded.client.calls import MAX_IDLE_S
 from znoded.client.http import ProtocolError
-from znoded.client.io import Io, Signal, Stream, new_signal
+from znoded.client.io import Io, Signal, Stream
 from znoded.common import multiplex
 
 #: The silence timeout is split over this many reads, so that one stall of this process does not trigger it.
@@ -26,7 +26,7 @@ class Link:
         self.channel = ""
         self._stream: Stream | None = None
         self._failure: Exception | None = None
-        self._connected = new_signal(io)
+        self._connected = io.signal()
         self._is_connecting = True
         self._decoder = multiplex.Decoder()
         self._numbers = count(1)
@@ -243,7 +243,7 @@ class SharedCall:
         self._wake()
 
     async def _wait_for_change(self) -> None:
-        self._changed = new_signal(self._link.io)
+        self._changed = self._link.io.signal()
         await self._changed.wait()
 
     def _wake(self) -> None:

@@ -92,8 +92,7 @@ class Txn:
         An `ephemeral` key is deleted when the session ends. Such a put fails with `key_exists` if the key exists and
         the session does not own it.
         """
-        # Servers before 0.6 refuse the field even if it is false.
-        return self._op("put", key, value=encoded(value), ephemeral=ephemeral or None, parents=parents, acl=acl)
+        return self._op("put", key, value=encoded(value), ephemeral=ephemeral, parents=parents, acl=acl)
 
     def create(
         self,
