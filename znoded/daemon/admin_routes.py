@@ -42,7 +42,7 @@ from znoded.member.health import RolloutReadiness
 from znoded.member.routes import Leader, Members, Rebalance
 from znoded.migrate.in_place.handover import InPlace
 from znoded.migrate.live.routes import STEPS as MIGRATION_STEPS
-from znoded.migrate.live.routes import Migration, migration_error
+from znoded.migrate.live.routes import Migration
 from znoded.proxy.cells.operators import Cells
 from znoded.status.commands import BY_NAME
 from znoded.tenants.metrics import usage_of
@@ -87,13 +87,10 @@ ROUTES = (
     Route("POST", "/backup", Backup.copy, CLIENT, SERVER),
     Route("GET", "/backup", Backup.download, OPERATOR, SERVER),
     # Migration from ZooKeeper, and moving a tenant
-    Route("GET", "/migration", Migration.status, STATUS, SERVER, reword=migration_error),
-    Route("GET", "/migration/verify", Migration.verify, CLIENT, SERVER, reword=migration_error),
-    Route("GET", "/migration/snapshot", Migration.snapshot, OPERATOR, SERVER, reword=migration_error),
-    *(
-        Route("POST", f"/migration/{name}", Migration.step, OPERATOR, SERVER, reword=migration_error)
-        for name in MIGRATION_STEPS
-    ),
+    Route("GET", "/migration", Migration.status, STATUS, SERVER),
+    Route("GET", "/migration/verify", Migration.verify, CLIENT, SERVER),
+    Route("GET", "/migration/snapshot", Migration.snapshot, OPERATOR, SERVER),
+    *(Route("POST", f"/migration/{name}", Migration.step, OPERATOR, SERVER) for name in MIGRATION_STEPS),
     Route("POST", "/migration/in-place/look", InPlace.read_state, OPERATOR, SERVER, is_quiet=True),
     Route("POST", "/migration/in-place/board", InPlace.set_board, OPERATOR, SERVER),
     Route("POST", "/migration/in-place/take-ports", InPlace.take_ports, OPERATOR, SERVER),

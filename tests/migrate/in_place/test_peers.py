@@ -38,11 +38,11 @@ def test_only_a_well_formed_answer_counts(monkeypatch):
         monkeypatch.setattr(socket, "create_connection", lambda *_: connection)
         return rendezvous.query("127.0.0.1", 7804)
 
-    of_0_4 = {"offer": asdict(OFFER), "mode": "leader", "has_verified": True}
-    assert ask(of_0_4) == Status(OFFER, "leader", True, False)
+    valid = {"offer": asdict(OFFER), "mode": "leader", "has_verified": True, "claims_restart": False}
+    assert ask(valid) == Status(OFFER, "leader", True, False)
     faults = {"server": "5"}, {"peer_port": None}, {"lines": {"5": "b"}}, {"plain": [2181, ""]}, {"secure": 7}
-    wrong = [of_0_4 | {"offer": asdict(OFFER) | each} for each in faults]
-    for line in (*wrong, b"", b"SSH-2.0", b"7", b"{}", b"[" * 5000, of_0_4 | {"mode": "x" * 70_000}):
+    wrong = [valid | {"offer": asdict(OFFER) | each} for each in faults]
+    for line in (*wrong, b"", b"SSH-2.0", b"7", b"{}", b"[" * 5000, valid | {"mode": "x" * 70_000}):
         assert ask(line) is None
 
 

@@ -24,7 +24,7 @@ from znoded.migrate.in_place import log_writer
 from znoded.migrate.in_place.handover import PORTS_TAKEN
 from znoded.migrate.in_place.plan import make_plan
 from znoded.migrate.in_place.ports import port_count
-from znoded.migrate.in_place.processes import ends_with_terminal, member_pid
+from znoded.migrate.in_place.processes import member_pid
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 ZNODED = [sys.executable, "-m", "znoded"]
@@ -197,16 +197,6 @@ def test_all_machines_hand_over_at_once_and_keep_the_quorum(machines_of):
     last.run("--start-command", "another supervisor")
     last.ends(1)
     assert "runs already, by --start-command" in last.output
-
-
-@pytest.mark.parametrize(("parent", "is_tied"), [(["migrate", "run"], True), (["supervise"], False)])
-def test_a_child_of_the_command_of_version_0_4_counts_as_tied_to_its_terminal(parent, is_tied):
-    command = ["/bin/sh", "-c", "sleep 600 & echo $!; wait", *parent]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True) as shell:
-        try:
-            assert ends_with_terminal(int(shell.stdout.readline())) == is_tied
-        finally:
-            os.killpg(shell.pid, signal.SIGKILL)
 
 
 def test_the_log_is_bounded_and_keeps_its_end(tmp_path):

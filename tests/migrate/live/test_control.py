@@ -155,7 +155,7 @@ def test_force_ends_a_cutover_whose_marker_does_not_come(cell):
 def test_a_freeze_waits_for_lock_delays_and_needs_a_tree_that_can_be_exported(own, monkeypatch):
     own.control.stop()
     level, own.tree.level = own.tree.level, Level.ONE_ENGINE - 1
-    assert "0.2" in refusal(own, own.control.freeze())
+    assert "feature level 2" in refusal(own, own.control.freeze())
     own.tree.level = Level.ONE_ENGINE
     with monkeypatch.context() as patch:
         patch.setattr(control, "why_not_exportable", lambda _tree: "a move is under way")

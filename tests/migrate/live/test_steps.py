@@ -168,7 +168,7 @@ def test_a_download_ends_when_the_cell_thaws(own):
     [
         (b"GET", b"", b"", False, 200),
         (b"GET", b"verify", b"", False, 200),
-        (b"GET", b"cutover", b"", True, 404),
+        (b"GET", b"cutover", b"", True, 405),
         (b"GET", b"snapshot", b"", False, 401),
         (b"GET", b"snapshot", b"", True, 400),
         (b"POST", b"status", b"", True, 404),

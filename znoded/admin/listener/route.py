@@ -122,7 +122,7 @@ class Route:
     runs_on: RunsOn
     #: Disables request logging, for a polled POST that neither changes nor exports anything.
     is_quiet: bool = False
-    #: Converts errors, for routes that must keep their own error format for compatibility.
+    #: Converts errors, for routes that have their own error format or wording.
     reword: Callable[[RouteError], RouteError] | None = None
 
     @property

@@ -37,7 +37,7 @@ _MAX_REQUESTS = 16
 
 @dataclass
 class Report(PortScan):
-    """Which sessions one member serves, and which ZooKeeper ports it finds open. Older versions omit some fields."""
+    """Which sessions one member serves, and which ZooKeeper ports it finds open."""
 
     member: int
     is_configured: bool

@@ -44,7 +44,7 @@ class BoardAccess:
     async def read_state(self) -> Cluster | None:
         """Return the migration's state by a linearizable read.
 
-        Return None if there is no leader, or if the cluster is too old to store the progress of `znoded migrate run`.
+        Return None if there is no leader, or the feature level is too low for the progress of `znoded migrate run`.
         """
         if not self._availability.serving:
             return None
@@ -70,7 +70,7 @@ class BoardAccess:
         Only a later `read_state` shows whether the proposal took effect.
         """
         if self._tree.migration is None or self._tree.level < Level.SAFETY:
-            raise StepRefused("this cluster is not migrating, or not all its members have version 0.4")
+            raise StepRefused("this cluster is not migrating, or it is held below feature level 4")
         if not (self._availability.serving and self._replica.propose([set_board(wall_ms(), board)])):
             raise StepRefused("the log takes no writes: the disk is full, or the member stops")
 

@@ -8,7 +8,6 @@ import signal
 import subprocess
 import sys
 from contextlib import suppress
-from itertools import pairwise
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -68,14 +67,11 @@ def arguments_of(pid: int) -> list[str]:
 
 
 def ends_with_terminal(pid: int) -> bool:
-    """Return whether closing a terminal would kill the process `pid`.
-
-    That is so if it has a controlling terminal, or if its parent is the `znoded migrate run` of version 0.4.
-    """
+    """Return whether the process `pid` has a controlling terminal, and so is killed when that closes."""
     with suppress(OSError):
         after_name = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2]
-        _state, parent, _group, _session, terminal, *_ = after_name.split()
-        return int(terminal) != 0 or ("migrate", "run") in pairwise(arguments_of(int(parent)))
+        _state, _parent, _group, _session, terminal, *_ = after_name.split()
+        return int(terminal) != 0
     return False
 
 

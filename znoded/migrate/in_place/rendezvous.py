@@ -117,6 +117,6 @@ def query(host: str, port: int) -> Status | None:
         connection.makefile("rb") as stream,
     ):
         fields = json.loads(stream.readline(MAX_LINE_BYTES))
-        claims_restart = "claims_restart" in fields and bool(fields["claims_restart"])  # version 0.4 omits the field
-        return Status(offer_of(fields["offer"]), str(fields["mode"]), bool(fields["has_verified"]), claims_restart)
+        has_verified, claims_restart = bool(fields["has_verified"]), bool(fields["claims_restart"])
+        return Status(offer_of(fields["offer"]), str(fields["mode"]), has_verified, claims_restart)
     return None

@@ -29,7 +29,7 @@ from znoded.tree.migration.state import Board
 SERVING_MODES = ("leader", "follower", "observer")
 #: After more failed steps than this, a run stops trying to restore service.
 MAX_FAILURES = 2
-#: The key under which `Board.stages` stores the `Freeze` state. No server has this id, so version 0.4 ignores it.
+#: The key under which `Board.stages` stores the `Freeze` state. No server has this id.
 FREEZE_KEY = -1
 #: `Board.stages` stores a machine's `Fence` state under this key minus the machine's server id.
 FENCE_KEY = -2

@@ -319,7 +319,7 @@ class Control:
                 f"the cluster is in phase {self._phase_name}: ZooKeeper has the data, and needs no export"
             )
         if tree.level < Level.ONE_ENGINE:
-            raise StepRefused("a live export needs every member at version 0.2 or later; finish the upgrade first")
+            raise StepRefused("a live export needs feature level 2; finish the upgrade first")
         if why := why_not_exportable(tree):
             raise StepRefused(why)
         judgement = Judgement()

@@ -15,7 +15,7 @@ from znoded.admin.listener.route import Call, Reply, json_reply
 from znoded.admin.responses.migration import Verification
 from znoded.migrate.checks.named import Check, UnknownCheck, checks_named, judge, lines_of
 from znoded.migrate.live.control import Control, OutcomeUnknown, StepRefused
-from znoded.net.http.errors import RouteError, bad_request, conflict, not_found, outcome_unknown
+from znoded.net.http.errors import RouteError, bad_request, conflict, outcome_unknown
 
 log = Logger()
 
@@ -84,11 +84,6 @@ class Migration:
                 return next(chunks, b"")
 
         return Download(next_chunk)
-
-
-def migration_error(error: RouteError) -> RouteError:
-    """Turn the error for a wrong HTTP method into a 404, for the `/migration` routes. Other errors are unchanged."""
-    return not_found(str(error)) if error.code == "no_such_route" else error
 
 
 def _viewer_of(call: Call) -> Viewer | None:
