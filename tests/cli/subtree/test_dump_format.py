@@ -109,9 +109,6 @@ def test_the_limits_of_a_target_and_their_numbers(monkeypatch):
         (lambda: limits.require_target("/" + "n" * 3000, 2), "3001 3 3000"),
         (lambda: expansion.add("/"), "5 9003"),
     ]:
-        monkeypatch.setenv("ZNODED_NO_PATH_LIMIT", "0")
         with pytest.raises(Refusal) as refusal:
             check()
-        assert (f"... {numbers} " in facts(refusal.value)[0], len(str(refusal.value)) < 300) == (True, True)
-        monkeypatch.setenv("ZNODED_NO_PATH_LIMIT", "1")
-        check()
+        assert (facts(refusal.value)[0].endswith(f"... {numbers}"), len(str(refusal.value)) < 300) == (True, True)

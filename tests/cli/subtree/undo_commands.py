@@ -165,7 +165,7 @@ class UndoCommands(Undos):
         client.create("/a", b"1")
         done = znoded("mv", "/a", "/shop/x/y/a", *BOB)
         assert (done.status, "admits only" in done.err) == (0, rights != "all")
-        assert "--open-parents" in done.err
+        assert "create --acl" in done.err
         assert "permission denied" in znoded.fails("rm", "/shop/x/y/a")
         assert "permission denied" in znoded.fails("create", "/shop/x/other")
         assert znoded.ok("ls", "/shop/x/y", *BOB) == "a\n"
@@ -175,12 +175,10 @@ class UndoCommands(Undos):
         assert client.get("/a")[0] == b"1"
 
     @pytest.mark.parametrize("command", ["cp", "mv"])
-    def test_a_new_parent_is_open_on_request_or_below_an_open_znode(self, znoded, client, command):
-        client.create("/shop", acl=ONLY_ANN)
-        for top, *options in ("/shop", "--open-parents"), ("",):
-            done = znoded(command, client.create(f"/a{len(top)}"), f"{top}/x/y/a", *options, *ANN)
-            assert (done.status, "new parent" in done.err) == (0, False)
-            assert client.get_acls(f"{top}/x")[0] == client.get_acls(f"{top}/x/y")[0] == OPEN_ACL_UNSAFE
+    def test_a_new_parent_is_open_below_an_open_znode(self, znoded, client, command):
+        done = znoded(command, client.create("/a"), "/x/y/a", *ANN)
+        assert (done.status, "new parent" in done.err) == (0, False)
+        assert client.get_acls("/x")[0] == client.get_acls("/x/y")[0] == OPEN_ACL_UNSAFE
 
     def test_create_and_load_protect_new_znodes_as_the_one_above(self, znoded, client):
         client.create("/shop", acl=ONLY_ANN)

@@ -35,9 +35,7 @@ class DeepPaths(Chrooted):
         znoded.ok("mv", "/a", "/b")
         znoded.ok("rm", "-r", "/b")
         znoded.ok("load", "/a", stdin=dump)
-        monkeypatch.setenv(limits.NO_LIMIT_VARIABLE, "1")
-        znoded.ok("mv", "/a", deep + "/a")
-        assert client.exists(deep + "/a" * 50)
+        assert client.exists("/a" * 50)
 
     def test_a_load_creates_each_parent_once_and_a_hint_reads_few(self, znoded):
         znodes = [{"path": "/dir" * 60 + f"/{number}/leaf"} for number in range(5)]

@@ -44,8 +44,6 @@ class OlderThanCases(Chrooted):
         done = znoded(*FIND, "--delete")
         assert (done.status, done.out.split()) == (0, ["/locks/abandoned", "/locks/leaf"])
         assert "left out 1 znode of unproved age" in done.err
-        assert znoded.ok(*FIND, "--delete", "--include-unproved") == "/locks/unknown\n"
-        assert znoded("find", "--include-unproved").status == 2
 
     @pytest.mark.parametrize("witness", ["/locks/other", "/far/a/b", "-beside-the-chroot"])
     def test_a_witness_need_not_match(self, znoded, hosts, client, pass_an_hour, witness):

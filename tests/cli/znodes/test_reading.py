@@ -81,9 +81,9 @@ def test_a_dump_replaces_a_file_only_when_it_is_complete(scene, tmp_path):
     assert (scene.run("dump", "/a", "-o", link).err, file.read_text()) == (["/a/b"], "older")
     assert scene.run("dump", "/h", "--skip-denied") == (1, None, ["/h"])
     assert "missing/file" in scene.znoded.fails("dump", "/a", "-o", tmp_path / "missing/file")
-    done = Znoded(scene.server.address)("dump", "/", "--no-acl", "--omit-denied", "-o", link)
+    done = Znoded(scene.server.address)("dump", "/", "--no-acl", "--skip-denied", "-o", link)
     assert (facts(done.err), file.stat().st_mode & 0o777) == (["/chroot/h"], 0o600)
-    assert json.loads(file.read_text())["znodes"][3:] == [{"path": "/chroot/a/b", "value": "1"}]
+    assert json.loads(file.read_text())["znodes"][3] == {"path": "/chroot/a/b", "value": "1"}
     os.mkfifo(pipe := tmp_path / "pipe")
     with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)) as reader:
         scene.znoded.ok("dump", "/a", "--no-acl", "-o", pipe)

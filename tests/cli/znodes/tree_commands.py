@@ -114,7 +114,6 @@ class TreeCommands(Chrooted):
         assert (done.status, done.out) == (1, "/w\n/w/secret\n/w/z\n")
         assert "/w/secret: permission denied" in done.err
         assert "--skip-denied" in znoded.fails("dump", "/w")
-        assert len(json.loads(znoded.ok("dump", "/w", "--omit-denied"))["znodes"]) == 2
         dump = parse_dump(znoded.ok("dump", "/w", "--skip-denied").encode())
         assert (len(dump.entries), dump.denied) == (2, ["/secret"])
         assert "permission denied" in znoded.fails("create", "-p", "/w/secret/a/b")

@@ -5,15 +5,12 @@ Every level of a path is a znode with a path of its own, so the work grows with 
 
 from __future__ import annotations
 
-import os
-
 #: For a source directory. Resolving a link there takes a system call for each level.
 MAX_DEPTH = 1_000
 MAX_IMPLIED_CHARACTERS = 16_000_000
 #: A target path within this length is exempt from the limits, so any existing tree can be copied or restored.
 SHORT_CHARACTERS = 2_048
 SHOWN_CHARACTERS = 60
-NO_LIMIT_VARIABLE = "ZNODED_NO_PATH_LIMIT"
 
 
 def require_target(root: str, below: int = 0) -> None:
@@ -24,20 +21,19 @@ def require_target(root: str, below: int = 0) -> None:
 def require_depth(path: str) -> None:
     """Raise Refusal if a path has more than MAX_DEPTH levels."""
     if (depth := path.count("/")) > MAX_DEPTH:
-        _refuse_unless_lifted(path, f"is {depth} levels deep, and the limit is {MAX_DEPTH}")
+        _refuse(path, f"is {depth} levels deep, and the limit is {MAX_DEPTH}", "apply its parts, or a dump")
 
 
 def require_length(root: str, count: int) -> None:
     """Raise Refusal if `root` is longer than SHORT_CHARACTERS and too long to repeat in the paths of `count` znodes."""
     if len(root) > (limit := max(SHORT_CHARACTERS, MAX_IMPLIED_CHARACTERS // max(count, 1))):
-        _refuse_unless_lifted(root, f"has {len(root)} characters, and the limit for {count} znodes is {limit}")
+        _refuse(root, f"has {len(root)} characters, and the limit for {count} znodes is {limit}", "use a shorter path")
 
 
-def _refuse_unless_lifted(path: str, reason: str) -> None:
-    if os.environ.get(NO_LIMIT_VARIABLE) != "1":
-        from znoded.cli.subtree.plan import Refusal  # a top-level import slows `lock`'s start by a third
+def _refuse(path: str, reason: str, advice: str) -> None:
+    from znoded.cli.subtree.plan import Refusal  # a top-level import slows `lock`'s start by a third
 
-        raise Refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", f"{NO_LIMIT_VARIABLE}=1 lifts this limit")
+    raise Refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", advice)
 
 
 class Expansion:
@@ -56,4 +52,4 @@ class Expansion:
         self._znodes_left -= not length_only
         self._characters_left -= len(path)
         if self._znodes_left < 0 or self._characters_left < 0:
-            _refuse_unless_lifted(path, f"is beyond the limit of {self._limit}")
+            _refuse(path, f"is beyond the limit of {self._limit}", "give each of them its own entry in the source")

@@ -40,7 +40,7 @@ def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
     if not acl or rights.missing(acl, CREATE | DELETE | READ):
         acl += [ACL(int(Perm.ALL), each.id) if each.perms else each for each in rights.own_entries()]
     if not acl:  # ZooKeeper before 3.7 has no whoAmI
-        advice = "create it first, or give --auth with any digest login, or give cp or mv --open-parents"
+        advice = f"{CREATE_FIRST}, or give --auth with any digest login"
         raise Refusal(f"the ACL above {path} cannot be read", advice)
     return Znode(path, EMPTY_STAT, b"", acl)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import click
 from kazoo.exceptions import NoAuthError, NoNodeError
-from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.options import connection_options, path_argument
@@ -13,7 +12,7 @@ from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.access_rights import is_open, without_hashes
 from znoded.cli.subtree.change import ALLOW_REUSE, Change, sequence_options, with_near_counters
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import kept_acls, new_parent, readable_whole, widen_option
+from znoded.cli.subtree.new_acls import CREATE_FIRST, kept_acls, new_parent, readable_whole, widen_option
 from znoded.cli.subtree.paths import is_within
 from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import print_difference
@@ -30,7 +29,6 @@ _shared_options = stacked(
     path_argument(name="source", metavar="FROM"),
     path_argument(name="target", metavar="TO"),
     click.option("--overwrite", is_flag=True, help="Replace the znodes that exist. Other children of TO stay."),
-    click.option("--open-parents", is_flag=True, help="Give missing parents the open ACL, not the one above them."),
     click.option("-n", "--dry-run", is_flag=True, help="Only show the changes."),
     json_option,
     connection_options,
@@ -51,7 +49,6 @@ def cp(
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
     overwrite: bool,
-    open_parents: bool,
     dry_run: bool,
     as_json: bool,
 ) -> None:
@@ -68,7 +65,7 @@ def cp(
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
         for path in kept_acls({path: copies[path].acl for path in replaced}, readable_whole(replaced), widens=widens):
             copies[path] = copies[path]._replace(acl=replaced[path].acl)
-        difference, above = _difference(present, target, copies, replaced, open_parents)
+        difference, above = _difference(present, target, copies, replaced)
         if recursive or not stat_of(originals[source]).num_children:
             difference = with_near_counters(difference, max_sequence_steps, allow_sequence_reuse)
         else:
@@ -91,7 +88,6 @@ def mv(
     target: str,
     allow_sequence_reuse: bool,
     overwrite: bool,
-    open_parents: bool,
     dry_run: bool,
     as_json: bool,
 ) -> None:
@@ -109,7 +105,7 @@ def mv(
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
         # Clear `kind`, so that a container that vanishes meanwhile is a conflict like any other znode.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
-        (difference, above), far = _difference(present, target, copies, now, open_parents), dict[str, int]()
+        (difference, above), far = _difference(present, target, copies, now), dict[str, int]()
         if not allow_sequence_reuse:
             difference, far = with_counters(difference, {}, MAX_SEQUENCE_STEPS)
         steps = sum(map(len, difference.counters.values())) + sum(far.values())
@@ -140,11 +136,12 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
     return found
 
 
-def _difference(present: Present, to: str, copies: State, now: State, opens: bool) -> tuple[Difference, Znode | None]:
+def _difference(present: Present, to: str, copies: State, now: State) -> tuple[Difference, Znode | None]:
     """Return the changes from `now` to `copies` with the missing parents of `to`, and the znode above if readable."""
     missing, above = missing_parents(present.live, to)
-    acl, advice = OPEN_ACL_UNSAFE, "--open-parents gives it the open ACL"
-    if missing and not opens:
+    parents: State = {}
+    if missing:
+        advice = f"for another ACL, {CREATE_FIRST}"
         acl = new_parent(missing[0], above, present.rights).acl
         if above is None or above.acl != acl:
             users = (f"{scheme}:{name}" for perms, scheme, name in without_hashes(acl) if perms)
@@ -153,7 +150,7 @@ def _difference(present: Present, to: str, copies: State, now: State, opens: boo
             warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; {advice}")
         elif not is_open(acl):
             warn(f"the new parent {missing[0]} gets the ACL of {above.path}; {advice}")
-    parents = {path: Znode(path, EMPTY_STAT, b"", acl) for path in missing}
+        parents = {path: Znode(path, EMPTY_STAT, b"", acl) for path in missing}
     difference = compare({**parents, **copies}, now, skip_denied=True)
     for path, reason in difference.left.items():
         raise Refusal(f"{path}: {reason}", AUTH_ADVICE)

@@ -40,7 +40,6 @@ MAX_BUFFER_BYTES = 64 << 20
 @click.option("-o", "--output", metavar="FILE", default="-", help="Write this file, readable only by you.")
 @click.option("--no-acl", is_flag=True, help="Leave out the ACLs.")
 @click.option("--skip-denied", is_flag=True, help="Leave out what cannot be read, instead of failing.")
-@click.option("--omit-denied", is_flag=True, help="As --skip-denied, but do not record what was left out.")
 @click.option("--directory", metavar="DIR", help="Write a file for each value instead, as `znoded apply` reads them.")
 @click.option("--exclude", "globs", metavar="GLOB", multiple=True, help="Neither write nor delete these; repeatable.")
 @click.option("--prune", is_flag=True, help="Delete the files of earlier dumps whose znodes are gone.")
@@ -48,9 +47,7 @@ MAX_BUFFER_BYTES = 64 << 20
 @click.option("-n", "--dry-run", is_flag=True, help="Only show which files would change.")
 @json_option
 @reader_options
-def dump(
-    tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, omit_denied: bool, **options: Any
-) -> None:
+def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, **options: Any) -> None:
     """Write a subtree as JSON, for `znoded load`.
 
     The dump is of one revision. Where no history is served, as by ZooKeeper, the subtree is read again if a persistent
@@ -59,16 +56,15 @@ def dump(
     if options["directory"] and (output != "-" or no_acl):
         raise click.UsageError("--directory cannot be used with --output or --no-acl")
     if options["directory"]:
-        _dump_files(tree, path, skip_denied=skip_denied or omit_denied, **options)
+        _dump_files(tree, path, skip_denied=skip_denied, **options)
     elif options["directory"] is not None or options["globs"] or options["prune"] or options["dry_run"]:
         raise click.UsageError("--exclude, --prune and --dry-run need --directory DIR")
     else:
         with _open_output(output) as file:
-            write = partial(_write_json, file, path, no_acl, skip_denied, omit_denied)
+            write = partial(_write_json, file, path, no_acl, skip_denied)
             denied = read_consistently(tree, write, allows_inconsistent=options["allow_inconsistent"])
-        marker = "" if omit_denied else "; the dump has a marker in its place, unless you give --omit-denied"
         for each in denied:
-            warn(f"{each}: permission denied; left out with its children{marker}")
+            warn(f"{each}: permission denied; left out with its children; the dump has a marker in its place")
 
 
 def _dump_files(
@@ -133,20 +129,18 @@ def _protected_by_roles(tree: TreeReader, znodes: State) -> set[str]:
     return set()
 
 
-def _write_json(
-    file: IO[str], root: str, no_acl: bool, skip_denied: bool, omit_denied: bool, tree: TreeReader
-) -> list[str]:
+def _write_json(file: IO[str], root: str, no_acl: bool, skip_denied: bool, tree: TreeReader) -> list[str]:
     """Replace the content of `file` by a dump. Return the paths that were denied."""
     file.seek(0)
     file.truncate()
     walk = Walk(tree, root, full=True, system=False)
     with count_progress("dumping", None) as advance:
-        write_dump(file, root, _znodes_to_dump(walk, root, no_acl, skip_denied, omit_denied, advance))
+        write_dump(file, root, _znodes_to_dump(walk, root, no_acl, skip_denied, advance))
     return walk.denied
 
 
 def _znodes_to_dump(
-    walk: Walk, root: str, no_acl: bool, skip_denied: bool, omit_denied: bool, advance: Callable[[int], None]
+    walk: Walk, root: str, no_acl: bool, skip_denied: bool, advance: Callable[[int], None]
 ) -> Iterator[tuple[Znode, bool]]:
     for znode, _ in walk:
         if znode.stat is not None:
@@ -155,10 +149,10 @@ def _znodes_to_dump(
                 raise click.ClickException(f"{printable(znode.path)}: the ACL's password hashes are hidden; {advice}")
             yield znode, not no_acl
             advance(1)
-        elif znode.path == root or not (skip_denied or omit_denied):
+        elif znode.path == root or not skip_denied:
             advice = "--auth gives an identity, --skip-denied leaves it out"
             raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")
-        elif not omit_denied:
+        else:
             yield znode, False
 
 

@@ -28,7 +28,6 @@ from znoded.jute.records import GetDataReply
 from znoded.jute.stat import Stat
 
 Test = Callable[[GetDataReply], object]
-INCLUDE = "--include-unproved"
 #: A pattern with N repeats takes up to size^(N+1) steps, during which Python may handle no signal. A search that
 #: exceeds both of these can take minutes.
 LONG_VALUE_BYTES = 512
@@ -59,7 +58,6 @@ def _age_ms(text: str) -> int:
 @click.option("--ephemeral", is_flag=True, help="It belongs to a session.")
 @click.option("--empty", is_flag=True, help="It has neither a value nor children.")
 @click.option("--older-than", "age_ms", metavar="AGE", type=_age_ms, help="Last written over AGE ago, such as 7d.")
-@click.option(INCLUDE, is_flag=True, help="With --older-than: also match znodes whose age cannot be proved.")
 @click.option("--delete", is_flag=True, help="Delete the matches without children; ephemerals only with --ephemeral.")
 @json_option
 @connection_options
@@ -71,15 +69,12 @@ def find(
     ephemeral: bool,
     empty: bool,
     age_ms: int | None,
-    include_unproved: bool,
     delete: bool,
     as_json: bool,
 ) -> int:
     """Find znodes by name, value, kind or age. It prints the paths in a subtree that pass all given tests."""
     if "/" in name:
         raise click.UsageError("--name is matched against the last part of a path, which has no slash")
-    if include_unproved and age_ms is None:
-        raise click.UsageError(f"{INCLUDE} needs --older-than")
     if delete:
         require_outside_system(connection, path, "delete in")
     with connection.open(writes=delete) as client, typo_hints(tree := LiveTree(connection, client), path):
@@ -97,10 +92,9 @@ def find(
         unproved = []
         if older_than:
             ages = older_than.ages(path, {each: stat for each, stat in matches.items() if stat})
-            passing = (Age.OLD, Age.UNPROVED) if include_unproved else (Age.OLD,)
-            matches = {each: stat for each, stat in matches.items() if ages[each] in passing}
+            matches = {each: stat for each, stat in matches.items() if ages[each] is Age.OLD}
             if unproved := [each for each, age in ages.items() if age is Age.UNPROVED]:
-                _warn_of_unproved(unproved, include_unproved)
+                _warn_of_unproved(unproved)
         leaves = {
             each: stat
             for each, stat in matches.items()
@@ -142,10 +136,10 @@ def _has_match(pattern: re.Pattern[str], value: bytes) -> bool:
     return bool(pattern.search(text))
 
 
-def _warn_of_unproved(paths: list[str], are_included: bool) -> None:
+def _warn_of_unproved(paths: list[str]) -> None:
     count = f"{counted(len(paths), 'znode')} of unproved age, such as {paths[0]}"
     reason = "neither a history nor another znode shows when the last child was deleted, so it may be a lock in use"
-    warn(f"included {count}: {reason}" if are_included else f"left out {count}: {reason}; {INCLUDE} takes them")
+    warn(f"left out {count}: {reason}; --json lists them, for `znoded rm`")
 
 
 def _search(
