@@ -156,7 +156,7 @@ def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
 def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
     """Yield a warning for each server that knows fewer revocations than another, or would forget some on restart.
 
-    Counts are compared per CA. A server that does not trust the CA reports no count, nor does a release before 0.7.
+    Counts are compared per CA. A server that does not trust the CA reports no count.
     """
     keys = sorted({key for each in servers for key in each.values if key.endswith(_REVOKED)})
     longest = {key: max(servers, key=methodcaller("number", key)) for key in keys}

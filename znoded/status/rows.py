@@ -40,10 +40,10 @@ class MemberRow(TypedDict):
     match_index: int | None
     lag_entries: int | None
     blocks: str
-    incarnation: NotRequired[str]
-    zone: NotRequired[str]
-    priority: NotRequired[int | None]
-    unfit: NotRequired[str]
+    incarnation: str
+    zone: str
+    priority: int | None
+    unfit: str
     not_serving: NotRequired[str]
     admin_url: NotRequired[str]
     client_addresses: NotRequired[list[str]]
@@ -101,8 +101,8 @@ class ProxyRow(TypedDict):
     connections: int
     lag_ms: int
     via: str
-    laxer: NotRequired[str]
-    warning: NotRequired[str]
+    laxer: str
+    warning: str
     member: int | None
 
 
@@ -125,7 +125,7 @@ class OwnProxy(TypedDict):
     name: str
     upstream: str
     upstreams: list[str]
-    warning: NotRequired[str]
+    warning: str
     lag_ms: int
     changes: int
     fault: str

@@ -20,7 +20,8 @@ from znoded.command import main
 
 MEMBER = {
     "number": 1, "raft_id": 1, "role": "voter", "phase": "voter", "peer": "a:2888", "client": "a:2181", "leads": True,
-    "connected": True, "match_index": 9, "lag_entries": 0, "blocks": "",
+    "connected": True, "match_index": 9, "lag_entries": 0, "blocks": "", "incarnation": "", "zone": "", "priority": 100,
+    "unfit": "",
 }  # fmt: skip
 LAGS = {**MEMBER, "number": 12, "leads": False, "connected": False, "lag_entries": None, "blocks": "not connected"}
 
@@ -39,11 +40,13 @@ def ask(posted: list[Any]) -> Iterator[Ask]:
 
     class Listener(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            if self.path.startswith(("/cluster", "/commands")):  # as 0.5 answers
-                self.send_error(404)
-                return
-            assert self.path == "/members"
             (answer,) = said
+            if self.path in ("/cluster/id", "/cluster/listeners"):
+                answer = {"cluster_id": "01" * 16, "member": 1, "has_leader": True, "is_migrating": False}
+            elif self.path == "/cluster":
+                answer = (answer if isinstance(answer, dict) else {}) | {"servers": []}
+            else:
+                assert self.path == "/members"
             status, answer = answer if isinstance(answer, tuple) else (200, answer)
             self.send_response(status)
             self.end_headers()

@@ -1,9 +1,9 @@
 """`znoded sessions` and `expire-session`."""
 
-from tests.cli.cluster.reports import cluster, zookeeper
 from tests.cli.scripted import marks, numbers, rows
 
 SESSION = {"id": "0xa", "member": 2, "address": "h:9", "timeout_ms": 4000, "ephemeral_count": 0, "ephemerals": []}
+SESSION |= {"at_proxy": False}
 
 
 def page(*sessions, more=False, **unanswered):
@@ -22,11 +22,9 @@ def test_all_pages_are_listed(scripted):
     assert [query for _, _, query, _ in scripted.requests] == [{}, {"after": "0xb"}, {"id": "0xb"}]
 
 
-def test_an_older_member_is_asked_for_addresses_and_missing_ones_get_a_warning(scripted):
-    scripted.routes["/cluster"] = cluster(m2={"state": "older"})
-    scripted.routes["/sessions"] = page({"address": None}, {"id": "0xb", "address": None}, other="<silent>")
-    scripted.words[2182] = zookeeper("leader") | {"cons": " /x:7[1](queued=0,sid=0xf)\n /y:8[1](queued=0,sid=0xa)\n"}
-    assert [each["address"] for each in scripted.znoded.json("sessions")] == ["y:8", None]
+def test_a_missing_address_gets_a_warning(scripted):
+    scripted.routes["/sessions"] = page({}, {"id": "0xb", "address": None}, other="<silent>")
+    assert [each["address"] for each in scripted.znoded.json("sessions")] == ["h:9", None]
     assert marks(scripted.znoded("sessions").err) == ["silent"]
 
 

@@ -12,7 +12,7 @@ COMMANDS = {
     "/commands/monitor": {"error": None, "server_state": "standalone"},
     "/commands/srvr": {"Zxid": "0x21"},
     "/commands/conf": {"client_port": -1, "secureClientPort": 2281},
-    "/commands/envi": {"znoded.version": "0.5.1"},
+    "/commands/envi": {"znoded.version": "0.9.1"},
 }
 
 
@@ -60,7 +60,7 @@ def test_totals_are_the_leaders_and_each_row_is_its_members(scripted):
     head = {"leader": 2, "term": 47, "znodes": 402, "sessions": 502, "ephemerals": 602, "backpressure": True}
     assert report.items() >= (head | sizes).items()
     third = {"number": 3, "client": "127.0.0.1:2183", "role": "observer", "revision": 103, "lag_entries": 13}
-    third |= {"connections": 203, "watches": 303, "uptime_ms": 42_000, "znoded_version": "0.9.3"}
+    third |= {"connections": 203, "watches": 303, "uptime_ms": 42_000, "znoded_version": "0.9.3", "priority": 100}
     assert {key: value for key, value in report["members"][2].items() if value is not None} == third
     assert numbers(text.splitlines()[1]) == [402, 502, 602, 160, 800, 20, 270, 900, 30, 3]
     assert [row[2] for row in rows(text)] == ["follower", "leader", "observer"]
@@ -91,7 +91,7 @@ def test_the_phase_of_an_upgrade(scripted, level, hold, phase, names_holder):
 def test_a_standalone_server_is_healthy_unless_it_reports_an_error(scripted):
     scripted.routes |= COMMANDS
     (own,) = scripted.znoded.json("status")["members"]
-    assert (own["client"], own["revision"], own["znoded_version"]) == ("127.0.0.1:2281", 0x21, "0.5.1")
+    assert (own["client"], own["revision"], own["znoded_version"]) == ("127.0.0.1:2281", 0x21, "0.9.1")
     for fault in {"error": "stopping"}, {"writes_accepted": 0}:
         scripted.routes["/commands/monitor"] = COMMANDS["/commands/monitor"] | fault
         assert verdict(scripted.znoded("status")) == (1, "degraded")
@@ -116,6 +116,7 @@ def test_a_member_that_is_down_fails_only_a_question_about_it(scripted):
 
 def test_proxies_are_listed_with_their_upstreams(scripted):
     first = {"name": "p", "address": "a", "via": "", "member": 3, "connections": 20, "lag_ms": 7, "version": "v"}
+    first |= {"warning": ""}
     second = first | {"name": "q", "via": "p", "connections": 11, "warning": "<alone>"}
     scripted.routes |= {"/cluster": cluster(), "/proxies": {"proxies": [first, second]}}
     text = scripted.znoded.ok("status")
@@ -167,19 +168,6 @@ def test_a_proxy_that_is_cut_off_is_known_by_its_settings(scripted):
     assert [row[2] for row in rows(done.out)] == ["proxy", "proxy"]
 
 
-def test_older_members_are_asked_at_their_client_ports_or_the_admin_listener(scripted):
-    scripted.routes |= COMMANDS | {"/cluster": refusal(404), "/members": cluster()}
-    scripted.words[2182] = zookeeper("leader", 88) | {"envi": "znoded.version=0.5.0\n"}
-    queried, reached, hidden = scripted.znoded.json("status")["members"]
-    assert (queried["revision"], queried["note"]) == (0x21, None)
-    assert (reached["revision"], reached["znoded_version"]) == (88, "0.5.0")
-    assert (hidden["revision"], hidden["problem"], bool(hidden["note"])) == (None, None, True)
-    scripted.routes["/commands/monitor"] = {"error": "<stopping>"}
-    scripted.words[2183] = zookeeper("follower", stalled=1)
-    members = json.loads(scripted.znoded("status", "--json").out)["members"]
-    assert [bool(each["problem"]) for each in members] == [True, False, True]
-
-
 def test_a_profile_of_init_is_blamed_for_a_silent_host_that_is_no_member(scripted, tmp_path):
     scripted.routes["/cluster"], profile = cluster(), tmp_path / "p.toml"
     for comment, host, is_blamed in [
@@ -215,14 +203,6 @@ def test_a_member_that_waits_to_join_speaks_only_for_itself(scripted):
     done = Znoded(f"{scripted.server.address},127.0.0.1:9")("status")
     assert (verdict(done), [marks(row[-1]) for row in rows(done.out)]) == ((1, "unavailable"), [["joining"], []])
     assert marks(scripted.znoded.fails("members")) == ["joining"]
-
-
-def test_an_older_member_is_found_among_the_hosts_by_its_number(scripted, monkeypatch):
-    scripted.routes["/cluster"] = cluster(m3={"state": "older", "client": ""})
-    scripted.words |= {n: zookeeper("follower", 80 + n) | {"conf": f"serverId={n}\n"} for n in (3, 2)}
-    monkeypatch.setattr("znoded.cli.connection.servers.parse_release", lambda _srvr: (0, 3, 0))
-    members = Znoded("127.0.0.1:3,127.0.0.1:2").json("status", "--admin", scripted.server.admin_url)["members"]
-    assert [each["revision"] for each in members] == [101, 102, 83]
 
 
 def test_warnings_and_alarms_are_shown_and_only_alarms_fail(scripted):

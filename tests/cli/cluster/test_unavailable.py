@@ -1,13 +1,9 @@
 """`status` at a member that knows no others, and when it may say "no quorum"."""
 
-from unittest.mock import patch
-
 import pytest
 
-from tests.cli.running import Znoded
 from znoded.cli.cluster.cluster_view import ClusterView, MemberView
 from znoded.cli.cluster.status import why_unavailable
-from znoded.cli.connection.admin_client import AdminClient
 from znoded.zab_raft.causes import HANDSHAKE_FAILS
 
 ROW = {"name": "member 3", "member": 3, "error": None, "client_addresses": [], "secure_client_addresses": []}
@@ -20,10 +16,10 @@ CUT_OFF = {"problem": "client port: it is not serving: no quorum"}
 
 
 @pytest.mark.parametrize("listed", [{}, {"member": 3, "term": 2, "members": []}], ids=["not joined", "no snapshot"])
-def test_a_member_without_a_membership_gives_its_own_reason(listed):
-    answers = {"/cluster": listed | {"servers": [ROW | {"metrics": {}, "state": "answered", "not_serving": "why"}]}}
-    with patch.object(AdminClient, "json_if_found", lambda self, endpoint: answers.get(endpoint.path)):
-        done = Znoded()("status")
+def test_a_member_without_a_membership_gives_its_own_reason(scripted, listed):
+    own = ROW | {"metrics": {}, "state": "answered", "not_serving": "why"}
+    scripted.routes["/cluster"] = listed | {"servers": [own]}
+    done = scripted.znoded("status")
     assert (done.status, done.out.splitlines()[0]) == (1, "unavailable: member 3 is not serving: why")
 
 

@@ -7,20 +7,9 @@ from unittest.mock import patch
 
 import pytest
 
+from tests.cli.cluster.reports import cluster
 from znoded.cli.cluster.zones import Voter, survives_zone_loss
-from znoded.cli.connection.admin_client import AdminClient
 from znoded.command import main
-
-#: As 0.5 reports a member. Without a client address it is not asked for its metrics.
-MEMBER = {
-    "role": "voter",
-    "phase": "voter",
-    "peer": "",
-    "client": "",
-    "connected": True,
-    "lag_entries": 0,
-    "blocks": "",
-}
 
 
 @pytest.mark.parametrize(
@@ -73,26 +62,20 @@ def test_check_config_names_a_voter_without_a_zone(check_config):
 
 
 @pytest.fixture
-def status(capsys):
+def status(scripted):
     """Runs `status` on members with these fields. Returns the exit status, the lines and the JSON."""
 
     def run(*fields, options=()):
-        members = [MEMBER | {"number": n, "leads": n == 1} | each for n, each in enumerate(fields, 1)]
-        answers = {"/members": {"member": 1, "term": 2, "members": members}}
-        with (
-            patch.object(AdminClient, "json_if_found", lambda self, endpoint: answers.get(endpoint.path)),
-            patch("znoded.cli.cluster.cluster_view._find_older"),
-        ):
-            code, lines = main(["status", *options]), capsys.readouterr().out.splitlines()
-            assert main(["status", "--json", *options]) == code
-        return code, lines, json.loads(capsys.readouterr().out)
+        scripted.routes["/cluster"] = cluster(len(fields), 1, **{f"m{n}": each for n, each in enumerate(fields, 1)})
+        text, report = scripted.znoded("status", *options), scripted.znoded("status", "--json", *options)
+        assert text.status == report.status
+        return text.status, text.out.splitlines(), json.loads(report.out)
 
     return run
 
 
-@pytest.mark.parametrize("fields", [{}, {"zone": "", "priority": 100, "unfit": ""}], ids=["0.5", "defaults"])
-def test_status_has_no_more_lines_or_columns_without_the_keys(status, fields):
-    code, lines, report = status(fields, fields, fields)
+def test_status_has_no_more_lines_or_columns_without_the_keys(status):
+    code, lines, report = status({}, {}, {})
     assert (code, report["survives_zone_loss"]) == (0, {})
     assert [len(line.split("\t")) for line in lines] == [1, 1, 11, 11, 11]
 
@@ -102,7 +85,7 @@ def test_an_unfit_member_degrades_the_cluster_and_still_votes(status):
     code, lines, report = status({"zone": "a", "priority": 100}, {"zone": "b"}, unfit)
     assert (code, report["healthy"]) == (0, False)
     assert [status({}, {}, third, options=["--strict"])[0] for third in ({}, unfit)] == [0, 1]
-    assert lines[0] == "degraded: member 1 leads in term 2, tolerates 1 more failure"
+    assert lines[0] == "degraded: member 1 leads in term 47, tolerates 1 more failure"
     assert lines[-2].endswith("\tunfit: its fsyncs take 250 ms\tc\t0")
     assert lines[-1] == "zones: the cluster survives the loss of zone a or b or c"
     assert unfit.items() <= report["members"][2].items()

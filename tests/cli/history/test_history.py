@@ -151,7 +151,7 @@ def test_the_revision_to_revert_to_is_that_of_the_latest_mass_deletion(scene):
     scene.delete("/q")
     assert scene.run("history", "/q", "-r", "--no-fold").err == scene.run("history", "/q", "-r").err == []
     _, newest = (scene.put({"/a": ""}) for _ in range(2))
-    scene.server.rewrite("/znode/changes", with_changes(count=2))
+    scene.server.rewrite("/znode/changes", with_changes(count=2, includes_path=True, all_existed=False))
     assert scene.run("history", "/a", "-r").err == [str(newest - 1)]
 
 
@@ -162,16 +162,15 @@ def test_a_hint_knows_the_deleted_siblings(scene):
         assert scene.run("history", f"/app/{name}").err[1:] == [f"/app/{name}{hint}"]
 
 
-def test_a_missing_route_names_the_release_and_any_other_refusal_is_passed_on(scene):
-    for route, words, release in [
-        ("/znode/changes", "history -r /", "0.5"),
-        ("/znode/changes", f"revert / -n --deleted-only --to {scene.revision}", "0.5"),
-        ("/znode/revision", "get / --at now", "0.5"),
-        ("/znode", "get / --at now", "0.2"),
+def test_a_refusal_is_passed_on(scene):
+    for route, words in [
+        ("/znode/changes", "history -r /"),
+        ("/znode/changes", f"revert / -n --deleted-only --to {scene.revision}"),
+        ("/znode/revision", "get / --at now"),
+        ("/znode", "get / --at now"),
     ]:
-        for status, named in (404, f"znoded {release}"), (500, "500"):
-            scene.server.refuse(route, status, times=1)
-            assert re.search(f"{scene.server.admin_url}.*{named}", scene.znoded.fails(*words.split()))
+        scene.server.refuse(route, 500, times=1)
+        assert re.search(f"{scene.server.admin_url}.*500", scene.znoded.fails(*words.split()))
     scene.server.refuse("/znode/subtree", 500)
     assert "500" in scene.znoded.fails("tree", "--at", "now")
 
@@ -186,11 +185,9 @@ def test_the_past_is_read_in_pages(scene, monkeypatch):
     assert scene.run("tree", "/a", "-v", "--at", then) == live
     assert [len(server.sent(f"/znode{each}")) for each in ("", "/subtree", "/children")] == [2, 1, 0]
     scene.run("tree", "/a", "-d1", "--at", then)
-    server.refuse("/znode/subtree", 404, times=1)
-    assert (scene.run("tree", "/a", "-v", "--at", then), len(server.sent("/znode/subtree"))) == (live, 2)
     server.rewrite("/znode/subtree", lambda page: page | {"znodes": page["znodes"][:3]})
     assert scene.run("tree", "/a", "-v", "--at", then) == live
-    assert len(server.sent("/znode/subtree")) == 2 + 3
+    assert len(server.sent("/znode/subtree")) == 1 + 3
 
 
 def test_a_revert_reads_pages_alone_and_finds_what_a_walk_finds(scene, monkeypatch):
@@ -203,5 +200,5 @@ def test_a_revert_reads_pages_alone_and_finds_what_a_walk_finds(scene, monkeypat
         ["/a/b/c", "/a/b-c/d", "/a/b."],
         [],
     )
-    scene.server.refuse("/znode/subtree", 404)
+    monkeypatch.setattr(tree_reader, "MAX_QUERY_CHARACTERS", 0)
     assert scene.run(*command).out == paged

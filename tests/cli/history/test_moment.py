@@ -128,8 +128,6 @@ def test_a_time_or_an_age_is_shown_with_the_revision_that_it_means(scene):
     assert (point[:2], bool(re.search("14:02:30Z.* 5s ", point.when))) == ((then, START_MS + 3_750_000), True)
     assert point_of(admin, Moment("time_ms", START_MS + 30_000))[:2] == (then, START_MS + 30_000)
     assert [point_of(admin, Moment("revision", each)).revision for each in (-5, 2**70)] == [-5, 2**70]
-    scene.server.refuse("/znode/revision", 404)
-    assert point_of(admin, Moment("revision", then)) == (then, None, "")
 
 
 def test_a_time_outside_the_history_is_shown_with_the_nearest_that_works(scene):

@@ -18,11 +18,10 @@ from tests.cli.history.reverting import backup_of, before, create_all, get, now,
 from tests.cli.running import Znoded, connected
 from tests.cli.scene import multi
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
-from znoded.admin.responses.endpoint import Endpoint
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.servers import Server
 from znoded.cli.history import deletions, revert
-from znoded.cli.subtree import history_limit, tree_reader, writer
+from znoded.cli.subtree import history_limit, writer
 from znoded.cli.subtree.writer import Writer
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
@@ -441,14 +440,6 @@ def test_rm_guesses_no_admin_listener(forgetful, monkeypatch):
     assert ("ZNODED_ADMIN" in stderr, "--admin" in stderr) == (True, False)
 
 
-def test_a_member_without_the_new_routes_is_read_znode_by_znode(znoded, client):
-    create_all(client, ["/a", "/a/b", "/a/b/c"])
-    was, command = state(client), printed(znoded("rm", "-r", "/a").err)
-    with patch.object(tree_reader, "SUBTREE", Endpoint("GET", "/absent")):
-        assert znoded(*command, "-y").status == 0
-    assert state(client) == was
-
-
 def test_deleted_only_brings_back_a_queue_whose_jobs_were_never_all_there(server, znoded, client):
     client.create("/q")
     with connected(server.address + client.chroot) as consumer:
@@ -466,12 +457,7 @@ def test_deleted_only_brings_back_a_queue_whose_jobs_were_never_all_there(server
     assert b"".join(client.get(f"/q/{name}")[0] for name in sorted(client.get_children("/q"))) == b"012345678"
 
 
-@pytest.mark.parametrize("parameter", ["deleted_after", "ignored_as_by_release_5"])
-def test_deleted_only_takes_the_last_state_and_changes_nothing_else(server, znoded, client, monkeypatch, parameter):
-    route = deletions._route
-    monkeypatch.setattr(
-        deletions, "_route", lambda *a, deleted_after, **k: route(*a, **{parameter: deleted_after}, **k)
-    )
+def test_deleted_only_takes_the_last_state_and_changes_nothing_else(server, znoded, client):
     create_all(client, ["/earlier", "/changed", "/again", "/twice"])
     client.delete("/earlier")
     then = now(client)

@@ -53,7 +53,8 @@ def test_the_status_shows_who_is_still_at_zookeeper(scripted):
         "last_foreign_write_ms": START_MS,
         "open_ports": ["<port>"],
         "next": "<next>",
-        "blockers": ["<plain>"],
+        "stragglers": [],
+        "failed_checks": {"b": ["<plain>"]},
         "warnings": ["<warning>"],
     }
     details = {"stragglers": [straggler, straggler | {"connected_at": ""}], "failed_checks": {"b": ["<failed>"]}}
@@ -71,6 +72,7 @@ def test_a_verification_fails_with_a_problem(scripted, problems):
     seen |= {"largest_request_path": "/p", "clients_by_address": {"h": 5}, "addresses": 4}
     seen |= {"clients_without_address": 6, "short_timeouts": [{"timeout_ms": 900, "session": "0xa", "address": "<at>"}]}
     answer = WAIVED | {"znodes": 12, "digest": "equal", "rehearsal": seen, "problems": problems, "notes": ["<note>"]}
+    answer |= {"failed_checks": {"b": problems} if problems else {}}
     scripted.routes["/migration/verify"] = answer
     done = scripted.znoded("migrate", "verify", "--waive", CHECK)
     assert (done.status, "passed" in done.out, scripted.requests[0][2]) == (

@@ -83,8 +83,11 @@ def test_the_heading_says_where_a_left_out_login_goes(with_flags, capsys, monkey
 
 
 def limit_of(limit_bytes, change_bytes, oldest=None, is_proxy=False):
-    answer = {"history_limit_bytes": limit_bytes, "oldest_revision": oldest, "is_proxy": is_proxy}
-    listener = Mock(json=Mock(return_value=answer))
+    """Without `limit_bytes` no server tells anything. Without `oldest` the listener answers only once."""
+    if limit_bytes is None:
+        return HistoryLimit(None, change_bytes)
+    answer = {"history_limit_bytes": limit_bytes, "oldest_revision": oldest or 0, "is_proxy": is_proxy}
+    listener = Mock(json=Mock(side_effect=[answer, AdminError("down") if oldest is None else answer]))
     return HistoryLimit(listener, change_bytes, Server(history_limit_bytes=77, is_proxy=True))
 
 

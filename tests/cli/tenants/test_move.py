@@ -74,7 +74,7 @@ def test_a_tenant_moves_despite_transient_errors_and_its_name_is_blocked_until_f
 
 
 def test_a_request_is_repeated_until_the_timeout_and_a_refusal_never(source, target, move):
-    for status, count, named in (503, 4, "--abort"), (401, 1, "--to-auth"), (403, 1, "--to-auth"), (404, 1, "--to "):
+    for status, count, named in (503, 4, "--abort"), (401, 1, "--to-auth"), (403, 1, "--to-auth"), (404, 1, "404"):
         target.requests.clear()
         target.refuse("/tenant-move/status", status)
         done = move("--timeout", 1)

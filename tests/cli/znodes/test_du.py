@@ -85,7 +85,6 @@ def test_progress_is_skipped_and_a_broken_or_refused_count_is_named(server):
     server.clear_hooks()
     for answer, named in [
         (b'{"progress": 2}\n', "cut off"),
-        ((404, {"error": "", "code": "no_such_route"}), "--hosts"),
         ((429, {"error": "busy"}), "busy"),
     ]:
         server.rewrite("/znode/sizes", lambda _, answer=answer: answer, times=1)

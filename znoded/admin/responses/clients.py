@@ -12,7 +12,7 @@ class SessionFields(TypedDict):
 
     id: str
     member: int | None
-    at_proxy: NotRequired[bool]
+    at_proxy: bool
     timeout_ms: int
     ephemeral_count: int
     internal: NotRequired[bool]
@@ -33,7 +33,7 @@ class SessionPage(TypedDict):
     count: int
     sessions: list[SessionRow]
     more: bool
-    unanswered: NotRequired[dict[str, str]]
+    unanswered: dict[str, str]
 
 
 class ExpiredSession(TypedDict):

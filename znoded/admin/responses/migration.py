@@ -15,7 +15,7 @@ class Waivers(TypedDict):
 class CheckResults(Waivers):
     """The problems that block the next step, and those that are waived, by the name of their check."""
 
-    failed_checks: NotRequired[dict[str, list[str]]]
+    failed_checks: dict[str, list[str]]
 
 
 # ---- status
@@ -48,7 +48,7 @@ class MigrationStatus(CheckResults):
     sessions: int
     sessions_elsewhere_count: int
     sessions_elsewhere: list[str]
-    stragglers: NotRequired[list[StragglerRow]]
+    stragglers: list[StragglerRow]
     last_foreign_write_ms: int
     open_ports: list[str]
     stray_writes: int
@@ -98,7 +98,7 @@ class Verification(CheckResults):
     digest: str
     problems: list[str]
     notes: list[str]
-    rehearsal: NotRequired[RehearsalStats | None]
+    rehearsal: RehearsalStats | None
 
 
 VERIFY: Endpoint[Verification] = Endpoint("GET", "/migration/verify")

@@ -107,7 +107,7 @@ class ChangeRow(TypedDict):
     time_ms: int
     previous: ZnodeFields | None
     current: ZnodeFields | None
-    author: NotRequired[AuthorFields | None]
+    author: AuthorFields | None
     path: NotRequired[str]
     count: NotRequired[int]
     includes_path: NotRequired[bool]
@@ -144,12 +144,12 @@ class RevisionLookup(TypedDict):
 
     revision: int | None
     oldest_revision: int
-    history_limit_bytes: NotRequired[int]
-    is_proxy: NotRequired[bool]
+    history_limit_bytes: int
+    is_proxy: bool
     time_ms: int
     now_ms: int
     oldest_time_ms: int
-    until_ms: NotRequired[int | None]
+    until_ms: int | None
 
 
 class DeletedCounters(TypedDict):

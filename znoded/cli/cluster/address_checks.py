@@ -42,18 +42,18 @@ class Published(NamedTuple):
 
     @classmethod
     def from_report(cls, report: ClusterStatus) -> Published:
-        """Parse a `GET /cluster` response. Assume that a 0.6.0 member with no TLS port takes TLS on its plain port."""
+        """Parse a `GET /cluster` response."""
         rows = {row["number"]: row for row in report.get("members", ()) if row["phase"] != "leaving"}
         members = {n: Member(n, row["peer"], row["client"], Role[row["role"].upper()]) for n, row in rows.items()}
         with suppress(BadServers):
             if shown := {each.number: each.client for each in parse_members(report.get("published", ""))}:
                 members = {n: replace(each, client=shown.get(n, "")) for n, each in members.items()}
         found = cls(members, {})
-        for row in report.get("servers", ()):
+        for row in report["servers"]:
             if row["member"] in found.members and row.get("metrics"):
                 plain, secure = row["client_addresses"], row["secure_client_addresses"]
-                found.add_listeners(row["member"], plain, secure, row.get("client_addresses_take_tls", not secure))
-                if (own := found.listeners[row["member"]]) and (admin := urlsplit(row.get("admin_url", "")).netloc):
+                found.add_listeners(row["member"], plain, secure, row["client_addresses_take_tls"])
+                if (own := found.listeners[row["member"]]) and (admin := urlsplit(row["admin_url"]).netloc):
                     own[dial_address(admin, members[row["member"]].peer)] = set()
         return found
 

@@ -1,4 +1,4 @@
-"""Fetches a whole cluster's state from one admin listener, or with `mntr` and `srvr` from ZooKeeper and znoded 0.5."""
+"""Fetches a whole cluster's state from one admin listener, or with `mntr` and `srvr` from client ports."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _SRVR_KEYS = {
     "Node count": "znode_count",
     "Zookeeper version": "version",
 }
-#: The default reason why a member is missing from the member list. Releases up to 0.6.0 report no reason.
+#: The reason why a member is missing from the member list, if it gives none itself.
 _UNLISTED = "it waits to join its cluster or for a snapshot, or was removed; its log and /readyz say more"
 FILES_LOST = "files of its data directory are gone: back up before a restart"
 
@@ -184,8 +184,6 @@ def fetch_view(connection: Connection, admin: AdminClient | None) -> ClusterView
     others = [each for each in view.members if not each.is_surveyed]
     with ThreadPoolExecutor(len(view.members)) as pool:
         list(pool.map(lambda member: _query(connection, member), [each for each in others if not each.metrics]))
-    if admin is not None:
-        _find_older([each for each in others if each.mode and not each.metrics], connection, admin)
     view.servers += [ServerMetrics(each.name, each.metrics) for each in others]
     _estimate_lags(view)
     return view
@@ -200,14 +198,12 @@ def failing_hosts(connection: Connection, addresses: list[Address]) -> Iterator[
 
 
 def _survey(admin: AdminClient, uses_tls: bool) -> ClusterView:
-    """Build the cluster view from `GET /cluster`. A 0.5 server lacks that route, and supplies only the membership."""
-    report = admin.json_if_found(CLUSTER)
-    if report is None:
-        return membership_of(admin)
+    """Build the cluster view from `GET /cluster`."""
+    report = admin.json(CLUSTER)
     if report.get("members"):
         view, servers = _parse_membership(report), {each["name"]: each for each in report["servers"]}
         for member, listed in zip(view.members, report["members"], strict=True):
-            if (server := servers.get(member.name)) and server["state"] != "older":
+            if server := servers.get(member.name):
                 _apply_report(member, server)
                 _set_address(member, listed, listed["peer"], uses_tls)
         if view.own is None:  # the queried member was removed
@@ -293,32 +289,8 @@ def _estimate_lags(view: ClusterView) -> None:
             member.lag_entries = max(newest - zxid, 0)
 
 
-def _find_older(members: list[MemberView], connection: Connection, admin: AdminClient) -> None:
-    """Fill in the metrics of members that run znoded 0.5, from the `--hosts` addresses or else the admin listener."""
-    missing = {each.number: each for each in members}
-    for address in connection.addresses if missing and connection.hosts else ():
-        with suppress(OSError):
-            number = re.search(r"^serverId=(\d+)$", connection.word(address, b"conf"), re.MULTILINE)
-            if number and (member := missing.get(int(number[1]))):
-                member.address = address
-                _query(connection, member)
-    if all(each.metrics for each in members):
-        return
-    with suppress(click.ClickException, KeyError, TypeError, AttributeError):
-        queried, found = _number_of(admin), _fetch_server(admin)
-        if (member := missing.get(queried)) and queried == _number_of(admin):  # `admin` may have failed over
-            member.metrics, member.release, member.note = found.metrics, found.release, ""
-            member.address = member.address or found.address
-            member.problem = member.problem or found.problem
-
-
-def _number_of(admin: AdminClient) -> int:
-    return int(admin.json(MEMBERS)["member"])
-
-
 def proxies_of(admin: AdminClient) -> list[ProxyView]:
     """Fetch all proxies of the cluster, or the downstream proxies if `admin` is a proxy. Raises ClickException."""
-    response = admin.json_if_found(PROXIES)  # older releases lack this route
     return [
         ProxyView(
             each["name"],
@@ -327,9 +299,9 @@ def proxies_of(admin: AdminClient) -> list[ProxyView]:
             each["connections"],
             each["lag_ms"],
             each["version"],
-            each.get("warning", ""),
+            each["warning"],
         )
-        for each in (response["proxies"] if response else ())
+        for each in admin.json(PROXIES)["proxies"]
     ]
 
 
@@ -382,9 +354,9 @@ def _parse_membership(response: MemberList | ClusterStatus) -> ClusterView:
             each["lag_entries"],
             each["blocks"] or ("" if each["connected"] else "not connected"),
             peer_host=host_of(each["peer"]),
-            zone=each.get("zone", ""),  # 0.5 reports none of these three
-            priority=each.get("priority"),
-            unfit=each.get("unfit", ""),
+            zone=each["zone"],
+            priority=each["priority"],
+            unfit=each["unfit"],
         )
         for each in response["members"]
     ]
@@ -395,7 +367,7 @@ def _parse_membership(response: MemberList | ClusterStatus) -> ClusterView:
 def _fetch_proxy(admin: AdminClient) -> MemberView:
     view, own = _fetch_server(admin), admin.json(PROXIES)["proxy"]
     view.metrics |= {"proxy_name": own["name"], "proxy_upstream": own["upstream"]}
-    view.warning = own.get("warning", "")
+    view.warning = own["warning"]
     view.is_proxy, view.is_voter, view.problem = True, False, own["fault"] or view.problem
     return view
 

@@ -54,12 +54,12 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
         if error.param_hint != "--admin":
             raise
         raise click.ClickException(f"{error.message}; --admin names the URL of a member's admin listener") from error
-    status = client.json_if_found(CLUSTER)
+    status = client.json(CLUSTER)
     if isinstance(status, dict) and status.get("servers"):
         _explain_absences(status, connection.cluster.servers)
     if isinstance(status, dict) and "members" in status:
         response: MemberList | ClusterStatus = status
-    else:  # 0.5, or not a member; `/members` says why
+    else:  # not a member; `/members` says why
         response = _request(client, MEMBERS, None, TIMEOUT_S)
     text = "\n".join(_lines(response))
     if as_json:
@@ -69,8 +69,8 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
     if incarnations and not as_json:
         print()
         for member in response["members"]:
-            print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
-    has_fault = any(each["blocks"] or (strict and each.get("unfit")) for each in response["members"])
+            print(f"member {member['number']}: incarnation {member['incarnation'] or 'not recorded'}")
+    has_fault = any(each["blocks"] or (strict and each["unfit"]) for each in response["members"])
     return int(has_fault or not _has_leader(response) or not response["members"])
 
 
@@ -121,7 +121,7 @@ def replace(admin: AdminClient, number: int, line: str | None, force: bool, as_j
 
 
 def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json: bool, force: bool = False) -> None:
-    if change.get("add") and not force and (report := admin.json_if_found(CLUSTER)) and report.get("members"):
+    if change.get("add") and not force and (report := admin.json(CLUSTER)).get("members"):
         published = Published.from_report(report)
         for number in change.get("replace", []):  # get the same line if the leader has already replaced the member
             published.listeners.pop(number, None)
@@ -165,15 +165,15 @@ def _lines(response: MemberList | ClusterStatus) -> Iterable[str]:
 
 
 def _table(listed: Sequence[MemberRow]) -> list[Sequence[str]]:
-    """Return the table of members: the headings and one row each. Fields that znoded 0.5 lacks are optional."""
+    """Return the table of members: the headings and one row each."""
     rows = list(map(_row, listed))
-    more = placement_columns([each.get("zone", "") for each in listed], [each.get("priority") for each in listed])
+    more = placement_columns([each["zone"] for each in listed], [each["priority"] for each in listed])
     more["blocks"] = list(map(_blocks, listed))
     return [(*HEADINGS, *more), *((*row, *cells) for row, *cells in zip(rows, *more.values(), strict=True))]
 
 
 def _blocks(member: MemberRow) -> str:
-    faults = {"not serving": member.get("not_serving"), "unfit": member.get("unfit")}
+    faults = {"not serving": member.get("not_serving"), "unfit": member["unfit"]}
     texts = [member["blocks"], *(f"{kind}: {why}" for kind, why in faults.items() if why)]
     return printable("; ".join(filter(None, texts)))
 

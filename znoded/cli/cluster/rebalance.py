@@ -117,9 +117,7 @@ class _Run:
         self.members = self._count()
 
     def _count(self) -> Members:
-        response = self._admin.json_if_found(self._count_endpoint, timeout_s=STEP_TIMEOUT_S)
-        if response is None:
-            raise AdminError(f"{self._admin.url} cannot rebalance: it needs znoded 0.5 or later")
+        response = self._admin.json(self._count_endpoint, timeout_s=STEP_TIMEOUT_S)
         members = {row["member"]: row for row in response["members"]}
         if unknown := self._only - members.keys():
             raise AdminError(f"there is no member {min(unknown)}")

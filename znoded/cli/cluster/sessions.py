@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
-from contextlib import suppress
 from urllib.parse import urlencode
 
 import click
 
 from znoded.admin.responses.clients import EXPIRE_SESSION, SESSIONS, SessionPage, SessionRow
-from znoded.cli.cluster.cluster_view import fetch_view
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options, connection_options
 from znoded.cli.connection.zk_client import Connection
@@ -20,7 +17,6 @@ from znoded.common.units import counted
 #: The timeout of an expire request. It is longer than a member's own wait for a read and then for the commit.
 EXPIRE_TIMEOUT_S = 20.0
 PATHS_SHOWN = 3
-_CONS_LINE = re.compile(r"^ /(\S+)\[\d+\]\(.*\bsid=(0x[0-9a-f]+)", re.MULTILINE)
 
 
 @click.command()
@@ -29,12 +25,9 @@ _CONS_LINE = re.compile(r"^ /(\S+)\[\d+\]\(.*\bsid=(0x[0-9a-f]+)", re.MULTILINE)
 @connection_options
 def sessions(connection: Connection, session: str | None, as_json: bool) -> None:
     """List the sessions of the cluster with member, address and ephemerals; or one SESSION with all its ephemerals."""
-    admin = connection.admin
-    pages = list(_pages(admin, session))
+    pages = list(_pages(connection.admin, session))
     found = [each for page in pages for each in page["sessions"]]
-    unanswered = {name: why for page in pages for name, why in page.get("unanswered", {}).items()}
-    if unanswered or any("unanswered" not in page for page in pages):
-        _query_older_members(connection, admin, found)
+    unanswered = {name: why for page in pages for name, why in page["unanswered"].items()}
     if any(each["address"] is None for each in found):
         for name, why in unanswered.items():
             warn(f"addresses may be missing: {name} {why}")
@@ -57,22 +50,10 @@ def _pages(admin: AdminClient, session: str | None) -> Iterator[SessionPage]:
         query = {"after": page["sessions"][-1]["id"]}
 
 
-def _query_older_members(connection: Connection, admin: AdminClient, found: list[SessionRow]) -> None:
-    """Fill in the client addresses of sessions whose member runs znoded 0.5, which reports them only through `cons`."""
-    unknown = {each["id"]: each for each in found if each["address"] is None}
-    numbers = {each["member"] for each in unknown.values()}
-    for member in fetch_view(connection, admin).members if unknown else ():
-        if member.number in numbers and member.address and member.metrics and not member.is_surveyed:
-            with suppress(OSError):
-                for address, session in _CONS_LINE.findall(connection.word(member.address, b"cons")):
-                    if session in unknown:
-                        unknown[session]["address"] = address
-
-
 def _row(session: SessionRow) -> tuple[object, ...]:
     count, paths = session["ephemeral_count"], session["ephemerals"][:PATHS_SHOWN]
     shown = " ".join([*paths, *([f"(+{count - len(paths)})"] if count > len(paths) else [])])
-    member = "proxy" if session.get("at_proxy") else session["member"]
+    member = "proxy" if session["at_proxy"] else session["member"]
     return session["id"], member, session["address"], session["timeout_ms"], count, shown or None
 
 

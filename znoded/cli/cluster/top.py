@@ -20,7 +20,6 @@ from rich.live import Live
 from rich.text import Text
 
 from znoded.admin.responses.clients import LOAD, LoadCounts, LoadReport, PathLoad
-from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import Connection, checked_path
@@ -53,9 +52,7 @@ class _Source:
     def fetch(self, connection: Connection) -> None:
         admin = connection.admin
         timeout_s = self.query["interval_ms"] / 1000 + TIMEOUT_S
-        report = admin.json_if_found(LOAD.with_query(urlencode(self.query)), timeout_s=timeout_s)
-        if report is None:
-            raise AdminError(f"{admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4")
+        report = admin.json(LOAD.with_query(urlencode(self.query)), timeout_s=timeout_s)
         rows: list[LoadReport | PathLoad] = [report, *report["paths"]]
         for named in rows:
             named["path"] = named["path"].removeprefix(connection.chroot) or "/"

@@ -53,7 +53,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
 
 
 def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
-    """Fetch the user's tenant roles with a whoAmI request. ZooKeeper and znoded 0.5 report none."""
+    """Fetch the user's tenant roles with a whoAmI request. ZooKeeper reports none."""
     roles: list[dict[str, str]] = []
     start: bytes | None = b"0"
     while start is not None:
@@ -65,15 +65,15 @@ def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
 
 
 def _at_admin_listener(connection: Connection) -> tuple[Caller | None, dict[str, str]]:
-    """Return the user's identities at the admin listener, if it reports them, and its `url` or else the `error`."""
+    """Return the user's identities at the admin listener and its `url`, or else None and the `error`."""
     try:
-        return connection.admin.json_if_found(WHOAMI), {"url": connection.admin.url}
+        return connection.admin.json(WHOAMI), {"url": connection.admin.url}
     except AdminError as error:
         return None, {"error": error.message}
 
 
 def _admin_text(caller: Caller | None, listener: dict[str, str]) -> str:
-    if not caller or "identities" not in caller:
-        return listener.get("error") or listener["url"]
+    if caller is None:
+        return listener["error"]
     shown = "operator" if caller["operator"] else ", ".join(caller["identities"]) or "anonymous"
     return f"{listener['url']}, as {shown}"

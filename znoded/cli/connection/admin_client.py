@@ -50,7 +50,7 @@ class AdminClient:
 
     @property
     def cluster_id(self) -> str:
-        """The cluster id that the listener in use reported; empty for znoded 0.5."""
+        """The cluster id that the listener in use reported; empty if its server has not joined a cluster yet."""
         self.find()
         return self._current[1] if self._current else ""
 
@@ -70,7 +70,7 @@ class AdminClient:
             return self._request(held, endpoint.method, endpoint.path, body, timeout_s, read)
 
     def json_if_found(self, endpoint: Endpoint[T], body: object = None, timeout_s: float = TIMEOUT_S) -> T | None:
-        """Like `json`, but return None for a 404, as when the server's release or role lacks the route."""
+        """Like `json`, but return None for a 404, as when the server's role lacks the route."""
         try:
             return self.json(endpoint, body, timeout_s)
         except AdminError as error:

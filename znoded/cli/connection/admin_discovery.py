@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
 from enum import Enum, auto
 from functools import partial
+from urllib.parse import urlsplit
 
 import click
 
-from znoded.admin.responses.cluster import CONF
 from znoded.admin.responses.discovery import LISTENERS
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
 from znoded.cli.connection.listener_factory import ListenerFactory
-from znoded.cli.connection.old_releases import OpenSession, is_vouched_for, knows_session
 from znoded.cli.connection.servers import OtherCluster, Server, parse_server
 from znoded.cli.output import warn
 from znoded.common.addresses import Address, is_loopback
@@ -45,14 +44,12 @@ class AdminDiscovery:
         named_by: NamedBy,
         token_member: int | None,
         factory: ListenerFactory,
-        open_session: OpenSession,
     ) -> None:
         self._cluster = cluster
         self._explicit = explicit
         self._named_by = named_by
         self._token_member = token_member
         self._factory = factory
-        self._open_session = open_session
 
     def listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
         """Yield (admin listener, cluster id) for this cluster's listeners, and append the others' errors to `failures`.
@@ -125,7 +122,8 @@ class AdminDiscovery:
             if listener.is_explicit and not is_default:
                 raise
             raise AdminError(error.message) from error
-        is_vouched = not server.cluster_id and is_vouched_for(listener, cluster.servers, self._token_member is not None)
+        has_data_dir = self._token_member is not None
+        is_vouched = not server.cluster_id and is_of_joining_host(listener, cluster.servers, has_data_dir)
         if not is_proven and (cluster.pinned_id or not (names_cluster or is_vouched)):
             raise AdminError(f"{listener.url} cannot be shown to be of this cluster")
         has_local_hosts = self._named_by is not NamedBy.ADMIN and all(is_loopback(at) for at, _ in cluster.hosts)
@@ -143,16 +141,29 @@ class AdminDiscovery:
         cluster.check(listener.url, server)
         if (server.cluster_id and cluster.cluster_id) or cluster.pinned_id:
             return bool(server.cluster_id)
-        hosts = {address: each for address, each in cluster.servers.items() if each.is_znoded}
-        if not hosts or self._named_by is NamedBy.ADMIN:
+        if self._named_by is NamedBy.ADMIN or not any(each.is_znoded for each in cluster.servers.values()):
             if self._named_by is NamedBy.BOTH and not cluster.sources:
                 doubt = f"no host answers, so {listener.url} may be of a different cluster than the hosts"
                 if server.has_leader:  # a cluster that is still forming has no open client port, and needs `status`
                     raise AdminError(f"{doubt}; give it without hosts, or add --cluster-id")
                 warn(doubt)
             return names_cluster
-        is_serving = any(each.has_leader for each in hosts.values())
-        return is_serving and knows_session(listener, next(iter(hosts)), self._open_session)
+        return False
+
+
+def is_of_joining_host(listener: Listener, hosts: Mapping[Address, Server], has_data_dir: bool) -> bool:
+    """Return whether an admin listener seems to belong to one of `hosts` that has no cluster id yet.
+
+    That host must advertise the listener's port, and run on the listener's machine. If the user gave `--data-dir`, the
+    host is taken to be local, so a loopback listener qualifies.
+    """
+    port = urlsplit(listener.url).port
+    for address, each in hosts.items():
+        is_here = is_loopback(listener.host) and (is_loopback(address.host) or has_data_dir)
+        is_named = not each.cluster_id and any(at.port == port for at in each.listeners.values())
+        if is_named and (is_here or listener.host == address.host):
+            return True
+    return False
 
 
 def identity_of(listener: Listener, timeout_s: float) -> Server:
@@ -164,10 +175,6 @@ def identity_of(listener: Listener, timeout_s: float) -> Server:
 
 def _describe(listener: Listener, identity: Server) -> Server:
     """Ask an admin listener for its server's ports and the other members. If that fails, return `identity`."""
-    with suppress(AdminError, AttributeError, TypeError):
-        if identity.is_znoded:
-            return parse_server(json.dumps(listener.get(LISTENERS)).encode(), listener.host) or identity
-        settings = listener.get(CONF)
-        ports = {"client": settings.get("client_port", -1), "client_tls": settings.get("secureClientPort", -1)}
-        return Server(listeners={kind: Address(listener.host, port) for kind, port in ports.items() if port > 0})
+    with suppress(AdminError):
+        return parse_server(json.dumps(listener.get(LISTENERS)).encode(), listener.host) or identity
     return identity

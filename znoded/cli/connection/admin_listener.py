@@ -93,17 +93,19 @@ class Listener:
                 connection = HTTPSConnection(self.host, self._port, timeout=timeout_s, context=tls.context())
             try:
                 with self._send(connection, CLUSTER_ID.method, CLUSTER_ID.path, None, {}) as response:
+                    if response.status == HTTPStatus.NOT_FOUND:  # its cluster could not be checked
+                        raise AdminError(f"{self.url} is not the admin listener of znoded 0.9 or later")
                     return connection, parse_server(response.read(MAX_RESPONSE_BYTES), self.host) or Server()
             except BaseException:
                 connection.close()
                 raise
 
     def request(
-        self, connection: HTTPConnection, method: str, path: str, body: object, timeout_s: float, login: bool = True
+        self, connection: HTTPConnection, method: str, path: str, body: object, timeout_s: float
     ) -> HTTPResponse:
         """Send a request with an optional JSON body, and return the response. Raise AdminError unless it is 2xx."""
         headers = {} if body is None else {"Content-Type": "application/json"}
-        if login and self.authorization:
+        if self.authorization:
             headers["Authorization"] = self._ticket() if self.authorization == NEGOTIATE else self.authorization
         connection.timeout = timeout_s
         with self._errors(path):
@@ -119,10 +121,10 @@ class Listener:
         route = path.partition("?")[0]
         raise AdminError(f"{self.url}{route} answers {response.status}: {reason}", response.status, code, reason)
 
-    def get(self, endpoint: Endpoint[T], login: bool = True) -> T:
+    def get(self, endpoint: Endpoint[T]) -> T:
         """Call `endpoint` on a new connection with a short timeout, and return the decoded JSON. Raises AdminError."""
         with closing(self.connect(DIAGNOSIS_TIMEOUT_S)[0]) as connection:
-            response = self.request(connection, endpoint.method, endpoint.path, None, DIAGNOSIS_TIMEOUT_S, login)
+            response = self.request(connection, endpoint.method, endpoint.path, None, DIAGNOSIS_TIMEOUT_S)
             return self.read(response, endpoint.path, endpoint.decode)
 
     def _send(

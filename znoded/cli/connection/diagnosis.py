@@ -73,7 +73,7 @@ def diagnosis(address: tuple[str, int], symptom: str, context: ssl.SSLContext | 
 
 
 def why_not_serving(address: tuple[str, int], context: ssl.SSLContext | None) -> str:
-    """Ask a server why it is not serving. ZooKeeper, znoded up to 0.6.0 and servers that forbid `conf` do not say."""
+    """Ask a server why it is not serving. ZooKeeper and servers that forbid `conf` do not say."""
     with suppress(OSError):
         server = parse_server(send_word(address, MEMBERS_REQUEST, DIAGNOSIS_TIMEOUT_S, context).encode(), address[0])
         if server and server.not_serving:

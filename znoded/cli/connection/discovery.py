@@ -10,7 +10,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
-from znoded.cli.connection.old_releases import check_by_probe
 from znoded.cli.connection.servers import Dial, OtherCluster, Server, query_server
 from znoded.cli.output import warn
 from znoded.common.addresses import Address
@@ -97,10 +96,6 @@ class Discovery:
                     wait(answers, STRAGGLER_WAIT_S)
         for address, server in without_remnants(successful_results(self._queries), len(self.hosts)).items():
             self.add(str(address), server)
-        for address, server in self.servers.items():
-            with suppress(OSError):
-                dial = partial(connect, address, self._timeout_s, self._tls(), address.host)
-                check_by_probe(address, server, dial, self.cluster_id)
 
     def _query(self, address: Address, tls: ssl.SSLContext | None) -> Server:
         """Ask all IP addresses of a host, which may be several members, for the cluster id. Return the first answer."""
@@ -131,7 +126,6 @@ class Discovery:
         server = query_server(dial, address.host, IDENTITY_REQUEST)
         try:
             self.check(str(address), server)
-            check_by_probe(address, server, dial, self.cluster_id)
         except OtherCluster as error:
             found = rediscover(address) if rediscover else None
             if not (found and found.cluster_id == server.cluster_id and (found.cluster_id or address in found.servers)):

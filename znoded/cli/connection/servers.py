@@ -6,7 +6,6 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from urllib.parse import urlsplit
 
 import click
 
@@ -33,7 +32,7 @@ class OtherCluster(click.ClickException):
 class Server:
     """The identity and addresses that a member, a proxy or a ZooKeeper server reports.
 
-    `cluster_id` is empty for ZooKeeper, for znoded 0.5, and for a server that has not joined a cluster yet.
+    `cluster_id` is empty for ZooKeeper, and for a server that has not joined a cluster yet.
     """
 
     cluster_id: str = ""
@@ -41,8 +40,6 @@ class Server:
     is_zookeeper: bool = False
     is_proxy: bool = False
     is_migrating: bool = False
-    #: The version of a znoded that sent a plain `srvr` response: before 0.6, or if the request arrived in pieces.
-    release: tuple[int, ...] = ()
     member: int | None = None
     has_leader: bool = True
     history_limit_bytes: int | None = None
@@ -110,32 +107,21 @@ def _from_entry(entry: ServerEntry, host: str) -> Server:
 
 
 def query_server(dial: Dial, host: str, request: bytes) -> Server:
-    """Query a client port for the server's identity. ZooKeeper and znoded 0.5 send `srvr` output. Raises OSError."""
-    # Retry once: a member that loses its leader closes all connections, even while it gathers this response.
-    response = query_port(dial, request) or query_port(dial, request)
+    """Query a client port for the server's identity. ZooKeeper sends `srvr` output instead.
+
+    Raises OSError, also if a znoded sends that output: its cluster could not be checked.
+    """
+    # Retry: a member that loses its leader closes all connections, even while it gathers this response. And ZooKeeper's
+    # reset can discard its response to anything longer than the word.
+    response = query_port(dial, request) or query_port(dial, request) or query_port(dial, b"srvr")
+    if not response:
+        raise ConnectionResetError(0, "connection broken")
     if server := parse_server(response, host):
         return server
-    has_leader = b"\nMode: " in response
-    release = parse_release(response)
-    if has_leader and not release:
-        return Server(is_zookeeper=True)
-    lines = query_port(dial, b"envi").decode(errors="replace").splitlines()
-    if not response and not lines:
-        raise ConnectionResetError(0, "connection broken")
-    environment = dict(line.partition("=")[::2] for line in lines)
-    listeners, path = {}, ""
-    with suppress(KeyError, ValueError):
-        url = urlsplit(environment["znoded.admin"])
-        listeners, path = {url.scheme: Address.parse(url.netloc)}, url.path
-    is_znoded = has_leader or "znoded.version" in environment
-    return Server(
-        is_znoded=is_znoded,
-        release=release,
-        has_leader=has_leader,
-        names=(host,),
-        listeners=listeners,
-        admin_path=path,
-    )
+    if parse_release(response):
+        raise ConnectionRefusedError(0, "refused: it shows no cluster id, and may be older than znoded 0.9")
+    is_serving = b"\nMode: " in response
+    return Server(is_zookeeper=is_serving, has_leader=is_serving)
 
 
 def query_port(dial: Dial, request: bytes) -> bytes:

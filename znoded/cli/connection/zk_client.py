@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 import click
 from kazoo.hosts import collect_hosts
 
+from znoded.admin.responses.clients import SESSIONS
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy, identity_of
 from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listener
@@ -23,11 +24,10 @@ from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, failure_causes
 from znoded.cli.connection.discovery import Discovery, successful_results
 from znoded.cli.connection.kazoo_handler import FIRST_CONNECT_TIMEOUT_S, dialled_by
 from znoded.cli.connection.listener_factory import ListenerFactory
-from znoded.cli.connection.old_releases import session_route
 from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.session_factory import SessionFactory
 from znoded.cli.connection.tls_settings import Store, TlsSettings
-from znoded.cli.output import printable
+from znoded.cli.output import printable, session_text
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.addresses import Address
 from znoded.common.kazoo_types import AsyncResult, KazooLike
@@ -265,7 +265,6 @@ class Connection:
             named_by=self.named_by,
             token_member=token_owner(self.token_dir).member,
             factory=self._listener_factory,
-            open_session=partial(self.open, self.addresses),
         )
 
     @cached_property
@@ -286,12 +285,13 @@ class Connection:
     def require_same_cluster(self, client: KazooLike) -> None:
         """Raise OtherCluster unless `admin` is in the client's cluster.
 
-        znoded 0.5 reports no cluster id, so the check there is whether `admin` knows the client's session.
+        If a host shows no cluster id, as ZooKeeper in a migration, `admin` must know the client's session.
         """
         servers = self.cluster.servers.values()
         if self.admin.cluster_id and servers and all(each.cluster_id for each in servers):
             return
-        if self.admin.json_if_found(session_route(client), timeout_s=self.timeout_s) is None:
+        lookup = SESSIONS.with_query(f"id={session_text((client.client_id or [0])[0]) or 0}")
+        if self.admin.json_if_found(lookup, timeout_s=self.timeout_s) is None:
             raise OtherCluster(str(Address(*dialled_by(client))), self.admin.url)
 
     # ---- the client ports

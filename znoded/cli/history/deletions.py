@@ -42,49 +42,39 @@ class Deletions:
         """Return the most recently deleted znode for each path within `root`."""
         found: dict[str, Znode] = {}
         with count_progress("reading", None) as advance:
-            for path, revision, previous in self._newest_first(root):
+            for path, previous in self._newest_first(root):
                 if path not in found:
-                    found[path] = self._znode(path, revision, previous)
+                    found[path] = znode_of(path, previous)
                     advance(1)
         return found
 
     def of_ancestors(self, paths: set[str]) -> Iterator[Znode]:
         """Yield each of `paths`, a chain of ancestors, as it was when last deleted, unless ACLs hide it."""
         left = set(paths)
-        for path, revision, previous in self._newest_first(min(paths)) if paths else ():
+        for path, previous in self._newest_first(min(paths)) if paths else ():
             if path in left:
                 left.remove(path)
-                yield self._znode(path, revision, previous)
+                yield znode_of(path, previous)
             if not left:
                 return
 
-    def _newest_first(self, root: str) -> Iterator[tuple[str, int, ZnodeFields]]:
-        """Yield (path, revision, last state) for each deletion within `root` in the revision range, newest first."""
+    def _newest_first(self, root: str) -> Iterator[tuple[str, ZnodeFields]]:
+        """Yield (path, last state) for each deletion within `root` in the revision range, newest first."""
         connection = self._connection
         cursor: str | None = ""
         while cursor is not None:
             route = _route(connection, root, deleted_after=self._after, cursor=cursor)
-            page = when_available(connection, partial(self._admin.json_if_found, route, None, SUBTREE_TIMEOUT_S))
-            if page is None:
-                raise click.ClickException(f"{self._admin.url} is too old: --deleted-only needs znoded 0.5")
+            page = when_available(connection, partial(self._admin.json, route, None, SUBTREE_TIMEOUT_S))
             if page["oldest_revision"] > self._after:
                 raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(self._admin)}")
             self.has_hidden |= page["has_hidden"]
-            for change in page["changes"]:  # filter here too, since znoded 0.5 ignores `deleted_after`
-                if change["revision"] <= self._after:
-                    return
+            for change in page["changes"]:
                 previous = change["previous"] if change["kind"] == "deleted" else None
                 if previous and not change["path"].startswith(f"{SYSTEM}/"):
                     stat = previous["stat"]
                     if stat["czxid"] != change["revision"] <= self._until and not stat["ephemeral_owner"]:
-                        yield change["path"].removeprefix(connection.chroot) or "/", change["revision"], previous
+                        yield change["path"].removeprefix(connection.chroot) or "/", previous
             cursor = page["next"]
-
-    def _znode(self, path: str, revision: int, previous: ZnodeFields) -> Znode:
-        if "acl" in previous:
-            return znode_of(path, previous)
-        before = PastTree(self._connection, self._admin, revision - 1, own_hash=True)  # znoded 0.5
-        return next(before.read([path]), Znode(path, None))._replace(value=znode_of(path, previous).value)
 
 
 def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> str:

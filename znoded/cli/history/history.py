@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from http import HTTPStatus
 from itertools import islice
 from typing import TypeVar
 from urllib.parse import urlencode
@@ -20,7 +19,7 @@ from znoded.admin.responses.znodes import (
     SubtreeChangePage,
     ZnodeFields,
 )
-from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.deletions import PAGE_CHANGES, SUBTREE_TIMEOUT_S, hint_with_deleted
@@ -54,8 +53,6 @@ _CAUSES = {
     "zookeeper": "ZooKeeper",
     "server": "the cluster",
 }
-#: The wording for a mass deletion, by its `all_existed` field. znoded 0.5 omits the field.
-_EXISTED = {True: "all there at", False: "some created after", None: "deleted after"}
 #: The default number of a subtree's changes to show on a terminal, so that the newest do not scroll away.
 TERMINAL_CHANGES = 40
 
@@ -140,15 +137,10 @@ class _Pages:
 
     def of_subtree(self, folds: bool) -> Iterator[ChangeRow]:
         self._query["fold"] = "true" if folds else "false"
-        try:
-            for change in self._changes(CHANGES, "cursor", lambda page: (page["has_hidden"], page["next"])):
-                if self.incomplete_at is None and change["count"] > 1 and not change.get("all_existed"):
-                    self.incomplete_at = change["revision"] - 1
-                yield {**change, "path": change["path"].removeprefix(self._chroot) or "/"}
-        except AdminError as error:
-            if error.status == HTTPStatus.NOT_FOUND:
-                raise click.ClickException(f"{self.admin.url} is too old: --recursive needs znoded 0.5") from error
-            raise
+        for change in self._changes(CHANGES, "cursor", lambda page: (page["has_hidden"], page["next"])):
+            if self.incomplete_at is None and change["count"] > 1 and not change["all_existed"]:
+                self.incomplete_at = change["revision"] - 1
+            yield {**change, "path": change["path"].removeprefix(self._chroot) or "/"}
 
     def _changes(
         self, endpoint: Endpoint[P], parameter: str, hidden_and_next: Callable[[P], tuple[int, object]]
@@ -162,7 +154,7 @@ class _Pages:
             self.omitted += page.get("omitted", 0)
             self.oldest, self.has_more = page["oldest_revision"], cursor is not None
             for change in page["changes"]:
-                author = change.setdefault("author", None)
+                author = change["author"]
                 self.hides_authors |= author is not None and "session" not in author
                 if change["previous"] and not change["current"]:
                     self.had_children |= change["previous"]["stat"]["cversion"] > 0
@@ -194,7 +186,8 @@ def _folded_text(change: ChangeRow) -> str | None:
     if change.get("count", 1) == 1:
         return None
     where = "" if change["includes_path"] else " below it"
-    return f"{change['count']} znodes{where}, {_EXISTED[change.get('all_existed')]} revision {change['revision'] - 1}"
+    existed = "all there at" if change["all_existed"] else "some created after"
+    return f"{change['count']} znodes{where}, {existed} revision {change['revision'] - 1}"
 
 
 def _row(change: ChangeRow) -> tuple[object, ...]:

@@ -106,9 +106,8 @@ def report(response: Mapping[str, object], as_json: bool, *lines: str) -> None:
         click.echo("\n".join(lines))
 
 
-def failed_lines(response: CheckResults, fallback: list[str]) -> list[str]:
-    """Format a response's failed checks. znoded 0.3 sends only ready-made lines, which are the `fallback`."""
-    return lines_of(response.get("failed_checks", {})) or fallback
+def failed_lines(response: CheckResults) -> list[str]:
+    return lines_of(response["failed_checks"])
 
 
 def waived_lines(response: Waivers) -> list[str]:
@@ -118,8 +117,8 @@ def waived_lines(response: Waivers) -> list[str]:
 def verdict_lines(response: Verification) -> list[str]:
     """Format the response of /migration/verify as lines for the operator."""
     lines = [f"{response['znodes']} znodes at zxid {response['zxid']:#x}; digest: {response['digest']}"]
-    lines += rehearsal_lines(stats) if (stats := response.get("rehearsal")) else []
-    lines += [f"problem: {line}" for line in failed_lines(response, response["problems"])]
+    lines += rehearsal_lines(stats) if (stats := response["rehearsal"]) else []
+    lines += [f"problem: {line}" for line in failed_lines(response)]
     lines += [f"waived: {line}" for line in waived_lines(response)] + [f"note: {line}" for line in response["notes"]]
     return [*lines, "verification failed" if response["problems"] else "verification passed"]
 

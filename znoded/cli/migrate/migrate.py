@@ -71,10 +71,10 @@ def _status_lines(response: MigrationStatus) -> list[str]:
             ),
             ("open old ports", ", ".join(response["open_ports"]) or "none"),
         ]
-    stragglers = response.get("stragglers", [])[:SESSIONS_SHOWN]
+    stragglers = response["stragglers"][:SESSIONS_SHOWN]
     rows += [("straggler", _straggler_text(each)) for each in stragglers]
     rows.append(("next step", response["next"]))
-    rows += [("blocked by", line) for line in failed_lines(response, response["blockers"])]
+    rows += [("blocked by", line) for line in failed_lines(response)]
     rows += [("waived", line) for line in waived_lines(response)] + [("warning", line) for line in response["warnings"]]
     return [f"{name + ':':20}{text}" for name, text in rows]
 

@@ -22,7 +22,7 @@ from znoded.cli.subtree.writes import Action, Plan
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES, MIN_SEGMENTS, SEGMENT_BYTES
 
-#: The minimum of `history.bytes`. Assumed for a server that does not report its limit, such as znoded 0.5.
+#: The minimum of `history.bytes`. It is assumed if no server has reported its limit.
 MIN_LIMIT_BYTES = 1 << 20
 #: The fixed overhead of a history record: the Stat, part of the parent's Stat, the revision, the time and lengths.
 RECORD_BYTES = 140
@@ -35,8 +35,8 @@ class HistoryLimit:
         """Ask the admin listener for the history's size limit. Without an answer, use the limit noted in `server`."""
         self._listener = listener
         reply, server = self._fetch_status(DIAGNOSIS_TIMEOUT_S), server or Server()
-        self._known_bytes: int | None = reply.get("history_limit_bytes") if reply else server.history_limit_bytes
-        self.is_of_proxy = bool(reply.get("is_proxy") if reply else server.is_proxy)
+        self._known_bytes: int | None = reply["history_limit_bytes"] if reply else server.history_limit_bytes
+        self.is_of_proxy = reply["is_proxy"] if reply else server.is_proxy
         size_bytes = self._known_bytes or MIN_LIMIT_BYTES
         free_bytes = (
             size_bytes - min(SEGMENT_BYTES, size_bytes // MIN_SEGMENTS) - BLOCK_BYTES
@@ -62,8 +62,7 @@ class HistoryLimit:
     def keeps(self, revision: int, timeout_s: float) -> bool | None:
         """Ask the server whether its history still contains `revision`. Return None if it does not say."""
         reply = self._fetch_status(timeout_s)
-        oldest = reply.get("oldest_revision") if reply else None
-        return None if oldest is None else oldest <= revision
+        return reply["oldest_revision"] <= revision if reply else None
 
     def _fetch_status(self, timeout_s: float) -> RevisionLookup | None:
         if self._listener is not None:

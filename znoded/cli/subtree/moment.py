@@ -147,13 +147,11 @@ class Point(NamedTuple):
 def point_of(admin: AdminClient, moment: Moment) -> Point:
     """Look up the revision and time that `moment` means. Raises ClickException for a time outside the history."""
     if moment.kind == "revision":
-        reply = admin.json_if_found(REVISION.with_query(f"until={min(max(moment.number, 0), _MAX_LONG)}"))
-        if not reply or (until_ms := reply.get("until_ms")) is None:
+        reply = admin.json(REVISION.with_query(f"until={min(max(moment.number, 0), _MAX_LONG)}"))
+        if (until_ms := reply["until_ms"]) is None:
             return Point(moment.number)
         return Point(moment.number, until_ms, f" (the state until {_time_and_age(until_ms, reply['now_ms'])})")
-    reply = admin.json_if_found(REVISION.with_query(f"{moment.kind}={moment.number}"))
-    if reply is None:
-        raise click.ClickException(f"{admin.url} takes only revisions: a time needs znoded 0.5")
+    reply = admin.json(REVISION.with_query(f"{moment.kind}={moment.number}"))
     if reply["revision"] is None:
         requested = _in_both_zones(reply["time_ms"])
         if reply["time_ms"] > reply["now_ms"]:

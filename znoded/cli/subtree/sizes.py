@@ -48,8 +48,6 @@ def fetch_sizes(connection: Connection, admin: AdminClient, query: Query) -> Siz
     except AdminError as error:
         if error.code in ADMIN_REFUSALS:
             raise failure(query.path, ADMIN_REFUSALS[error.code]()) from error
-        if error.code == "no_such_route":
-            raise AdminError(f"{admin.url} is too old to count a subtree; --hosts works with any server") from error
         raise
     except (OSError, ValueError, KeyError, TypeError, http.client.HTTPException) as error:
         raise AdminError(f"{admin.url} did not finish counting: the answer is cut off or malformed") from error

@@ -8,7 +8,6 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial, wraps
-from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -190,13 +189,7 @@ class PastTree:
         self._page, self._names = {first.path: first}, {}
         if len(quote(self.connection.server_path(first.path))) > MAX_QUERY_CHARACTERS // 2:  # the query has two paths
             return None
-        try:
-            page = self._fetch(SUBTREE, root, after=self.connection.server_path(first.path))
-        except AdminError as error:
-            if error.status != HTTPStatus.NOT_FOUND:
-                raise
-            self._prefetch_root = None  # znoded 0.4 lacks this route
-            return None
+        page = self._fetch(SUBTREE, root, after=self.connection.server_path(first.path))
         chroot = self.connection.chroot
         for fields in page["znodes"]:
             path = fields["path"].removeprefix(chroot)
@@ -226,8 +219,6 @@ class PastTree:
                 raise AdminError(f"a path of {size} is beyond the limit of the admin listener") from error
             if error.code in ADMIN_REFUSALS:
                 raise ADMIN_REFUSALS[error.code] from error
-            if error.status == HTTPStatus.NOT_FOUND and endpoint is not SUBTREE:
-                raise click.ClickException(f"{self._admin.url} serves no history: --at needs znoded 0.2") from error
             raise
 
 

@@ -117,7 +117,7 @@ def deletion_undo(tree: LiveTree, znodes: Sequence[Znode], subtree: str | None =
     Return None against ZooKeeper, which has no history.
     """
     connection, paths = tree.connection, [znode.path for znode in znodes]
-    servers = [each for each in connection.cluster.sources.values() if each.is_znoded or each.listeners]
+    servers = [each for each in connection.cluster.sources.values() if each.is_znoded]
     if not (servers and znodes):
         return None
     admin = connection.admin_if_found()

@@ -85,8 +85,6 @@ class AdminCluster:
         flag = self._flag
         if error.status == HTTPStatus.CONFLICT:
             return StepRefused(error.message)
-        if error.status == HTTPStatus.NOT_FOUND:
-            return MoveFailed(f"{self.url} cannot move tenants: {flag} must name a member of znoded 0.3 or later")
         if error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) and flag != "--admin":
             what = "needs a login" if error.status == HTTPStatus.UNAUTHORIZED else "refuses these credentials"
             return MoveFailed(
