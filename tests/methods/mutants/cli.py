@@ -5,10 +5,6 @@ from __future__ import annotations
 from tests.methods.mutants.mutant import Mutant
 
 MUTANTS = [
-    Mutant("clone-makes-a-new-ca", "server/init.py", "cluster_directory.warn_if_clone(directory)", "pass"),
-    Mutant("clone-replaces-the-ca", "server/pki.py", "not any(map(Path.exists, keys))", "False"),
-    Mutant("used-ca-counts-as-the-next", "server/pki.py", "self._trusted(ca)[1:]", "self._trusted(ca)"),
-    Mutant("old-checkout-gains-a-newer-history", "server/git_repository.py", '"HEAD"', '"--all"'),
     Mutant("password-goes-to-another-cluster", "connection/choice.py", "if lends_login and not", "if False and not"),
     Mutant("overridden-addresses-may-differ", "connection/zk_client.py", "cluster.expect(name, server)", "pass"),
     Mutant("session-ignores-the-admin-url", "connection/zk_client.py", "self.cluster.expect(url, server)", "pass"),
@@ -40,7 +36,6 @@ MUTANTS = [
 ]
 TESTS = [
     "tests/cli/znodes/test_edited_value.py",
-    "tests/deploy/init/test_team.py",
     "tests/cli/connection/test_discovery.py",
     "tests/cli/connection/test_profiles.py",
     "tests/cli/lock/test_lock.py",

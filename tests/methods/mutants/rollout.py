@@ -1,4 +1,4 @@
-"""The guards of a roll-out's plan."""
+"""The guards of a roll-out's plan and of a cluster's directory."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ TESTS = [
     "tests/deploy/planner/test_two_operators.py",
     "tests/deploy/planner/test_faults.py",
     "tests/deploy/planner/test_model.py",
+    "tests/deploy/init/test_team.py",
 ]
 MUTANTS = [
     Mutant("rehearsal-uninstalls-members", "deploy/planner/identity.py", "return own_id == cluster_id", "return True"),
@@ -59,4 +60,8 @@ MUTANTS = [
         "False",
     ),
     Mutant("replaced-machine-only-moves", "deploy/planner/membership.py", "was_replaced or ", ""),
+    Mutant("clone-makes-a-new-ca", "deploy/init/init.py", "cluster_directory.warn_if_clone(directory)", "pass"),
+    Mutant("clone-replaces-the-ca", "deploy/init/pki.py", "not any(map(Path.exists, keys))", "False"),
+    Mutant("used-ca-counts-as-the-next", "deploy/init/pki.py", "self._trusted(ca)[1:]", "self._trusted(ca)"),
+    Mutant("old-checkout-gains-a-newer-history", "deploy/init/git_repository.py", '"HEAD"', '"--all"'),
 ]
