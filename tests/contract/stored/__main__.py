@@ -9,7 +9,7 @@ import tempfile
 from contextlib import chdir
 from pathlib import Path
 
-from tests.contract.stored import freeze_data
+from tests.contract.stored import freeze_data, freeze_files
 from tests.contract.stored.fixtures import ARCHIVES
 from tests.contract.stored.release import Release
 from tests.contract.upgrade.conftest import COMMITS, python_of
@@ -18,6 +18,13 @@ from tests.contract.upgrade.conftest import COMMITS, python_of
 PARTS = {
     "standalone": ("0.1", freeze_data.freeze_standalone),
     "cluster": ("0.1", freeze_data.freeze_cluster),
+    "guard": ("0.1", freeze_files.freeze_guard),
+    "cached-config": ("0.4", freeze_files.freeze_cached_config),
+    "plan": ("0.4", freeze_files.freeze_plan),
+    "init": ("0.6", freeze_files.freeze_init),
+    "undo": ("0.8", freeze_files.freeze_undo),
+    "dump-directory": ("0.9", freeze_files.freeze_dump_directory),
+    "partial-import": ("0.9", freeze_files.freeze_partial_import),
 }
 
 

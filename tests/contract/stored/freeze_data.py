@@ -14,8 +14,8 @@ from pathlib import Path
 import tomlkit
 from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
 
-from tests.contract.stored.clients import SESSION_TIMEOUT_MS, SETTINGS, SUPERUSER, connected, znodes
 from tests.contract.stored.release import TIMEOUT_S, Release, save
+from tests.contract.stored.servers import SESSION_TIMEOUT_MS, SETTINGS, SUPERUSER, connected, znodes
 from tests.jute.factory import i8
 from tests.support.codec import CLOSE, EPHEMERAL, EPHEMERAL_SEQUENTIAL, create_body
 from tests.support.server_process import ServerProcess, free_port
@@ -33,16 +33,16 @@ ANN = "ann:secret"
 
 
 def freeze_standalone(release: Release, work: Path, out: Path) -> None:
-    _freeze(release, [_server(release, work, {})], out)
+    _freeze(release, [server_of(release, work, {})], out)
 
 
 def freeze_cluster(release: Release, work: Path, out: Path) -> None:
     members = {str(number): {"peer": peer} for number, peer in PEERS.items()}
     table = {"cluster" if release.since("0.4") else "cell": {"members": members}}
-    _freeze(release, [_server(release, work / str(each), {"member": each, **table}) for each in PEERS], out)
+    _freeze(release, [server_of(release, work / str(each), {"member": each, **table}) for each in PEERS], out)
 
 
-def _server(release: Release, directory: Path, settings: dict) -> ServerProcess:
+def server_of(release: Release, directory: Path, settings: dict) -> ServerProcess:
     """The sizes are small, so that a few writes fill several segments of the log and of the history."""
     directory.mkdir(exist_ok=True)
     settings = settings | SETTINGS

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.contract.stored.clients import text_of
+from tests.contract.stored.servers import text_of
 from tests.support.codec import Stat, stat_of
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.acl import OPEN_ACL

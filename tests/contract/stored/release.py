@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+import sysconfig
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,6 +25,11 @@ class Release:
     def znoded(self, *arguments: object) -> str:
         """What the release's command prints."""
         return self.run(self.python.with_name("znoded"), *arguments).stdout
+
+    def program(self, source: str, *arguments: object) -> str:
+        """What a Python program prints. It takes the libraries that the release lacks, such as Kazoo, from here."""
+        source = f"import sys; sys.path.append({sysconfig.get_path('purelib')!r})\n{source}"
+        return self.run(self.python, "-c", source, *arguments).stdout
 
     def run(self, *command: object) -> subprocess.CompletedProcess[str]:
         """Run a command that must succeed, and that sees neither this checkout nor the user's settings."""

@@ -11,8 +11,8 @@ from kazoo.exceptions import NoAuthError
 
 from tests.cli.running import Znoded
 from tests.contract.stored import offline
-from tests.contract.stored.clients import SETTINGS, SUPERUSER, connected, znodes
 from tests.contract.stored.fixtures import load, releases, since, unpack
+from tests.contract.stored.servers import SETTINGS, SUPERUSER, connected, server_on, values_and_acls, znodes
 from tests.support.codec import CREATE, Session, Stat, create_body
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.socket_client import RawClient
@@ -21,8 +21,6 @@ from znoded.testing.local_cluster import LocalCluster
 KINDS = {"standalone": 1, "cluster": 3}
 CONFIG = "/zookeeper/config"
 QUOTA_EXCEEDED = -125
-#: So that no TTL znode is deleted, whatever the date.
-NO_SWEEP = {"tree": {"sweep_interval_ms": 24 * 3_600_000}}
 
 
 def assert_is_whole(directory: Path, report: dict) -> offline.Stored:
@@ -40,14 +38,6 @@ def assert_is_whole(directory: Path, report: dict) -> offline.Stored:
 
 def without(found: dict, *roots: str) -> dict:
     return {path: node for path, node in found.items() if not path.startswith(roots)}
-
-
-def server_on(data_dir: Path, settings: dict) -> ServerProcess:
-    home = data_dir.with_name(f"{data_dir.name}-server")
-    home.mkdir()
-    server = ServerProcess(home, tomlkit.dumps(settings | SETTINGS | NO_SWEEP))
-    data_dir.rename(server.data_dir)
-    return server
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -128,10 +118,10 @@ def test_a_dump_loads_whole(tmp_path, version, empty_server):
     files, root = unpack(version, "standalone", tmp_path), f"/{version}"
     Znoded(empty_server.address).ok("load", root, files / "dump.json", "--auth", f"digest:{SUPERUSER}")
     reported = {
-        root + path.removeprefix("/middle"): (node["value"], node["acl"])
+        root + path.removeprefix("/middle"): node
         for path, node in load(files / "backup.json")["znodes"].items()
         if f"{path}/".startswith("/middle/") and not Stat(*node["stat"]).owner
     }
     with connected(empty_server.address) as client:
-        assert {path: (node["value"], node["acl"]) for path, node in znodes(client, root).items()} == reported
+        assert values_and_acls(znodes(client, root)) == values_and_acls(reported)
         assert client.create(f"{root}/queue/item-", sequence=True) == f"{root}/queue/item-0000000003"

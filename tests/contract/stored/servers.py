@@ -1,13 +1,17 @@
-"""Reads a server's content over ZooKeeper's protocol, in the JSON form in which the fixtures record it."""
+"""Starts a server on frozen data, and reads its content over ZooKeeper's protocol as the reports have it."""
 
 from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
+import tomlkit
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl_credential
+
+from tests.support.server_process import ServerProcess
 
 SUPERUSER = "super:example"
 #: Longer than any test, so that no stored session expires.
@@ -17,6 +21,16 @@ SETTINGS = {
     "auth": {"super_digest": make_digest_acl_credential(*SUPERUSER.split(":"))},
     "limits": {"session_timeout_min_ms": 100, "session_timeout_max_ms": SESSION_TIMEOUT_MS},
 }
+#: So that no TTL znode is deleted, whatever the date.
+NO_SWEEP = {"tree": {"sweep_interval_ms": 24 * 3_600_000}}
+
+
+def server_on(data_dir: Path, settings: dict) -> ServerProcess:
+    home = data_dir.with_name(f"{data_dir.name}-server")
+    home.mkdir()
+    server = ServerProcess(home, tomlkit.dumps(settings | SETTINGS | NO_SWEEP))
+    data_dir.rename(server.data_dir)
+    return server
 
 
 @contextmanager
@@ -42,3 +56,8 @@ def znodes(client: KazooClient, path: str = "/") -> dict[str, dict]:
     for name in sorted(client.get_children(path)):
         found |= znodes(client, f"{path.rstrip('/')}/{name}")
     return found
+
+
+def values_and_acls(found: dict[str, dict]) -> dict[str, tuple]:
+    """What a copy keeps of the result of `znodes`."""
+    return {path: (node["value"], node["acl"]) for path, node in found.items()}
