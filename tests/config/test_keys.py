@@ -158,7 +158,7 @@ VALUES = {
         )
     ),
     "proxy.routes.N.server_name": values(["a-1.b.", "{tenant}.b"], ["", "*.b", "a:7", "{tenant}.{tenant}"]),
-    "proxy.routes.N.certificate": values([r"CN=a\,b", "O = a, OU={tenant}"], ["a", "CN=", "O={tenant},OU={tenant}"]),
+    "proxy.routes.N.certificate": values([r"CN=a\,b", "O=a,OU={tenant}"], ["a", "CN=", "O={tenant},OU={tenant}"]),
     "proxy.routes.N.tenant": values(["billing"], ["", "/a", ".", "..", "zookeeper", "{tenant}", "a\n"]),
 }
 

@@ -29,7 +29,10 @@ def _matching(pattern: str, expected: str) -> Reader:
 
 
 _server_name = _matching(r"[\w-]+(\.[\w-]+)*\.?", f"a host name without a port or *; one label may be {ANY_TENANT}")
-_attributes = _matching(r"[^{}]+", f'attributes of a subject, such as "CN=billing" or "OU={ANY_TENANT}"')
+_EMPTY_ATTRIBUTE = r"(.*[,+])?[\w.]+=([,+]|$)"
+_attributes = _matching(
+    rf"(?!{_EMPTY_ATTRIBUTE})[^{{}}]+", f'attributes of a subject, such as "CN=billing" or "OU={ANY_TENANT}"'
+)
 
 
 def _subject(value: object, key: str, problems: list[Problem]) -> object:

@@ -421,7 +421,7 @@ def _matching(pattern: str) -> Callable[[object], str]:
 
 
 def _subject(value: object) -> str:
-    from znoded.net.tls.printed_names import parse_name  # it loads cryptography, which most commands do not need
+    from znoded.common.printed_names import parse_name  # it loads cryptography, which most commands do not need
 
     parse_name(text := _text(value))
     return text

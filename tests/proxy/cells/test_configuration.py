@@ -9,10 +9,10 @@ import pytest
 
 from tests.cli.running import Znoded
 from tests.support.pki import Pki
+from znoded.common.printed_names import attributes_of, parse_name
 from znoded.config import ConfigError, parse
 from znoded.config.cell_tables import RouteConfig
 from znoded.config.several_cells import cell_config
-from znoded.net.tls.printed_names import attributes_of, parse_name
 from znoded.proxy.cells.routes import Routes, Target
 
 ROOT = Path(__file__).parents[3]

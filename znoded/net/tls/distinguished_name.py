@@ -8,20 +8,8 @@ from __future__ import annotations
 
 from cryptography.x509 import Certificate
 
-from znoded.net.tls.asn1 import name_parts, string_bytes, subject_of
-
-#: The attribute types that RFC 2253 gives a keyword; Java writes all others as dotted numbers.
-KEYWORDS = {
-    "2.5.4.3": "CN",
-    "2.5.4.6": "C",
-    "2.5.4.7": "L",
-    "2.5.4.8": "ST",
-    "2.5.4.9": "STREET",
-    "2.5.4.10": "O",
-    "2.5.4.11": "OU",
-    "0.9.2342.19200300.100.1.1": "UID",
-    "0.9.2342.19200300.100.1.25": "DC",
-}
+from znoded.common.asn1 import name_parts, string_bytes, subject_of
+from znoded.common.printed_names import KEYWORDS
 
 #: The ASN.1 types that have a text: UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString.
 #: Java 17 reads the bytes of them all as UTF-8, even where that makes no sense, and writes the other types in hex.

@@ -180,7 +180,7 @@ def _pkcs12(data: bytes, password: str) -> tuple[PrivateKeyTypes | None, list[Ce
 
 
 def _pkcs12_keys(data: bytes, password: str) -> list[KeyEntry]:
-    from znoded.net.tls.asn1 import pkcs12_keys  # a command with PEM files does not need pyasn1
+    from znoded.common.asn1 import pkcs12_keys  # a command with PEM files does not need pyasn1
 
     first, certificates = _pkcs12(data, password)
     keys = [first] if first else []
@@ -281,7 +281,7 @@ def _jks_key(protected: bytes, secret: bytes) -> PrivateKeyTypes | None:
 
     `protected` is a DER sequence of the algorithm and a string: a salt, the key XOR a SHA-1 chain, and a checksum.
     """
-    from znoded.net.tls.asn1 import encrypted_data
+    from znoded.common.asn1 import encrypted_data
 
     value = encrypted_data(protected)
     block, encrypted, mask = value[:_SHA1_BYTES], value[_SHA1_BYTES:-_SHA1_BYTES], bytearray()

@@ -12,8 +12,8 @@ from cryptography.x509 import Certificate, load_pem_x509_certificate
 from OpenSSL import SSL, crypto
 from OpenSSL._util import lib
 
+from znoded.common.asn1 import subject_of
 from znoded.common.certificates import certificate_pem
-from znoded.net.tls.asn1 import subject_of
 from znoded.net.tls.distinguished_name import quoted_subject
 from znoded.net.tls.revocation import DistributionPoints, RevocationList, why_refused
 from znoded.net.tls.shared_lists import CaFile, Revocations

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from znoded.common.asn1 import subject_of
+from znoded.common.printed_names import attributes_of, decode_name, parse_name
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
-from znoded.net.tls.asn1 import subject_of
-from znoded.net.tls.printed_names import attributes_of, decode_name, parse_name
 
 
 class Target(NamedTuple):

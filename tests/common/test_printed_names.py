@@ -4,7 +4,7 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from znoded.net.tls.printed_names import decode_name, parse_name
+from znoded.common.printed_names import decode_name, parse_name
 
 PARTS = [
     x509.NameAttribute(NameOID.COUNTRY_NAME, "DE"),

@@ -10,12 +10,23 @@ from functools import lru_cache
 
 from cryptography import x509
 
-from znoded.net.tls.asn1 import name_parts, string_bytes
-from znoded.net.tls.distinguished_name import KEYWORDS
+from znoded.common.asn1 import name_parts, string_bytes
 
 #: A distinguished name: its parts (RDNs) in certificate order, each a set of (attribute type, value) pairs.
 Name = tuple[frozenset[tuple[str, str]], ...]
 
+#: The attribute types that RFC 2253 gives a keyword; Java writes all others as dotted numbers.
+KEYWORDS = {
+    "2.5.4.3": "CN",
+    "2.5.4.6": "C",
+    "2.5.4.7": "L",
+    "2.5.4.8": "ST",
+    "2.5.4.9": "STREET",
+    "2.5.4.10": "O",
+    "2.5.4.11": "OU",
+    "0.9.2342.19200300.100.1.1": "UID",
+    "0.9.2342.19200300.100.1.25": "DC",
+}
 _OPENSSL_KEYWORDS = {
     "2.5.4.4": "SN",
     "2.5.4.5": "serialNumber",
