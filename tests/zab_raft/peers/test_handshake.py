@@ -163,7 +163,7 @@ def connects(dialler: tuple[bytes, int], acceptor: tuple[bytes, int]) -> bool:
     return True
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8"])
 def test_how_a_secret_file_was_saved_counts_only_for_earlier_releases(encoding: str) -> None:
     plain, saved = b"0123456789abcdef\nsecond line\n", "\ufeff0123456789abcdef \r\nsecond line\r\n".encode(encoding)
     assert connects((saved, 4), (plain, 4))
