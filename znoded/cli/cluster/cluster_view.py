@@ -14,6 +14,7 @@ import click
 from znoded.admin.responses.cluster import CELLS, CLUSTER, CONF, ENVI, MEMBERS, MONITOR, PROXIES, SRVR, ClusterStatus
 from znoded.cli.cluster.address_checks import Published
 from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_listener import unsupported_listener
 from znoded.cli.connection.diagnosis import NOT_SERVING, diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED, cause_in
 from znoded.cli.connection.servers import Server
@@ -180,7 +181,7 @@ def fetch_view(connection: Connection, admin: AdminClient | None) -> ClusterView
         try:
             view = _survey(admin, connection.uses_tls)
         except (LookupError, TypeError, AttributeError) as error:
-            raise click.ClickException(f"{admin.url} is not the admin listener of a znoded member") from error
+            raise click.ClickException(unsupported_listener(admin.url).message) from error
     others = [each for each in view.members if not each.is_surveyed]
     with ThreadPoolExecutor(len(view.members)) as pool:
         list(pool.map(lambda member: _query(connection, member), [each for each in others if not each.metrics]))

@@ -14,6 +14,7 @@ from znoded.cli.cluster.address_checks import Published, adjust_server_lines
 from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_not_serving
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.admin_listener import unsupported_listener
 from znoded.cli.connection.options import admin_options, connection_flags, connection_of, given_flags
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.stale_files import with_remedy
@@ -122,7 +123,10 @@ def replace(admin: AdminClient, number: int, line: str | None, force: bool, as_j
 
 def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json: bool, force: bool = False) -> None:
     if change.get("add") and not force and (report := admin.json(CLUSTER)).get("members"):
-        published = Published.from_report(report)
+        try:
+            published = Published.from_report(report)
+        except KeyError as error:
+            raise unsupported_listener(admin.url) from error
         for number in change.get("replace", []):  # get the same line if the leader has already replaced the member
             published.listeners.pop(number, None)
         with suppress(BadServers):  # leave it to the server to report a bad line

@@ -47,6 +47,11 @@ class AdminError(click.ClickException):
         self.reason = printable(reason, "\n")
 
 
+def unsupported_listener(url: str) -> AdminError:
+    """Return the error for an HTTP server that lacks a route or a key which every supported server has."""
+    return AdminError(f"{url} is not the admin listener of znoded 0.9 or later")
+
+
 class Listener:
     """An HTTP client for one admin listener. `option` is the flag that gave its URL; empty if it was discovered."""
 
@@ -94,7 +99,7 @@ class Listener:
             try:
                 with self._send(connection, CLUSTER_ID.method, CLUSTER_ID.path, None, {}) as response:
                     if response.status == HTTPStatus.NOT_FOUND:  # its cluster could not be checked
-                        raise AdminError(f"{self.url} is not the admin listener of znoded 0.9 or later")
+                        raise unsupported_listener(self.url)
                     return connection, parse_server(response.read(MAX_RESPONSE_BYTES), self.host) or Server()
             except BaseException:
                 connection.close()
