@@ -1,4 +1,4 @@
-"""Installs earlier releases from the git history into virtual environments, which are kept in `.cache/`."""
+"""Installs releases from the git history into virtual environments in `.cache/`, and runs the last one."""
 
 from __future__ import annotations
 
@@ -10,15 +10,17 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
 from tests.support.cluster_processes import CellProcesses
+from tests.support.proxy_process import ProxyProcess
 from tests.support.releases import level_of
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from znoded.common.feature_level import CURRENT
+from znoded.service import HOLD_VARIABLE
 
+#: All of them wrote the files in tests/contract/stored.
 COMMITS = {
     "0.1": "61ab0419b258",
     "0.2": "630f1d7",
@@ -30,10 +32,11 @@ COMMITS = {
     "0.8": "caddf532ee13",
     "0.9": "50ac0794061e",
 }
-#: The releases that this version takes to a higher feature level.
-EARLIER = [version for version in COMMITS if level_of(version) < CURRENT]
-#: The releases of the last two feature levels that were released.
-RECENT = [version for version in COMMITS if level_of(version) >= max(map(level_of, COMMITS)) - 1]
+#: The only release that this version runs beside, and can be rolled back to.
+LAST = [*COMMITS][-1]
+LAST_LEVEL = level_of(LAST)
+#: What that release says of a directory that this version has taken to a higher level.
+REFUSAL = f"needs feature level {CURRENT:d}, and znoded {LAST}"
 INSTALL_TIMEOUT_S = 600
 #: Small, so that the data lies in the checkpoint and in several segments.
 STORAGE = "[log]\nsegment_bytes = 1048576\ncheckpoint_bytes = 1048576\ncheckpoint_interval_ms = 600000\n"
@@ -43,28 +46,19 @@ def toml(api_port: int) -> str:
     return f'{STORAGE}[api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n'
 
 
-class Release(NamedTuple):
-    """`refusal` is what it says of a directory that this version has taken to a higher level."""
-
-    python: Path
-    format: int
-    level: int
-    refusal: str
-
-
-@pytest.fixture(scope="session", params=EARLIER)
-def release(request: pytest.FixtureRequest) -> Release:
-    """Each earlier release in turn."""
-    if request.param == "0.1":
-        return Release(python_of("0.1"), 1, 1, "says 'format 2', this version reads format 1")
-    level = level_of(request.param)
-    return Release(python_of(request.param), 2, level, f"needs feature level {CURRENT:d}, and znoded {request.param}")
+def hold(level: int) -> dict[str, str]:
+    return {HOLD_VARIABLE: str(level)}
 
 
 @pytest.fixture(scope="session")
 def old_python() -> Path:
-    """The first release, which knows no feature levels."""
-    return python_of("0.1")
+    return python_of(LAST)
+
+
+@pytest.fixture
+def level() -> int:
+    """The feature level of `old_server` and `old_cluster`. A test can hold them lower with a parameter of this name."""
+    return LAST_LEVEL
 
 
 @pytest.fixture
@@ -73,20 +67,29 @@ def api_port() -> int:
 
 
 @pytest.fixture
-def old_server(tmp_path: Path, release: Release, api_port: int) -> Iterator[ServerProcess]:
+def old_server(tmp_path: Path, old_python: Path, level: int, api_port: int) -> Iterator[ServerProcess]:
     server = ServerProcess(tmp_path, toml(api_port))
-    server.python = release.python
+    server.python, server.variables = old_python, hold(level) if level < LAST_LEVEL else {}
     with server:
         yield server
 
 
 @pytest.fixture
-def old_cluster(tmp_path: Path, release: Release, api_port: int) -> Iterator[CellProcesses]:
+def old_cluster(tmp_path: Path, old_python: Path, level: int, api_port: int) -> Iterator[CellProcesses]:
     cluster = CellProcesses(tmp_path, lambda number: toml(api_port) if number == 1 else STORAGE)
     for member in cluster:
-        member.python = release.python
+        member.python, member.variables = old_python, hold(level) if level < LAST_LEVEL else {}
     with cluster:
         yield cluster
+
+
+@pytest.fixture
+def old_proxies(tmp_path: Path, old_python: Path, old_cluster: CellProcesses) -> Iterator[list[ProxyProcess]]:
+    proxies = [ProxyProcess(tmp_path / f"proxy-{number}", old_cluster.peer_addresses) for number in (1, 2)]
+    for proxy in proxies:
+        proxy.python = old_python
+    with proxies[0], proxies[1]:
+        yield proxies
 
 
 def python_of(version: str) -> Path:

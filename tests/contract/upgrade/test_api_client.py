@@ -1,4 +1,4 @@
-"""`znoded.client` and the server work together when either is of release 0.4 or 0.5."""
+"""`znoded.client` and the server work together when either is of the last release."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import h11
 import pytest
 
-from tests.contract.upgrade.conftest import python_of, toml
+from tests.contract.upgrade.conftest import toml
 from tests.support.server_process import ServerProcess
 
 PROGRAM = """
@@ -39,15 +39,12 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.parametrize(
-    ("version", "old", "tasks"),
-    [("0.4", "server", 300), ("0.4", "client", 20), ("0.5", "server", 20), ("0.5", "client", 20)],
-)
-def test_tasks_take_turns(tmp_path: Path, api_port: int, version: str, old: str, tasks: int) -> None:
+@pytest.mark.parametrize("old", ["server", "client"])
+def test_tasks_take_turns(tmp_path: Path, api_port: int, old_python: Path, old: str) -> None:
     server = ServerProcess(tmp_path, toml(api_port))
-    server.python = python_of(version) if old == "server" else None
-    python = python_of(version) if old == "client" else sys.executable
-    arguments = [f"127.0.0.1:{api_port}", str(tasks), Path(h11.__file__).parent.parent]
+    server.python = old_python if old == "server" else None
+    python = old_python if old == "client" else sys.executable
+    arguments = [f"127.0.0.1:{api_port}", "20", Path(h11.__file__).parent.parent]
     with server:
         done = subprocess.run([python, "-c", PROGRAM, *arguments], cwd=tmp_path, capture_output=True, timeout=300)
     assert done.returncode == 0, done.stderr.decode()

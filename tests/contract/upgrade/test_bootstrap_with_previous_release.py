@@ -1,4 +1,4 @@
-"""Empty members of this release and of an earlier one bootstrap one cluster from equal lists."""
+"""Empty members of this release and of the last one bootstrap one cluster from equal lists."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.contract.upgrade.conftest import python_of
+from tests.contract.upgrade.members import restart
 from tests.member.installed import (
     assert_waits,
     installed_cluster,
@@ -17,19 +17,19 @@ from tests.member.installed import (
     wait_until_all_serve,
 )
 from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
 from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 
 
-@pytest.mark.parametrize("version", ["0.4", "0.5"])
 @pytest.mark.parametrize("old", [1, 3])
-def test_either_release_may_be_the_one_that_bootstraps(tmp_path, version, old):
+def test_either_release_may_be_the_one_that_bootstraps(tmp_path, old_python, old):
     tables = "".join(f'[cluster.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in (1, 2, 3))
-    python, servers = python_of(version), {}
+    servers = {}
     with ExitStack() as running:
         for number in sorted((1, 2, 3), key=lambda number: number == old):
             (tmp_path / str(number)).mkdir()
             server = servers[number] = ServerProcess(tmp_path / str(number), f"member = {number}\n{tables}")
-            server.python = python if number == old else None
+            server.python = old_python if number == old else None
             server.launch()
             running.callback(lambda server=server: server.runs and server.kill())
         for server in servers.values():
@@ -37,18 +37,17 @@ def test_either_release_may_be_the_one_that_bootstraps(tmp_path, version, old):
         assert "no answer begins with" not in servers[old].log_path.read_text()
 
 
-@pytest.mark.parametrize("version", ["0.6", "0.7"])
 @pytest.mark.parametrize(("old", "restored"), [(0, 0), (0, 2), (0, None), (1, None)])
-def test_installed_members_bootstrap_wait_and_go_on_beside_an_older_one(tmp_path, version, old, restored):
+def test_installed_members_bootstrap_wait_and_go_on_beside_an_older_one(tmp_path, old_python, old, restored):
     with installed_cluster(tmp_path) as cluster:
-        cluster[old].python = python_of(version)
+        cluster[old].python = old_python
         mark(FIRST_START, *cluster)
         mark(BOOTSTRAP, cluster[old])
         launch(*cluster)
         wait_until_all_serve(cluster)
         lose_data(cluster)
         launch(*cluster)
-        cluster[old].wait_until(lambda: "member 3 differs from this member's; all must" in cluster[old].log())
+        assert_waits(cluster[old])
         assert_waits(cluster[2])
         chosen = cluster[2 if restored is None else restored]
         chosen.stop()
@@ -57,4 +56,7 @@ def test_installed_members_bootstrap_wait_and_go_on_beside_an_older_one(tmp_path
         else:
             restore(chosen, "--replace")
         chosen.launch()
+        if restored not in (None, old):  # a restored member starts a cluster only with members of its own level
+            wait_until(lambda: "member 1 is too old to start from a seed: upgrade it" in cluster[old].log())
+            restart(cluster[old])
         wait_until_all_serve(cluster)

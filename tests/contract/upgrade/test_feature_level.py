@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract.upgrade.conftest import LAST_LEVEL, REFUSAL
 from tests.contract.upgrade.members import have_one_digest, metric, restart
 from tests.contract.upgrade.workload import connected
 from tests.support.server_process import ServerProcess, free_port
@@ -41,7 +42,7 @@ def test_the_level_waits_for_a_learner_then_locks_the_old_release_out(tmp_path: 
             restart(server)
         with connected(learner.address) as client:
             client.create("/a", b"right")
-        assert [metric(server, "feature_level") for server in voters] == [1, 1, 1]
+        assert [metric(server, "feature_level") for server in voters] == [LAST_LEVEL] * 3
         assert "no frame begins with" not in learner.log_path.read_text()
 
         learner.stop()
@@ -49,13 +50,13 @@ def test_the_level_waits_for_a_learner_then_locks_the_old_release_out(tmp_path: 
         restart(learner)
         wait_until(lambda: all(metric(server, "feature_level") == CURRENT for server in servers))
         wait_until(lambda: have_one_digest(servers))
-        with pytest.raises(RuntimeError, match="says 'format 2', this version reads format 1"):
+        with pytest.raises(RuntimeError, match=REFUSAL):
             restart(learner, old_python)
 
         learner.data_dir.rename(tmp_path / "after")
         (tmp_path / "before").rename(learner.data_dir)
         learner.launch()
-        wait_until(lambda: f"upgrade member 4 to znoded {first_release(CURRENT)} " in learner.log_path.read_text())
+        wait_until(lambda: f"upgrade this member to znoded {first_release(CURRENT)}" in learner.log_path.read_text())
         assert not learner.serves()
         learner.kill()
 

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-from contextlib import ExitStack
 
 import pytest
-from kazoo.client import KazooState
 
 from tests.cli.running import Znoded
 from tests.contract.upgrade import page
-from tests.contract.upgrade.conftest import EARLIER, toml
+from tests.contract.upgrade.conftest import LAST_LEVEL, REFUSAL, hold, toml
 from tests.contract.upgrade.members import have_one_digest, restart
-from tests.contract.upgrade.workload import Stored, Writer, check_session_goes_on, connected, levels
+from tests.contract.upgrade.workload import Load, Stored, check_session_goes_on, connected, levels
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
@@ -34,20 +32,19 @@ def text(server):
 
 
 def test_the_page_names_the_variable():
-    assert f"Environment={HOLD_VARIABLE}={CURRENT - 1}\n" in page.BY_HAND.read_text()
+    assert f"Environment={HOLD_VARIABLE}={LAST_LEVEL}\n" in page.BY_HAND.read_text()
 
 
-@pytest.mark.parametrize("release", EARLIER[1:], indirect=True)
-def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, release, api_port):
-    level = release.level
-    old_server.variables = {HOLD_VARIABLE: str(level)}
+@pytest.mark.parametrize("level", range(2, LAST_LEVEL + 1))
+def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, old_python, level, api_port):
+    old_server.variables = hold(level)
     page.run("Standalone", old_server)
     assert status(old_server) == (level, "held")
     assert f"a rollback to znoded 0.{level} is possible" in text(old_server)
     with connected(old_server.address) as client:
         stored = Stored(client)
         old_server.kill()
-        restart(old_server, release.python)
+        restart(old_server, old_python)
         stored.check(old_server.address, api_port)
         check_session_goes_on(client, stored)
         client.create("/rolled-back")
@@ -56,36 +53,32 @@ def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, rele
         restart(old_server)
         assert client.retry(client.exists, "/rolled-back")
     assert status(old_server) == (CURRENT, "finalized")
-    with pytest.raises(RuntimeError, match=release.refusal):
-        restart(old_server, release.python)
+    with pytest.raises(RuntimeError, match=REFUSAL):
+        restart(old_server, old_python)
 
-    old_server.variables = {HOLD_VARIABLE: str(level)}
+    old_server.variables = hold(level)
     restart(old_server)
     assert "is without effect" in text(old_server)
     assert "is too late" in old_server.log_path.read_text()
 
 
-@pytest.mark.parametrize("release", EARLIER[-2:], indirect=True)
-def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(old_cluster, release, api_port):
+@pytest.mark.parametrize("level", [LAST_LEVEL - 1, LAST_LEVEL])
+def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(
+    old_cluster, old_proxies, old_python, level, api_port
+):
+    """One proxy runs each release until the hold is lifted."""
     first, second, third = old_cluster
-    level, hold = release.level, {HOLD_VARIABLE: str(release.level)}
-    with connected(old_cluster.addresses) as client, ExitStack() as at_end:
-        states = []
-        client.add_listener(states.append)
-        client.create("/log")
-        writer = Writer(client)
-        writer.start()
-        at_end.callback(writer.finish)
+    with connected(old_cluster.addresses) as client, Load(old_cluster, old_proxies) as load:
 
-        def in_turn(members, python, variables):
-            for member in members:
-                member.variables = variables
-                restart(member, python)
-                writer.wait_for_more()
+        def in_turn(servers, python, variables):
+            for server in servers:
+                server.variables = variables
+                restart(server, python)
+                load.wait_for_more()
 
-        in_turn([first], None, {})
-        assert status(first) == (level, "in progress")
-        in_turn(old_cluster, None, hold)
+        in_turn([old_proxies[0], first], None, {})
+        assert status(first) == (level, "in progress" if level == LAST_LEVEL else "held")
+        in_turn(old_cluster, None, hold(level))
         assert status(first) == (level, "held")
         assert f"by member 1, member 2, member 3, so a rollback to znoded 0.{level} is possible" in text(first)
 
@@ -93,36 +86,31 @@ def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(old_cluster
         third.kill()
         shutil.rmtree(third.data_dir)
         third.start()
-        writer.wait_for_more()
+        load.wait_for_more()
         stored = Stored(client)
         second.kill()
-        in_turn([second, third, first], release.python, hold)
+        in_turn([second, third, first], old_python, hold(level))
+        in_turn([old_proxies[0]], old_python, {})
         assert levels(old_cluster) == {level}
         stored.check(old_cluster.addresses, api_port)
         wait_until(lambda: have_one_digest(list(old_cluster)))
 
         # One hold is enough, whoever leads.
-        in_turn([third], None, hold)
+        in_turn([third], None, hold(level))
         in_turn([first, second], None, {})
         Znoded(admin_port=first.admin_port).ok("transfer-leader", "1", "--data-dir", first.data_dir)
-        writer.wait_for_more()
+        load.wait_for_more()
         assert (status(first), levels(old_cluster)) == ((level, "held"), {level})
-        in_turn([third], None, {})
+        in_turn([*old_proxies, third], None, {})
         wait_until(lambda: levels(old_cluster) == {CURRENT} and status(first) == (CURRENT, "finalized"))
-        writer.finish()
-
-        assert writer.error is None
-        assert KazooState.LOST not in states
-        assert set(range(writer.acknowledged)) <= set(map(int, client.get_children("/log")))
+        load.check()
         check_session_goes_on(client, stored)
-    assert not any("Traceback" in member.log_path.read_text() for member in old_cluster)
 
 
-@pytest.mark.parametrize("release", EARLIER[-2:], indirect=True)
-def test_a_backup_and_a_recovery_under_a_hold_open_in_the_old_release(old_cluster, release, api_port, tmp_path):
+def test_a_backup_and_a_recovery_under_a_hold_can_go_back(old_cluster, old_python, level, api_port, tmp_path):
     survivor = old_cluster[0]
     for member in old_cluster:
-        member.variables = {HOLD_VARIABLE: str(release.level)}
+        member.variables = hold(level)
         restart(member)
     with connected(survivor.address) as client:
         stored = Stored(client)
@@ -132,33 +120,32 @@ def test_a_backup_and_a_recovery_under_a_hold_open_in_the_old_release(old_cluste
             member.kill()
         Znoded().ok("recover", survivor.data_dir, "--give-up", "2,3")
         survivor.start()
-        assert status(survivor) == (release.level, "held")
-        restart(survivor, release.python)
+        assert status(survivor) == (level, "held")
+        restart(survivor, old_python)
         stored.check(survivor.address, api_port)
         survivor.kill()
 
         (tmp_path / "restored").mkdir()
         restored = ServerProcess(tmp_path / "restored", toml(api_port))
-        restored.python = release.python
-        restore = [release.python.with_name("znoded"), "restore", archive, "--data-dir", restored.data_dir]
+        restored.python = old_python
+        restore = [old_python.with_name("znoded"), "restore", archive, "--data-dir", restored.data_dir]
         subprocess.run(restore, check=True, capture_output=True, timeout=120)
         with restored:
             stored.check(restored.address, api_port)
 
 
-@pytest.mark.parametrize("release", ["0.4", "0.5"], indirect=True)
 @pytest.mark.parametrize("others", ["older", "held"])
-def test_a_server_that_ran_unused_does_not_raise_the_level_of_a_new_cluster(tmp_path, release, others):
+def test_a_server_that_ran_unused_does_not_raise_the_level_of_a_new_cluster(tmp_path, old_python, level, others):
     cluster = CellProcesses(tmp_path, lambda _number: "")
     with ServerProcess(tmp_path) as alone, connected(alone.address):
         pass
     alone.data_dir.rename(cluster[1].data_dir)
     for member in cluster:
         if others == "held":
-            member.variables = {HOLD_VARIABLE: str(release.level)}
+            member.variables = hold(level)
         elif member is not cluster[1]:
-            member.python = release.python
+            member.python = old_python
     with cluster, connected(cluster[0].address) as client:
         client.create("/written")
-        wait_until(lambda: levels(cluster) == {release.level})
+        wait_until(lambda: levels(cluster) == {level})
         wait_until(lambda: have_one_digest(cluster))

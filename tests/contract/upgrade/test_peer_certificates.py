@@ -1,5 +1,6 @@
-"""Certificates that do not name the members' hosts: an upgraded cluster warns, a new one refuses."""
+"""Certificates that do not name the members' hosts: a cluster that 0.1 created warns, a new one refuses."""
 
+from tests.contract.stored.fixtures import unpack
 from tests.contract.upgrade.workload import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
@@ -25,17 +26,13 @@ def copy_to_third(home, name):
         (home / f"third.{suffix}").write_bytes((home / f"{name}.{suffix}").read_bytes())
 
 
-def test_a_cluster_of_the_previous_release_upgrades_and_warns(tmp_path, old_python):
-    members = cluster(tmp_path, "member-2")
-    for member in members:
-        member.python = old_python
+def test_a_cluster_that_0_1_created_serves_and_warns(tmp_path):
+    members, files = cluster(tmp_path, "member-2"), unpack("0.1", "cluster", tmp_path)
+    for number, member in enumerate(members, 1):
+        (files / f"killed-{number}").rename(member.data_dir)
     with members:
-        for member in members:
-            member.stop()
-            member.python = None
-            member.start()
-            with connected(member.address) as client:
-                client.create("/upgraded-", sequence=True)
+        with connected(members[2].address) as client:
+            client.create("/upgraded")
         wait_until(lambda: MISMATCH in members[0].log_path.read_text())
         assert "this cluster was created by znoded 0.1" in members[0].log_path.read_text()
 

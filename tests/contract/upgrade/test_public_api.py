@@ -1,4 +1,4 @@
-"""The names in docs/reference/public-api.md keep the signatures of every release, as griffe compares them."""
+"""The names in docs/reference/public-api.md keep the signatures of the last release, as griffe compares them."""
 
 import gc
 import re
@@ -6,7 +6,7 @@ import re
 import griffe
 import pytest
 
-from tests.contract.upgrade.conftest import COMMITS, check_out
+from tests.contract.upgrade.conftest import COMMITS, LAST, check_out
 from tests.support.server_process import ROOT
 
 #: The parameters that were removed on purpose. Each has a step in the upgrade notes.
@@ -22,7 +22,7 @@ def load(root):
 
 
 def public_names(root):
-    """Relative to the package. The first release has no such page."""
+    """Relative to the package."""
     page = "".join(path.read_text() for path in (root / "docs").rglob("public-api.md"))
     rows = re.findall(r"^\| `znoded\.([\w.]+)` \|([^|]*)\|", page, re.MULTILINE)
     return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
@@ -67,14 +67,11 @@ def describe(breakage):
     return f"{breakage.obj.path}{parameter}: {breakage.kind.value}"
 
 
-def test_a_program_for_an_earlier_release_keeps_working(tmp_path):
-    today, found = load(ROOT), []
-    for version, commit in COMMITS.items():
-        (release := tmp_path / version).mkdir()
-        check_out(commit, release, "znoded", "docs")
-        names, old = public_names(ROOT) | public_names(release), load(release)
-        assert "recipes.Lease" in only(names, old).members
-        found += (f"since {version}: {each}" for each in breaks(names, old, today) if not REMOVED.search(each))
+def test_a_program_for_the_last_release_keeps_working(tmp_path):
+    check_out(COMMITS[LAST], tmp_path, "znoded", "docs")
+    names, old = public_names(ROOT) | public_names(tmp_path), load(tmp_path)
+    assert "recipes.Lease" in only(names, old).members
+    found = [each for each in breaks(names, old, load(ROOT)) if not REMOVED.search(each)]
     assert not found, "\n".join(found)
 
 

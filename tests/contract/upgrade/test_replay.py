@@ -1,24 +1,23 @@
-"""This version makes the same of a log as the recent releases. `make replay` tries more logs."""
+"""This version makes the same of a log as the last release. `make replay` tries more logs."""
 
 import pytest
 
-from tests.contract.upgrade.conftest import COMMITS, RECENT
+from tests.contract.upgrade.conftest import COMMITS, LAST
 from tests.methods.replay.compare import differences, logs_of, release
 
 #: Writes with no feature, with ACLs, with quotas and tenants, with limits, and with all of them.
 SEEDS = (0, 1, 6, 8, 15)
 
 
-@pytest.mark.parametrize("version", RECENT)
-def test_state_replies_and_events_are_those_of_a_release(version):
-    with release(COMMITS[version]) as (level, replays):
-        assert differences(logs_of(SEEDS, level), replays[:1]) == []
-
-
 @pytest.fixture
 def last_release():
-    with release([*COMMITS.values()][-1]) as level_and_replays:
+    with release(COMMITS[LAST]) as level_and_replays:
         yield level_and_replays
+
+
+def test_state_replies_and_events_are_those_of_the_last_release(last_release):
+    level, replays = last_release
+    assert differences(logs_of(SEEDS, level), replays[:1]) == []
 
 
 def test_a_release_that_does_otherwise_is_reported_with_the_part_and_both_values(last_release):

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import time
 import urllib.request
 from contextlib import ExitStack
 
 from tests.support.server_process import ServerProcess, free_port
-from znoded.testing.process import START_TIMEOUT_S
+from tests.support.waiting import wait_until
 
 
 def voters(server):
@@ -36,13 +35,7 @@ def test_an_old_member_follows_a_change_by_files(tmp_path, old_python):
         for number in (1, 2):
             old[number - 1].stop()
             launch(number, 4).wait_until_it_serves()
-        deadline_s = time.monotonic() + START_TIMEOUT_S
-        while voters(old[2]) != [1, 2, 3, 4]:
-            assert time.monotonic() < deadline_s, old[2].log_path.read_text()
-            if old[2].mode() == "leader":  # the old release does not act on files, so another one has to lead
-                old[2].stop()
-                old[2].start()
-            time.sleep(0.1)
+        wait_until(lambda: voters(old[2]) == [1, 2, 3, 4])
         joiner.wait_until_it_serves()
         assert old[2].serves()
         assert "no frame begins with" not in old[2].log_path.read_text()

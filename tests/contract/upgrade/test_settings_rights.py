@@ -6,20 +6,19 @@ import pytest
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_digest_acl
 
+from tests.contract.upgrade.conftest import hold
 from tests.contract.upgrade.members import have_one_digest, restart
 from tests.contract.upgrade.workload import connected, levels
 from tests.support.proxy_process import ProxyProcess
 from tests.support.waiting import wait_until
 from znoded.common.feature_level import CURRENT
-from znoded.service import HOLD_VARIABLE
 
 LIMITS = "/zookeeper/quota/billing/zookeeper_limits"
 
 
-@pytest.mark.parametrize("release", ["0.9"], indirect=True)
-def test_a_quota_needs_admin_once_the_hold_ends(old_cluster, release, tmp_path):
+def test_a_quota_needs_admin_once_the_hold_ends(old_cluster, old_python, level, tmp_path):
     proxy = ProxyProcess(tmp_path / "proxy", old_cluster.peer_addresses)
-    proxy.python = release.python
+    proxy.python = old_python
 
     def roll_out(python, variables):
         for member in old_cluster:
@@ -30,10 +29,10 @@ def test_a_quota_needs_admin_once_the_hold_ends(old_cluster, release, tmp_path):
         owner.add_auth("digest", "owner:example")
         owner.create("/billing", acl=[make_digest_acl("owner", "example", all=True)])
         stranger.create(LIMITS, makepath=True)
-        for python in None, release.python:
-            roll_out(python, {HOLD_VARIABLE: str(release.level)})
+        for python in None, old_python:
+            roll_out(python, hold(level))
             stranger.retry(stranger.set, LIMITS, b"count=1")
-            assert levels(old_cluster) == {release.level}
+            assert levels(old_cluster) == {level}
             wait_until(lambda: have_one_digest([*old_cluster]))
 
         restart(proxy)

@@ -1,9 +1,9 @@
-"""A cluster of 0.2 with a tenant: no move while a member is old, and the tenant moves when all are upgraded."""
+"""A tenant of a cluster that is held at level 2 moves only when the last member is upgraded without the hold."""
 
 from __future__ import annotations
 
 from tests.cli.running import Znoded
-from tests.contract.upgrade.conftest import python_of
+from tests.contract.upgrade.conftest import hold
 from tests.contract.upgrade.members import have_one_digest, metric, restart
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
@@ -12,22 +12,23 @@ from tests.tenants.moves.processes import AUTH, TOML, sides
 from znoded.common.feature_level import CURRENT
 
 
-def test_a_move_waits_for_the_last_member(tmp_path):
-    previous, cell = python_of("0.2"), CellProcesses(tmp_path, lambda number: TOML)
+def test_a_move_waits_for_the_last_member(tmp_path, old_python):
+    cell = CellProcesses(tmp_path, lambda number: TOML)
     for member in cell:
-        member.python = previous
+        member.python, member.variables = old_python, hold(2)
     (tmp_path / "target").mkdir()
     with cell, ServerProcess(tmp_path / "target", TOML) as target:
         znoded, (first, second, last) = Znoded(cell.addresses), cell
         wait_until(lambda: znoded("tenant", "set", "billing", "--max-znodes", "2", "--auth", AUTH).status == 0)
         znoded.ok("create", "/billing/config", "retries=3")
+        for member in cell:
+            member.variables = {}  # from its next start
         restart(first)
         restart(second)
         znoded.ok("set", "/billing/config", "retries=4")
         wait_until(lambda: have_one_digest(list(cell)))
         assert [metric(member, "feature_level") for member in cell] == [2, 2, 2]
         assert "is at feature level 2" in znoded(*sides(first, target)).err
-        assert "must name a member of znoded 0.3" in znoded.fails(*sides(last, target))
 
         restart(last)
         wait_until(lambda: all(metric(member, "feature_level") == CURRENT for member in cell))

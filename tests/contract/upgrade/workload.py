@@ -8,15 +8,16 @@ import threading
 import time
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from kazoo.client import KazooClient
+from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import ConnectionLoss, NodeExistsError
 from kazoo.retry import KazooRetry
 from kazoo.security import make_digest_acl
 
 from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.zab_raft.storage.directory import read_meta
 
@@ -85,10 +86,15 @@ def check_session_goes_on(client: KazooClient, stored: Stored) -> None:
 
 
 class Writer(threading.Thread):
-    """Creates /log/0, /log/1, .. and repeats a create whose answer was lost."""
+    """Owns the ephemeral PATH-owner, creates PATH/0, PATH/1, .. and repeats a create whose answer was lost."""
 
-    def __init__(self, client: KazooClient) -> None:
+    def __init__(self, client: KazooClient, path: str) -> None:
         super().__init__(daemon=True)
+        client.create(path)
+        client.create(f"{path}-owner", ephemeral=True)
+        self._states: list[str] = []
+        client.add_listener(self._states.append)
+        self._path, self._session_id = path, client.client_id[0]
         self.acknowledged = 0
         self.error: BaseException | None = None
         self._client = client
@@ -98,7 +104,7 @@ class Writer(threading.Thread):
         is_repeated = False
         while not self._is_done and self.error is None:
             try:
-                self._client.create(f"/log/{self.acknowledged}")
+                self._client.create(f"{self._path}/{self.acknowledged}")
             except ConnectionLoss:
                 is_repeated = True
                 continue
@@ -117,6 +123,45 @@ class Writer(threading.Thread):
     def finish(self) -> None:
         self._is_done = True
         self.join(TIMEOUT_S)
+
+    def check(self, reader: KazooClient) -> None:
+        """The session has lasted, and `reader` sees its ephemeral and each write that was acknowledged."""
+        assert self.error is None
+        assert KazooState.LOST not in self._states
+        assert reader.exists(f"{self._path}-owner").ephemeralOwner == self._session_id
+        names = {int(name) for name in reader.get_children(self._path)}
+        assert set(range(self.acknowledged)) <= names <= set(range(self.acknowledged + 1))
+
+
+class Load(ExitStack):
+    """One `Writer` whose client moves between the members, and one that stays with each proxy."""
+
+    def __init__(self, cluster: CellProcesses, proxies: list[ServerProcess]) -> None:
+        super().__init__()
+        self._hosts = [cluster.addresses, *(proxy.address for proxy in proxies)]
+        self._servers = [*cluster, *proxies]
+        self._writers: list[Writer] = []
+
+    def __enter__(self) -> Load:
+        for number, hosts in enumerate(self._hosts):
+            self._writers.append(writer := Writer(self.enter_context(connected(hosts)), f"/log-{number}"))
+            writer.start()
+            self.callback(writer.finish)
+        return self
+
+    def wait_for_more(self) -> None:
+        for writer in self._writers:
+            writer.wait_for_more()
+
+    def check(self) -> None:
+        """Stop the writes, and check them at each member and proxy."""
+        for writer in self._writers:
+            writer.finish()
+        for server in self._servers:
+            with connected(server.address) as reader:
+                for writer in self._writers:
+                    writer.check(reader)
+            assert "Traceback" not in server.log()
 
 
 def levels(cluster: CellProcesses) -> set[int]:

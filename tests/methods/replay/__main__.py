@@ -7,7 +7,7 @@ import argparse
 import sys
 from contextlib import nullcontext
 
-from tests.contract.upgrade.conftest import COMMITS
+from tests.contract.upgrade.conftest import COMMITS, LAST
 from tests.methods.replay.compare import differences, logs_of, other_ways, release
 from znoded.common.feature_level import CURRENT
 
@@ -19,7 +19,7 @@ def main():
     parser.add_argument(
         "--release",
         nargs="?",
-        const=[*COMMITS.values()][-1],
+        const=COMMITS[LAST],
         metavar="REV",
         help="compare with this git revision, from 0.4 on (default: the last release), and not across restarts",
     )

@@ -62,10 +62,8 @@ def release(revision):
     with tempfile.TemporaryDirectory() as source:
         check_out(revision, source, "znoded")
         theirs = [Replay(f"{way.name} at {revision}", way, source=Path(source)) for way in WAYS if way.keeps_everything]
-        package = "znoded.common" if Path(source, "znoded/common").exists() else "znoded"
-        level, file = (
-            theirs[0].run("-c", f"import {package}.feature_level as f; print(+f.CURRENT, f.__file__)").split(None, 1)
-        )
+        program = "import znoded.common.feature_level as f; print(+f.CURRENT, f.__file__)"
+        level, file = theirs[0].run("-c", program).split(None, 1)
         assert Path(file).is_relative_to(Path(source).resolve()), file
         yield min(int(level), CURRENT), theirs
 

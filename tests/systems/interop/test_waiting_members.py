@@ -14,7 +14,7 @@ from urllib.request import urlopen
 import pytest
 
 from tests.cli.running import Znoded, connected
-from tests.contract.upgrade.conftest import python_of
+from tests.contract.upgrade.conftest import LAST, python_of
 from tests.faults.crash.conftest import disk as disk
 from tests.faults.crash.full_disk import fill_disk
 from tests.support.cluster_processes import CellProcesses
@@ -382,12 +382,11 @@ def test_other_commands_end_without_a_traceback(cause, request):
 
 
 @pytest.mark.parametrize("cause", [empty, first_snapshot, under_repair])
-@pytest.mark.parametrize("version", ["0.5", "0.6"])
-def test_a_waiting_member_of_a_release_gives_no_traceback(version, cause, request):
+def test_a_waiting_member_of_the_last_release_gives_no_traceback(cause, request):
     with ExitStack() as stack:
         site = Site(request, stack)
         for member in site.cluster:
-            member.python = python_of(version)
+            member.python = python_of(LAST)
         cause(site)
         znoded = Znoded(admin_port=site.last.admin_port)
         assert said(znoded, "not serving|has not joined", "status").status == 1
