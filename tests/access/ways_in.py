@@ -203,7 +203,7 @@ class Site(ExitStack):
 
     def follows(self, server, table, secret):
         """Return whether the server accepts a proxy with `secret`."""
-        handshake = Dialling(Hello(Purpose.PROXY, NOBODY, 0, "", Levels().in_nonce(bytes(NONCE_BYTES))), secret)
+        handshake = Dialling(Hello(Purpose.PROXY, NOBODY, 0, "", Levels().versions, bytes(NONCE_BYTES)), secret)
         with _Client(self.dial(server, table, Caller())) as link:
             try:
                 link.send(string(handshake.hello))

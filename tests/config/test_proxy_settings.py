@@ -100,7 +100,7 @@ def test_the_keys_of_the_manual_are_inherited_unless_the_proxy_sets_them():
     settings = sent(CLUSTER | {"limits.outstanding": 7, "auth.sasl_users.a": "b"})
     for own in {}, *({key: value} for key, (_, value) in VALUES.items()):
         assert following(settings, own) == parse({}, DEFAULTS | CLUSTER | own), own
-    assert all(key.replace("cluster.", "cell.") in settings for key in VALUES)  # as every release names them
+    assert all(key in settings for key in VALUES)
     assert following({"words.allow": [], "of.a.later.release": 1}, {}) == parse({}, DEFAULTS | {"words.allow": []})
 
 
@@ -111,7 +111,7 @@ def test_a_proxy_cannot_raise_the_size_of_a_command():
 
 def test_settings_that_the_proxy_cannot_follow_are_named():
     for settings, key in (
-        ({"cell.election_ms": "a"}, "cluster.election_ms"),
+        ({"cluster.election_ms": "a"}, "cluster.election_ms"),
         ({"auth.require": ["sasl"]}, "auth.require"),
         ({"limits.frame_bytes": "large"}, "limits.frame_bytes"),
     ):
@@ -177,8 +177,6 @@ def test_a_proxy_learns_whom_the_members_ports_admit():
     closed = {"client.listen": [], "client.tls": SECURED | {"listen": [":2281"]}}
     assert ports_in(sent({})) == ports_in({}) == OPEN
     assert ports_in(sent(closed)) == PortAccess(Reach.NOBODY, True)
-    of_last_release = [ports_in({"exposure": {"client certificates": reach}}) for reach in range(3)]
-    assert of_last_release == [PortAccess(Reach.NOBODY, True), PortAccess(Reach.LOOPBACK, True), OPEN]
     with pytest.raises(ConfigError):
         ports_in({"client_ports": [9, True]})
 

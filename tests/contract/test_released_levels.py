@@ -18,9 +18,8 @@ from znoded.tree.options import REPLICATED, TreeOptions
 from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS
 from znoded.zab_raft.core import conf_change, messages
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.peers import bootstrap, handshake, snapshot_wire
+from znoded.zab_raft.peers import handshake, snapshot_wire
 from znoded.zab_raft.peers import wire as peers
-from znoded.zab_raft.peers.identity import Identity
 
 #: Add a level here when it is released, and never change it afterwards.
 RELEASED = {
@@ -28,7 +27,7 @@ RELEASED = {
         "commands": "CREATE=1 DELETE=2 SET_DATA=5 SET_ACL=7 MULTI=14 CREATE2=15 RECONFIG=16 CREATE_CONTAINER=19 "
         "DELETE_CONTAINER=20 CREATE_TTL=21 CREATE_SESSION=-10 CLOSE_SESSION=-11 "
         "NEW_TERM=-20 DECIDED_RECONFIG=-21 SET_MEMBERSHIP=-22 ATTACH=-23 TXN=-24",
-        "peer frames": "RAFT=1 FORWARD=2 CHANGE=3 TELL=4",
+        "peer frames": "RAFT=1 FORWARD=2 CHANGE=3 TELL_OF_0_9=4",
         "options": "ttl_nodes=0 enforce_quota=1 reconfig=2 sasl_ids=3 x509_ids=4 children_bytes=5 acl_entries=6",
         "ACL schemes": "world digest ip sasl x509",
         "tables": "nodes created acls kinds sessions meta history history_paths history_segments history_tail "
@@ -47,7 +46,7 @@ RELEASED = {
         "MOVE_PURGE=-66 MOVE_FORGET=-67 END_SESSIONS=-68",
         "peer frames": "PROXIES=16",
         "feed frames": "WELCOME=1 SUBSCRIBE=2 SNAPSHOT=3 ROWS=4 TAKEN=5 STARTED=6 COMMANDS=7 PROPOSE=8 ATTACH=9 "
-        "CHANGE=10 OPEN=11 ASSIGNED=12 READ=13 CONFIRMED=14 TELL=15 RETELL=16 USAGE=17 STATUS=18 CLOSE=19",
+        "CHANGE=10 OPEN=11 ASSIGNED=12 READ=13 CONFIRMED=14 TELL_OF_0_9=15 RETELL=16 USAGE=17 STATUS=18 CLOSE=19",
         "tables": "meta.moves meta.ending_sessions",
     },
     4: {
@@ -71,8 +70,6 @@ RELEASED_NUMBERS = {
     conf_change.ChangeKind: "SIMPLE=0 ENTER_JOINT=1 LEAVE_JOINT=2",
     handshake.Purpose: "FRAMES=1 SNAPSHOT=2 ENTER=3 PROXY=4 CONTROL=5",
     snapshot_wire.Part: "HEADER=1 POSITION=2 CHUNK=3 STORED=4 END=5 DONE=6 REFUSED=7",
-    bootstrap._Kind: "BLANK=1 WELCOME=2 DENIED=3 SEEDED=4 SEEDED_WITH_HISTORY=5 WELCOME_WITH_BINDINGS=6 "
-    "SEEDED_BY_STANDALONE=7 WITH_VOTERS=8",
 }
 #: Raft's messages of a fixed size: the code and layout of each, and its fields after sender, recipient and term.
 RAFT_MESSAGES = {
@@ -102,15 +99,9 @@ def commands():
         yield f"{op.name}={number:d}", getattr(op, "level", Level.ONE_ENGINE if op is Op.SYNC else Level.BASE)
 
 
-def frames(kinds, levels, first_level):
-    return [(f"{name}={kind:d}", levels.get(kind, first_level)) for name, kind in kinds.__members__.items()]
-
-
 #: Each is a list of what the code has, with its level.
 DECLARED = {
     "commands": list(commands()),
-    "peer frames": frames(peers.FrameKind, peers.FRAME_LEVELS, Level.BASE),
-    "feed frames": frames(feed.Kind, feed.FRAME_LEVELS, Level.TENANT_MOVES),
     "options": [(f"{name}={place}", option.level) for place, (name, option) in enumerate(REPLICATED.items())],
     "ACL schemes": [(scheme.text, scheme.level) for scheme in SCHEMES.values() if scheme.is_valid],
 }
@@ -122,6 +113,18 @@ def test_a_released_level_keeps_its_numbers_and_gains_none(kind):
         found = {name for name, its_level in DECLARED[kind] if its_level == level}
         assert not pinned(kind, level) - found, f"{kind}, level {level}: {pinned(kind, level) - found} {CHANGED}"
         assert not found - pinned(kind, level), f"{kind}, level {level}: {found - pinned(kind, level)} {ADDED}"
+
+
+@pytest.mark.parametrize(
+    ("name", "kinds", "unreleased"),
+    [("peer frames", peers.FrameKind, set(peers.FRAME_LEVELS)), ("feed frames", feed.Kind, {feed.Kind.TELL})],
+)
+def test_every_peer_knows_the_frames_that_need_no_level(name, kinds, unreleased):
+    released = set().union(*(pinned(name, level) for level in RELEASED))
+    found = {f"{kind.name}={kind:d}" for kind in set(kinds) - unreleased}
+    assert not released - found, f"{released - found} {CHANGED}"
+    assert not found - released, f"{found - released} {ADDED}"
+    assert min(peers.FRAME_LEVELS.values()) > max(RELEASED), f"a frame {ADDED}"
 
 
 @pytest.mark.parametrize("kinds", RELEASED_NUMBERS)
@@ -148,23 +151,6 @@ def test_an_append_and_a_snapshot_keep_their_frames():
     assert raft_frame(append) == struct.pack(">B6QIQBI", 1, 1, 2, 3, 4, 5, 6, 1, 3, 0, 1) + b"x"
     install = messages.InstallSnapshot(1, 2, 3, messages.Snapshot(4, 5, Configuration.of([1, 2])))
     assert raft_frame(install) == struct.pack(">B5Q?QI2Q3I", 7, 1, 2, 3, 4, 5, False, 2, 2, 1, 2, 0, 0, 0)
-
-
-def test_the_handshake_keeps_its_frames():
-    cluster, head = b"c" * 16, b"znoded peer\n\0\1"
-    hello = handshake.Hello(handshake.Purpose.FRAMES, Identity(cluster, 1, 2, b"i" * 16), 3, "a:1", b"n" * 32)
-    dialling = handshake.Dialling(hello, b"secret")
-    accepting = handshake.Accepting(Identity(cluster, 3, 4, b"j" * 16), b"secret", b"m" * 32)
-    accepting.receive_hello(dialling.hello)
-    dialling.receive_reply(accepting.reply)
-    acceptors_proof = bytes.fromhex("0ae5c1412b436ca6a1011e0ec4d4692aa8753463e11a3958e67d9619e3509dd7")
-    diallers_proof = bytes.fromhex("971ab9a15910f0b9d7d7487ffdf94e255277007451c2b47bb4b633eb5e361d98")
-    said = struct.pack(">B16sIQ16sBII3s32s", 1, cluster, 1, 2, b"i" * 16, 1, 3, 3, b"a:1", b"n" * 32)
-    assert dialling.hello == head + said
-    replied = struct.pack(">B16sIQ16s32s", 2, cluster, 3, 4, b"j" * 16, b"m" * 32)
-    assert accepting.reply == head + replied + acceptors_proof
-    assert dialling.proof == head + b"\3" + diallers_proof
-    assert handshake.verdict("no") == head + b"\4no"
 
 
 def test_a_cluster_at_the_last_released_level_stores_only_released_tables():

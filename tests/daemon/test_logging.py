@@ -19,8 +19,8 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from tests.support.words import word
 from znoded.common.metrics.histogram import Histogram
+from znoded.common.session_reports import ADDRESSES, addresses_in
 from znoded.process.json_log import json_line
-from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
 from znoded.status.slow_log import SlowLog, TimedOperation
 from znoded.tree.commands import HEAD
 from znoded.zab_raft.peers.wire import FrameKind

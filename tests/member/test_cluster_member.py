@@ -11,6 +11,7 @@ from tests.member.counters import COUNTERS
 from tests.member.follower import TICK_MS, FollowerHarness
 from tests.server.harness import Client, close, create, exists, ping
 from znoded.common.metrics.metric import monitor_values
+from znoded.common.session_reports import Activity
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer
@@ -21,7 +22,6 @@ from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S
 from znoded.server.requests import read_coalescing as moderation
 from znoded.server.requests.read_coalescing import BURST_CONNECTIONS
-from znoded.server.sessions.reports import read_report
 from znoded.tree.commands import encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
@@ -141,7 +141,7 @@ def test_the_leader_is_told_who_reads_before_it_confirms_the_read(
 
     monkeypatch.setattr(server.member.gate, "confirm", confirm)
     client.send(exists(1, b"/"))
-    assert [[read_report(each)[0] for each in payloads] for payloads in sent_before] == [[(client.session_id,)]]
+    assert [[Activity.decode(each)[0] for each in payloads] for payloads in sent_before] == [[(client.session_id,)]]
 
 
 def test_a_client_that_pings_behind_a_read_that_waits_is_heard(

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from znoded.common.feature_level import Level
 from znoded.proxy.feed.cluster_proxies import REPORT_BYTES_LIMIT, ClusterProxies
 from znoded.proxy.feed.wire import ProxyStatus
-from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind
 
 EDGE = ProxyStatus("édge", "host:2181", "0.3.0", 7, 2, "")
 
@@ -69,7 +67,3 @@ def test_a_malformed_report_is_ignored(report: bytes) -> None:
     pair = Pair()
     pair.receiver.reported(1, report, 0)
     assert pair.tick(1) == []
-
-
-def test_a_member_of_release_0_2_is_sent_no_report() -> None:
-    assert FRAME_LEVELS[FrameKind.PROXIES] > Level.ONE_ENGINE

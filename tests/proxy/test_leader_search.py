@@ -7,7 +7,6 @@ import pytest
 from tests.proxy.harness import A, B, C, set_members
 from tests.server.harness import create, get_data, set_data
 from znoded.config.schema import MemberConfig
-from znoded.proxy.feed import wire
 from znoded.proxy.feed.downstream import Downstream
 from znoded.proxy.feed.wire import FEW_PROXIES
 from znoded.server.limiter import MIN_WINDOW_WRITES
@@ -257,12 +256,6 @@ def test_a_proxy_does_not_move_to_other_settings(net):
     state = leader.member.state
     state.config = replace(state.config, limits=replace(state.config.limits, sessions=7))
     assert upstream_after(net, 7, proxy) == FOLLOWER
-
-
-def test_the_welcome_of_an_older_release_starts_no_search():
-    fields = b'{"cluster": "11", "oldest_index": 0, "writable": true, "settings": {}}'
-    welcome = wire.decode_welcome(wire.decode(b"\x01" + fields)[1])
-    assert (welcome.leads, welcome.invites, welcome.proxies) == (False, False, FEW_PROXIES)
 
 
 @pytest.mark.parametrize(

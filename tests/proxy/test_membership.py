@@ -6,6 +6,7 @@ from tests.proxy.harness import TUNNEL, A, B, C, D, cluster, set_members
 from tests.server.harness import Client, create
 from znoded.cli.cluster.cluster_view import ProxyView
 from znoded.cli.cluster.status import _print_proxies
+from znoded.common.feature_level import CURRENT
 from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed import wire
 
@@ -120,8 +121,12 @@ def test_a_resume_is_sent_elsewhere_while_the_only_member_in_reach_has_a_full_di
         assert again.established() if is_writable else again.is_closed
 
 
-def test_a_welcome_may_lack_the_members_but_not_have_others():
-    old = b'{"cluster": "11", "oldest_index": 1, "writable": true, "settings": {}'
-    assert not wire.decode_welcome(Reader(old + b"}")).members
+@pytest.mark.parametrize("wrong", [{"members": ["x"]}, {"left_behind": [1]}, {"term": None}, {"writable": 1}])
+def test_a_welcome_with_a_wrong_field_is_refused(wrong):
+    def received(welcome):
+        return wire.decode_welcome(Reader(wire.encode_welcome(welcome, CURRENT)[5:]), CURRENT)
+
+    welcome = wire.Welcome("11", 1, True, {}, 0, [1, 2], left_behind=["a:1"])
+    assert received(welcome) == welcome
     with pytest.raises(JuteError):
-        wire.decode_welcome(Reader(old + b', "members": ["x"]}'))
+        received(welcome._replace(**wrong))

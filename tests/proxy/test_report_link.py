@@ -4,9 +4,8 @@ import pytest
 
 from tests.proxy.harness import MB
 from tests.server.harness import create, exists, ping
-from znoded.proxy.feed import wire
+from znoded.common.session_reports import Activity
 from znoded.proxy.report_link import LINGER_S
-from znoded.server.sessions.reports import read_report
 
 A, B = "a:1", "b:1"
 LONG_LAG = {"proxy.max_lag_ms": 60_000}
@@ -77,7 +76,7 @@ def test_an_upstream_without_a_leader_confirms_nothing_on_either_connection(net)
 
 
 def sessions_in(reports):
-    return [each for report in reports for each in read_report(report)[0]]
+    return [each for report in reports for each in Activity.decode(report)[0]]
 
 
 def test_reports_that_the_upstream_lost_are_repeated_on_the_second_connection(net):
@@ -106,16 +105,6 @@ def test_a_read_whose_report_the_upstream_lost_confirms_nothing(net):
     read_requests[-1](True)
     net.settle()
     assert client.replies() == [(1, 0)]
-
-
-def test_an_older_upstream_is_not_dialled_twice(net, monkeypatch):
-    encode = wire.encode_welcome
-    monkeypatch.setattr(wire, "encode_welcome", lambda welcome: encode(welcome).replace(b"takes_", b"other_"))
-    net.server(A)
-    proxy = net.proxy(A)
-    client = proxy.client(4_000)
-    hold_the_stream(net, proxy, 2.1, client)
-    assert (client.is_closed, len(net.pipes)) == (True, 1)
 
 
 def test_an_address_that_leads_to_another_cluster_now_confirms_nothing(net):

@@ -4,8 +4,6 @@ import pytest
 
 from tests.proxy.harness import MB
 from tests.server.harness import create, set_data
-from znoded.proxy.feed import downstream
-from znoded.proxy.link import Link
 
 A, B = "a:1", "b:1"
 
@@ -52,17 +50,6 @@ def test_after_many_changes_an_upstream_that_hangs_is_replaced_before_sessions_e
         changes, since_s, net.pipe_of(proxy).step_bytes = upstream.changes, net.clock.seconds(), 0
         wait_until(net, lambda changes=changes: upstream.changes > changes)
         assert net.clock.seconds() - since_s < 5
-
-
-def test_a_large_write_gets_through_to_an_upstream_that_reports_no_progress(net, link, monkeypatch):
-    monkeypatch.setattr(Link, "level", 4)
-    monkeypatch.setattr(downstream, "PROGRESS_MS", 10**9)
-    server, proxy = net.server(A, B, tick_ms=10_000), net.proxy(A, B)
-    client = proxy.client(200_000)
-    link.step_bytes = 2_500  # 10 s for the write
-    net.wait(0.1)
-    proxy.ask(client, create(1, b"/a", bytes(MB)))
-    wait_until(net, lambda: b"/a" in server.member.tree.nodes)
 
 
 def test_a_snapshot_gets_through(net, link):

@@ -2,9 +2,8 @@
 
 from twisted.internet.defer import Deferred
 
-from znoded.common.feature_level import Level
 from znoded.server.shedding import SHED
-from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD
+from znoded.status.cluster_survey import NOT_CONNECTED
 
 
 def chain(net):
@@ -36,14 +35,6 @@ def test_a_proxy_without_an_upstream_says_so(net):
     del net.listening["server:2889"]
     net.pipe_of(near).lose()
     assert ask(far) == {"the upstream": NOT_CONNECTED, "proxy near": 0, "proxy far": 0}
-
-
-def test_nothing_is_sent_to_an_older_release(net, monkeypatch):
-    monkeypatch.setattr("znoded.zab_raft.peers.levels.CURRENT", Level.SAFETY)
-    server, near, _ = chain(net)
-    behind = f"is behind a proxy that {TOO_OLD}"
-    assert ask(server) == {"member 1": 0, "proxy near": TOO_OLD, "proxy far": behind}
-    assert ask(near) == {"the upstream server:2889": TOO_OLD, "proxy near": 0, "proxy far": TOO_OLD}
 
 
 def test_only_a_member_can_make_a_member_close_connections(net):

@@ -18,8 +18,8 @@ from znoded.config.reach import OPEN, PortAccess, Reach
 from znoded.config.schema import Config
 from znoded.config.values import EVERY_WORD, Problem
 
-#: Inherited key -> its attribute path in `Config`. Every release uses that path as the key's name in the proxy feed.
-INHERITED = {key: key.replace("cluster.", "cell.") for key in declared_as(Config, OnProxy.INHERITED, OnProxy.CAPPED)}
+#: The keys that a proxy inherits.
+INHERITED = tuple(declared_as(Config, OnProxy.INHERITED, OnProxy.CAPPED))
 #: The entry that says whom the members' client ports admit.
 PORTS = "client_ports"
 #: The entry with the CAs of the members' clients. A member reads them from its files, so its feed adds them.
@@ -46,11 +46,11 @@ class InheritedConfig(Config):
 
 
 def settings_of(config: Config) -> dict[str, Any]:
-    """Return the settings to send to proxies: the values that they inherit, by attribute path; `PORTS`; and `CAS`.
+    """Return the settings to send to proxies: the values that they inherit, by key; `PORTS`; and `CAS`.
 
     The entry `EXPOSURE` describes the security of this server's listeners, for a proxy to compare with its own.
     """
-    keys = {path: value for key, path in INHERITED.items() if (value := attrgetter(key)(config)) is not None}
+    keys = {key: value for key in INHERITED if (value := attrgetter(key)(config)) is not None}
     ports = config.members_ports if config.is_proxy else config.client.access
     access = {PORTS: [int(ports.open_to), ports.takes_certificates], CAS: config.members_cas}
     return keys | access | {EXPOSURE: exposure_of(config)}
@@ -63,8 +63,6 @@ def ports_in(settings: Mapping[str, Any]) -> PortAccess:
             return PortAccess(Reach(open_to), takes_certificates)
         case {"client_ports": _}:
             raise ConfigError(SOURCE, [Problem(PORTS, "the upstream's value is malformed")])
-        case {"exposure": {"client certificates": 0 | 1 as reach}}:  # an upstream of 0.9
-            return PortAccess(Reach.LOOPBACK if reach else Reach.NOBODY, True)
     return OPEN
 
 
@@ -77,13 +75,13 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
     problems: list[Problem] = []
     own = {each.name: getattr(config, each.name) for each in dataclasses.fields(Config)}
     config = InheritedConfig(**own, inherited_ports=ports, inherited_cas=tuple(settings.get(CAS, ())))
-    for key, path in INHERITED.items():
+    for key in INHERITED:
         if key in own_keys and key not in _STRICTER:
             continue
         names = key.split(".")
-        if path in settings:
-            value = _read(config, names, settings[path], key, problems)
-        elif path == "auth.super_digest":  # the only value that can be None, which is not sent
+        if key in settings:
+            value = _read(config, names, settings[key], key, problems)
+        elif key == "auth.super_digest":  # the only value that can be None, which is not sent
             value = None
         else:
             continue

@@ -115,7 +115,7 @@ class FrontEnd(Generic[BackendT]):
         # The path of a request
         limiter = Limiter(state, availability, backend, hooks.quota_allows, reactor.seconds, self.read_delay_s)
         self.limiter = limiter
-        self.expiry_log = expiry_log = ExpiryLog(reactor, backend, self.tree)
+        self.expiry_log = expiry_log = ExpiryLog(reactor, backend)
         self.handshake = handshake = Handshake(
             state=state,
             availability=availability,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import deque
 from functools import partial
 
-from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
+from znoded.common.session_reports import ADDRESSES, Activity, addresses_in
 from znoded.server.state import ServerState
-from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
-from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind
+from znoded.status.cluster_survey import NOT_CONNECTED, Neighbour, Place
+from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.replica import Replica
 
 #: The maximum number of reports that wait for the leader to apply its log. Beyond it, the oldest are dropped.
@@ -24,9 +24,9 @@ def other_members(replica: Replica) -> list[Neighbour]:
 
 def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
     """Return the member `raft_id` as a target for status queries. It need not be in the membership yet."""
-    member, level = replica.membership.members.get(raft_id), replica.level_of(raft_id)
+    member = replica.membership.members.get(raft_id)
     number = member.number if member else None
-    fault = NOT_CONNECTED if not level else TOO_OLD if level < FRAME_LEVELS[FrameKind.SURVEY] else ""
+    fault = "" if replica.is_connected(raft_id) else NOT_CONNECTED
     send = partial(replica.bus.send_to, raft_id, FrameKind.SURVEY)
     return Neighbour(raft_id, Place.ABOVE, f"member {number}", send, fault, number)
 
@@ -46,8 +46,9 @@ class SessionReportReceiver:
         if payload.startswith(ADDRESSES):
             if unknown := self._store_addresses(addresses_in(payload)):
                 self._waiting.append((self._replica.last_index, unknown))
-        elif self._sessions.leads():  # a follower must not extend a session without the leader's knowledge
-            self._sessions.receive_report(payload, self._state.monotonic_ms())
+        # A follower must not extend a session without the leader's knowledge.
+        elif self._sessions.leads() and (report := Activity.decode(payload)):
+            self._sessions.receive_report(report, self._state.monotonic_ms())
 
     def tick(self) -> None:
         """Store the client addresses that other members reported before this member had applied their sessions.

@@ -163,7 +163,7 @@ class Leader:
             return replica.has_leader and replica.leader != before and target in (None, replica.leader)
 
         if not await self._reads.until(has_moved):
-            message = "leadership did not move: the new leader has not caught up, or the leader runs an older release"
+            message = "leadership did not move: the new leader has not caught up"
             raise outcome_unknown(message)
         return {"previous": before, "leader": replica.leader, "term": replica.term}
 

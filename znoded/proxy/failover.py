@@ -14,7 +14,7 @@ from znoded.config import ConfigError
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.copy import Copy
 from znoded.proxy.feed import wire
-from znoded.proxy.feed.wire import Kind, Welcome
+from znoded.proxy.feed.wire import Welcome
 from znoded.proxy.leader_search import LeaderSearch
 from znoded.proxy.link import Link, Route
 from znoded.proxy.liveness import Liveness
@@ -32,8 +32,6 @@ SNAPSHOT_ELECTIONS = 5
 #: The longest grace period of a new upstream, in election timeouts. It starts at 1 and doubles after each switch that
 #: did not help. Sessions must outlast it if the upstream hangs. Progress of a large frame restarts the period.
 MAX_BACKOFF_ELECTIONS = 4
-#: The same limit for an upstream before 0.5, which reports no progress, so a whole frame must arrive within it.
-OLD_MAX_BACKOFF_ELECTIONS = 32
 
 
 class FailoverListener(Protocol):
@@ -189,10 +187,7 @@ class Failover:
 
         A switch discards a frame in transit, so without this a large frame would never get through a slow link.
         """
-        is_old = self._subscription.link is not None and self._subscription.link.level < wire.NO_READ_LEVEL
-        backoff = min(
-            1 << max(0, self._failed_switches - 1), OLD_MAX_BACKOFF_ELECTIONS if is_old else MAX_BACKOFF_ELECTIONS
-        )
+        backoff = min(1 << max(0, self._failed_switches - 1), MAX_BACKOFF_ELECTIONS)
         elections = max(backoff, SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1)
         self._grace_until_s = self._reactor.seconds() + elections * self._liveness.election_s
 
@@ -205,7 +200,7 @@ class Failover:
         if self._failed_switches or self._copy.awaits_snapshot or len(self._addresses.all) == 1:
             self.extend_grace()
         if self._copy.awaits_snapshot:  # an empty report as a keepalive: the upstream drops a silent proxy
-            link.send(wire.encode(Kind.TELL))
+            link.send(wire.encode_report(b"", link.level))
 
     # ---- which server to follow
 

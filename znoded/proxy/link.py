@@ -11,6 +11,7 @@ from twisted.internet.protocol import Factory
 
 from znoded.access.peer_credentials import peer_tls, proxy_secret
 from znoded.common.addresses import host_of
+from znoded.common.feature_level import Level
 from znoded.config import Config
 from znoded.jute.primitives import JuteError, Reader
 from znoded.net.reactor.interface import Reactor
@@ -18,15 +19,16 @@ from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Welcome
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.dialler import Connect, connector
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, WrongProof
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Hello, Mistrusted, Purpose, WrongProof
 from znoded.zab_raft.peers.identity import NOBODY
 from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.pinning import Pinning
+from znoded.zab_raft.peers.release_0_9 import Dialling
 
 #: The size limit of the send queue. Proposals have their own, much smaller, flow control window.
 QUEUE_BYTES = 2 * wire.FRAME_BYTES_LIMIT
 HANDSHAKE_ENDED = (
-    "it closed the connection during the handshake; is this a peer port of znoded 0.3 or later, not a client port, "
+    "it closed the connection during the handshake; is this a peer port of znoded, not a client port, "
     "and do both ends have [cluster.tls] or neither?"
 )
 WRONG_SECRET = (
@@ -40,6 +42,8 @@ class Route(NamedTuple):
     connect: Connect
     secret: SupportsBytes = b""
     pinning: Pinning = Pinning({})
+    #: Returns the cluster's feature level, as far as the proxy knows it.
+    level: Callable[[], int] = lambda: Level.BASE
 
 
 def route_of(config: Config, reactor: Reactor) -> Route:
@@ -60,6 +64,7 @@ class LinkEvents(Protocol):
 class Link(PeerConnection):
     """A proxy's connection to a server. Frames after the server's greeting go to `on_frame` (may raise JuteError)."""
 
+    handshake: Dialling
     sends_bulk = True
 
     def __init__(self, reactor: Reactor, route: Route, address: str, events: LinkEvents) -> None:
@@ -81,7 +86,7 @@ class Link(PeerConnection):
     @property
     def level(self) -> int:
         """The highest protocol version (feature level) that the upstream supports, once the handshake is done."""
-        return self._handshake.versions.supported
+        return self.handshake.versions.supported
 
     def is_receiving_frame(self) -> bool:
         """Return whether more bytes of an incomplete frame have arrived since the last call."""
@@ -90,25 +95,30 @@ class Link(PeerConnection):
 
     def connectionMade(self) -> None:
         super().connectionMade()
-        hello = Hello(Purpose.PROXY, NOBODY, 0, "", Levels().in_nonce(os.urandom(NONCE_BYTES)))
-        self._handshake = Dialling(hello, bytes(self._route.secret))
-        self.send_handshake(self._handshake.hello)
+        versions = Levels().versions._replace(required=self._route.level())
+        hello = Hello(Purpose.PROXY, NOBODY, 0, "", versions, os.urandom(NONCE_BYTES))
+        self.handshake = Dialling(hello, bytes(self._route.secret))
+        self.send_handshake(self.handshake.hello)
 
     def handshake_received(self, payload: bytes) -> None:
+        if self.handshake.starts_over(payload):
+            self.send_handshake(self.handshake.hello)
+            return
         if self._proof_sent_s is not None:
-            self._handshake.receive_verdict(payload)
+            self.handshake.receive_verdict(payload)
             self.opened_s = self._reactor.seconds()
             self.round_trip_s = self.opened_s - self._proof_sent_s
             self.open(QUEUE_BYTES, wire.FRAME_BYTES_LIMIT, self._received)
             return
         try:
-            self._handshake.receive_reply(payload)
+            self.handshake.receive_reply(payload)
         except WrongProof as error:
             raise Mistrusted(WRONG_SECRET) from error
-        if why := self._route.pinning.why_not_upstream(host_of(self.address), self.transport):
+        why = self._route.pinning.why_not_upstream(host_of(self.address), self.transport)
+        if why := why or self.handshake.versions.why_unsupported("the upstream"):
             raise Mistrusted(why)
         self._proof_sent_s = self._reactor.seconds()
-        self.send_handshake(self._handshake.proof)
+        self.send_handshake(self.handshake.proof)
 
     def refused(self, reason: str) -> None:
         self._why = reason
@@ -124,7 +134,7 @@ class Link(PeerConnection):
         if kind == Kind.CLOSE:
             self.refuse(wire.rest(reader)[: wire.MAX_TEXT_CHARACTERS].decode(errors="replace"))
         elif kind == Kind.WELCOME and self.welcome is None:
-            self.welcome, self.welcomed_s = wire.decode_welcome(reader), self._reactor.seconds()
+            self.welcome, self.welcomed_s = wire.decode_welcome(reader, self.level), self._reactor.seconds()
             self._events.welcomed(self)
         else:
             self.on_frame(kind, reader)

@@ -54,7 +54,7 @@ class ReportLink:
             timeout_s *= 1 if self.is_open else DIAL_TIMEOUTS
             if now_s - self._needed_s > LINGER_S or (since_s is not None and now_s - since_s > timeout_s):
                 self.close()
-        elif is_delayed and now_s >= self._retry_s and stream and stream.welcome and stream.welcome.takes_reports:
+        elif is_delayed and now_s >= self._retry_s and stream and stream.welcome:
             self._cluster, self._retry_s = stream.welcome.cluster, now_s + timeout_s
             self._proxy_id = stream.welcome.proxy_id
             self._reads = Reads(now_s)
@@ -82,8 +82,12 @@ class ReportLink:
             self._dialling.cancel()
         self._reads.fail_all()
 
-    def send(self, frame: bytes) -> None:
-        """Send a frame if the connection is open."""
+    def report(self, payload: bytes) -> None:
+        """Send a session report if the connection is open."""
+        if self.is_open and self._link is not None:
+            self._send(wire.encode_report(payload, self._link.level))
+
+    def _send(self, frame: bytes) -> None:
         if self.is_open and self._link is not None and not self._link.send(frame):
             self.close()
 
@@ -94,7 +98,7 @@ class ReportLink:
         """
         self._reads.collected.append(then)
         number = self._reads.start_round(self._reactor.seconds(), with_collected=True)
-        self.send(wire.encode(Kind.READ, LONG.pack(number)))
+        self._send(wire.encode(Kind.READ, LONG.pack(number)))
 
     def welcomed(self, link: Link) -> None:
         """Start using this second connection once the server has greeted it, or close it if the server is unsuitable.
@@ -104,7 +108,7 @@ class ReportLink:
         """
         welcome = link.welcome
         assert welcome is not None
-        if welcome.cluster != self._cluster or not welcome.takes_reports or welcome.proxy_id not in (0, self._proxy_id):
+        if welcome.cluster != self._cluster or welcome.proxy_id not in (0, self._proxy_id):
             self.close()
             return
         self.is_open = True

@@ -29,7 +29,7 @@ from znoded.proxy.report_link import ReportLink, first_success
 from znoded.proxy.search import Addresses
 from znoded.proxy.subscription import Subscription
 from znoded.server.state import ServerState
-from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
+from znoded.status.cluster_survey import NOT_CONNECTED, Neighbour, Place
 from znoded.tree.cost import CommandCosts
 from znoded.zab_raft.replica.fitness.ranking import FIT
 from znoded.zab_raft.replica.waiters import Waiters
@@ -78,6 +78,7 @@ class Upstream:
         self.changes = self.snapshots = 0
         self._reactor = reactor
         self._state = state
+        route = route._replace(level=lambda: state.tree.level)
         self._copy = copy = Copy(state.tree, history)
         self._proposals = proposals = Proposals(CommandCosts(state.tree).of)
         self._reads = reads = Reads(reactor.seconds())
@@ -251,9 +252,9 @@ class Upstream:
         self.confirm_reads(then)
 
     def send_to_leader(self, payload: bytes) -> None:
-        frame = wire.encode(Kind.TELL, payload)
-        self._subscription.send(frame)
-        self._reports.send(frame)
+        if (link := self._subscription.link) is not None:
+            self._subscription.send(wire.encode_report(payload, link.level))
+        self._reports.report(payload)
 
     def send_to_members(self, payload: bytes) -> None:
         self._subscription.send(wire.encode(Kind.USAGE, payload))
@@ -266,7 +267,7 @@ class Upstream:
             if link is self._subscription.link:
                 self._subscription.send(wire.encode(Kind.SURVEY, message))
 
-        fault = NOT_CONNECTED if not (link and is_started) else TOO_OLD if link.level < wire.SURVEY_LEVEL else ""
+        fault = "" if link and is_started else NOT_CONNECTED
         return Neighbour(link, Place.ABOVE, f"the upstream {self.address}".rstrip(), send, fault)
 
     # ---- monitoring

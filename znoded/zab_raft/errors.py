@@ -57,6 +57,9 @@ class DiskFull(StorageError):
 class ClusterAbandoned(StorageError):
     """The data belongs to a cluster that `znoded recover` has replaced with a new one, built from a single member."""
 
+    #: The part of the message by which a start recognizes this error in the file `repair`. It must not change.
+    PHRASE = "which was given up: `znoded recover`"
+
 
 class BackupExists(CheckpointFailed):
     """The target directory of a backup already exists."""

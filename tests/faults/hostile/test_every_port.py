@@ -75,7 +75,7 @@ def open_session(connection):
 
 
 def subscribe(connection):
-    dialling = Dialling(Hello(Purpose.PROXY, NOBODY, 0, "", Levels().in_nonce(bytes(NONCE_BYTES))), b"")
+    dialling = Dialling(Hello(Purpose.PROXY, NOBODY, 0, "", Levels().versions, bytes(NONCE_BYTES)), b"")
     connection.sendall(frame(dialling.hello))
     dialling.receive_reply(next_frame(connection))
     connection.sendall(frame(dialling.proof))

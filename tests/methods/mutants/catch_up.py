@@ -30,7 +30,6 @@ SIMULATED = [
         "leadership.snapshot_in_progress(raft_id)",
         "pass",
     ),
-    Mutant("old-receiver-gets-no-time", _SEND, "self._connection.versions.supported >= Level.HEALING", "True"),
     Mutant(
         "snapshot-is-not-spooled",
         "replica/checkpoints/snapshot_transfer.py",

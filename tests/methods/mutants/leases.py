@@ -34,7 +34,7 @@ MUTANTS = [
     Mutant("lower-maximum-shortens-a-session", "server/handshake.py", "max(max_ms, live.timeout_ms)", "max_ms"),
     Mutant("late-attach-gains-time", LIVE, "if live.former is None:", "if True:"),
     Mutant("old-confirmation-gains-time", PIPELINE, " or held_s * 2000 > live.timeout_ms", ""),
-    Mutant("follower-takes-reports", "member/peer_messages.py", "elif self._sessions.leads():", "else:"),
+    Mutant("follower-takes-reports", "member/peer_messages.py", "elif self._sessions.leads() and", "elif"),
     Mutant("silent-server-costs-sessions", LIVE, "if reporter and", "if False and"),
     Mutant("healthy-server-delays-expiry", LIVE, " <= live.contact_ms + half_ms", " is not None"),
     Mutant("unconfirmed-member-takes-clients", "server/monitors/leader.py", " and is_answered:", ":"),

@@ -19,5 +19,9 @@ MUTANTS = [
     ),
 ]
 TESTS = ["tests/member/test_offline_tree.py", "tests/zab_raft/replica/startup/test_seeds.py"]
-OBJECTIONS = [Mutant("installed-member-bootstraps-empty", "zab_raft/peers/bootstrap.py", "return _OBJECTS", "pass")]
+OBJECTIONS = [
+    Mutant(
+        "installed-member-bootstraps-empty", "zab_raft/peers/bootstrap.py", "return Blocked.MAY_HAVE_LOST_DATA", "pass"
+    )
+]
 TRIAL_STARTS = [Mutant("empty-tree-hides-data", "daemon/member.py", "await self.guard.check()", "pass")]

@@ -21,7 +21,6 @@ TESTS = [
 
 MUTANTS = [
     Mutant("silent-incoming-connection-stays", LIVENESS, "self._silent_checks + 1 if", "0 if"),
-    Mutant("slow-old-member-is-cut-for-ever", LIVENESS, "self._timeout.next()", "pass"),
     Mutant("connect-timeout-is-fixed", "zab_raft/peers/dialler.py", ", timeouts.timeout_for(address))", ")"),
     Mutant("handshake-has-one-deadline", "zab_raft/peers/connection.py", "self._start_timeout(SILENCE_S)", "pass"),
     Mutant("frame-behind-a-handshake-is-lost", "zab_raft/peers/connection.py", " if self._is_open else start + 1", ""),
@@ -35,7 +34,7 @@ MUTANTS = [
         "self._state.config.proxy.listen and not self._liveness.is_late",
         "False",
     ),
-    Mutant("loading-proxy-is-silent", FAILOVER, "link.send(wire.encode(Kind.TELL))", "pass"),
+    Mutant("loading-proxy-is-silent", FAILOVER, 'link.send(wire.encode_report(b"", link.level))', "pass"),
     Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
 ]
 #: The simulator has to notice these.
@@ -43,8 +42,7 @@ SIMULATED = [
     Mutant("slow-expiry-closes-all-connections", "server/monitors/leader.py", " + self._disk_slack_ms()", ""),
     Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", " + slack_ticks:", ":"),
     Mutant("full-disk-is-not-reported", METER, "not log.has_space", "False"),
-    Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
-    Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),
+    Mutant("link-without-receipts-stays", LANES, "if self._overtaking.is_dead:", "if False:"),
     Mutant("late-vote-is-lost", RAFT, "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),
     Mutant("elections-do-not-back-off", "zab_raft/core/pace.py", "LATENCY_FACTOR * min(ticks, limit_ticks)", "0"),
 ]

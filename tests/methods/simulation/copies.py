@@ -23,7 +23,6 @@ from tests.methods.simulation.machine import Machine
 from tests.methods.simulation.network import FIRST_COPY_HOST
 from tests.methods.simulation.world import Process
 from tests.zab_raft.core.history import require
-from znoded.common.feature_level import CURRENT
 from znoded.config import Config
 from znoded.zab_raft.errors import IsCopy
 from znoded.zab_raft.peers.connection import SILENCE_S
@@ -188,7 +187,6 @@ class Copies:
             link.way == (original.host, host)
             and link.owner.identity.raft_id == raft_id
             and link.other.is_open
-            and link.owner.levels.supported == link.other.levels.supported == CURRENT
             and any(each.far.was_heard_within(HEARD_S) for each in link.connections)
             for link in self._simulation.network.links()
         )

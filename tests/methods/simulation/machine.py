@@ -20,10 +20,11 @@ from tests.methods.simulation.disk import Disk, QuickFiles, WorldLogThread, Worl
 from tests.methods.simulation.network import WorldPeers
 from tests.methods.simulation.reference import ObservedTree
 from tests.methods.simulation.snapshot_streams import SnapshotStreams, VerifyingPool
+from tests.methods.simulation.versions import LAST_RELEASED
 from tests.methods.simulation.world import Process, ProcessReactor, World
 from tests.zab_raft.core.history import History, require
 from tests.zab_raft.core.simulated_member import Disk as Durable
-from znoded.common.feature_level import CURRENT, Level
+from znoded.common.feature_level import CURRENT
 from znoded.config import Config
 from znoded.daemon.front_end import FrontEnd
 from znoded.daemon.member import assemble_member
@@ -112,7 +113,7 @@ class Machine:
         #: How much of a core its process uses.
         self.cpu_share = 0.1
         self.wall_offset_s = simulation.clocks.first_offset_s()
-        #: The feature level that its version supports.
+        #: The highest feature level that it allows: `CURRENT`, or else it runs the last release.
         self.level: int = CURRENT
         self.process: Process | None = None
         self.member: FrontEnd
@@ -243,7 +244,8 @@ class Machine:
         self.process.run(call)
 
     def _config(self) -> Config:
-        return self.simulation.config_of(self.number)
+        config = self.simulation.config_of(self.number)
+        return replace(config, hold_feature_level=self.level) if self.level < LAST_RELEASED else config
 
     def _run(self, process: Process) -> None:
         """Assemble and start the member in this process, as `member_features` does in the daemon."""
@@ -264,9 +266,9 @@ class Machine:
         self._memory = VoterMemory(self.member.tree, self.replica, reactor, partial(memory.capacity_of, self.number))
         with patch.object(startup, "release", self._release):
             started: Deferred[Any] = assembled.start()
-        if memory.is_limited and self.level >= Level.HEALING:
+        if memory.is_limited:
             started.addCallback(lambda _none: self._memory.start())
-        if config.cluster.members and self.level > Level.BASE:
+        if config.cluster.members:
             started.addCallback(lambda _none: self._files.start())
         started.addErrback(partial(self._start_failed, process))
 
@@ -319,8 +321,6 @@ class Machine:
     def _adapt(self, application: Any) -> None:
         self.application = application
         application.machine.offline = partial(ObservedOfflineTree, self.simulation.clusters, self)
-        if self.level < CURRENT:
-            application.leader.stamp_bytes = 0
 
     def _make_peers(self, process: Process, *arguments: Any) -> Any:
         network = self.simulation.network
@@ -329,7 +329,7 @@ class Machine:
         self.peers = WorldPeers(network, process, admission, self.replica._peer_events)
         self.peers.streams = SnapshotStreams(self.peers, self.disk, self.simulation.features.catch_up.pace)
         self.peers.on_opened = self._link_opened
-        self.peers.levels.supported = self.level
+        self.peers.levels.supported = CURRENT if self.level == CURRENT else LAST_RELEASED
         return self.peers
 
     def _make_log_thread(self, process: Process, *arguments: Any) -> Any:

@@ -28,8 +28,7 @@ from tests.methods.simulation.world import Process, World
 from tests.zab_raft.core.history import require
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
-from znoded.zab_raft.peers.lanes import Lanes, Overtaking, has_two_lanes
-from znoded.zab_raft.peers.liveness import RESPONSES, RequestTimeout
+from znoded.zab_raft.peers.lanes import Lanes, Overtaking
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord, Required, decode_frame, encode_frame
@@ -174,7 +173,6 @@ class Link:
         self.lanes: Lanes
         self.connections: list[Connection] = []
         self._overtaking = Overtaking(owner.admission._election_s)
-        self._requests = RequestTimeout(owner.admission._election_s)
         self._network = owner.network
         self._is_dialling = False
 
@@ -229,12 +227,10 @@ class Link:
             return
         require(other.is_copy == self.owner.is_copy, "copies stay apart", f"{self.name} opens to host {other.host}")
         self.other, self.is_open = other, True
-        has_lanes = has_two_lanes(self.owner.levels.supported, cast(Any, other.levels))
-        entries = Connection(self, has_lanes=has_lanes, is_control=False)
-        control = Connection(self, has_lanes=True, is_control=True) if has_lanes else None
-        self.connections = [entries, control] if control else [entries]
+        self.connections = [Connection(self, is_control=False), Connection(self, is_control=True)]
+        entries, control = self.connections
         reactor = self.owner.admission._reactor
-        lanes = Lanes(reactor, cast(Any, entries), self._overtaking, self._requests, lambda _percent: None)
+        lanes = Lanes(reactor, cast(Any, entries), self._overtaking, lambda _percent: None)
         self.lanes = lanes.start(cast(Any, control))
         for each in self.connections:
             self.owner._gate.holders.add(self.raft_id, other.levels.own_process, each)
@@ -379,7 +375,8 @@ class WorldPeers:
             return False
         network = self.network
         network.sent(self, raft_id, kind, record)
-        if kind is not FrameKind.TELL and network.weather.queue_full and network.world.odds(network.weather.queue_full):
+        is_report = kind in (FrameKind.TELL, FrameKind.TELL_OF_0_9, FrameKind.TRANSFER)
+        if not is_report and network.weather.queue_full and network.world.odds(network.weather.queue_full):
             if kind is not FrameKind.RAFT:
                 network.world.at(0, f"{link.name} is full", link.break_off)
             return False
@@ -401,7 +398,6 @@ class WorldPeers:
         if other is None or not self.network.can_dial(self.host, other.host) or other.process.is_paused:
             self.admission._dialler.note_handshake(number, "")  # as after a real dial that nobody answers
             return None
-        # An old member checks no versions, so the refusal must come before it looks.
         if self.process.is_paused or other.is_too_new_for(self) or self.is_too_new_for(other):
             return None
         return other if self.admission.shakes_hands(raft_id, number, address) else None
@@ -452,8 +448,6 @@ class WorldPeers:
             if isinstance(record, Required):
                 self.levels.require(record.level)
             else:
-                if type(record) in RESPONSES and self.connected(raft_id):
-                    self.links[raft_id].lanes.response_received()
                 self.network.received(self, raft_id, kind, record)
 
     def _report_closed(self, raft_id: int) -> None:

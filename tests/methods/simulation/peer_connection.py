@@ -7,7 +7,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from znoded.common.feature_level import Level
 from znoded.zab_raft.peers.connection import BULK_UNACKNOWLEDGED_MS, UNACKNOWLEDGED_MS
 from znoded.zab_raft.peers.lanes import Receipts
 from znoded.zab_raft.peers.liveness import SilenceWatch
@@ -70,7 +69,7 @@ class Connection:
 
     transport = None
 
-    def __init__(self, link: Link, *, has_lanes: bool, is_control: bool) -> None:
+    def __init__(self, link: Link, *, is_control: bool) -> None:
         self.closing = False
         self.received_bytes = 0
         #: Nothing arrives on it, in either direction, ever again, and TCP sees no fault: as behind a relay.
@@ -82,14 +81,12 @@ class Connection:
         self._last_arrival_s = 0.0
         self._on_receipt: Callable[[bytes], None]
         admission, back = other.admission, cast(Any, _WayBack(self))
-        has_receipts = has_lanes and not is_control
-        self._receipts = Receipts(admission._reactor, back, admission._election_s) if has_receipts else None
+        self._receipts = None if is_control else Receipts(admission._reactor, back, admission._election_s)
         self._unacknowledged_s = (UNACKNOWLEDGED_MS if is_control else BULK_UNACKNOWLEDGED_MS) / 1000
         self.versions = other.levels
         self.last_received_s = link.owner.process.monotonic_s()
         self.far = FarEnd(other.process.monotonic_s, self._closed_there)
-        if has_lanes and other.levels.supported >= Level.HEALING:
-            SilenceWatch(admission._reactor, cast(Any, self), admission._election_s, lambda _why: link.close_there())
+        SilenceWatch(admission._reactor, cast(Any, self), admission._election_s, lambda _why: link.close_there())
 
     def open(self, _queue_bytes: int, _frame_bytes: int, on_frame: Callable[[bytes], None]) -> None:
         self._on_receipt = on_frame

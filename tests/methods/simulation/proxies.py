@@ -11,10 +11,10 @@ from tests.methods.simulation.machine import Machine
 from tests.methods.simulation.pipes import Direction
 from tests.methods.simulation.proxy_host import ProxyHost
 from tests.methods.simulation.proxy_witness import ProxyWitness
+from tests.methods.simulation.versions import LAST_RELEASED
 from tests.methods.simulation.world import Process
 from tests.tree.tables import state
 from tests.zab_raft.core.history import require
-from znoded.common.feature_level import CURRENT
 
 if TYPE_CHECKING:
     from tests.methods.simulation.simulation import Simulation
@@ -88,7 +88,7 @@ class Proxies:
         machine = self.simulation.machines.get(number)
         if machine is None:
             return self.hosts.get(number)
-        return machine if machine.has_joined and machine.level == CURRENT else None
+        return machine if machine.has_joined and machine.level >= LAST_RELEASED else None
 
     def process_ended(self, process: Process, is_heard: bool) -> None:
         for host in self.hosts.values():

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tests.methods.simulation.clusters import Voter, end_of
 from tests.methods.simulation.lost_data import has_role
+from tests.methods.simulation.versions import LAST_RELEASED
 from tests.methods.simulation.world import Process
 from tests.zab_raft.core.simulated_member import Disk as Durable
-from znoded.common.feature_level import CURRENT
 
 if TYPE_CHECKING:
     from tests.methods.simulation.machine import Machine
@@ -99,7 +99,7 @@ class Rollbacks:
         members, leader = self._members(), self._simulation.leader()
         if leader is None or self._simulation.operator.is_busy or not self._simulation.has_all_voters():
             return []
-        if not all(each.has_its_data and each.level == CURRENT for each in members):
+        if not all(each.has_its_data and each.level >= LAST_RELEASED for each in members):
             return []
         candidates = filter(self._has_snapshot, members)
         return [each for each in candidates if each.last_voter.disk.hard_state.term <= leader.replica.term]
@@ -185,7 +185,7 @@ class Rollbacks:
 
 def _knows_committed(machine: Machine, disk: Durable) -> bool:
     """Whether this member runs, and has committed up to the end of that log, in that disk's term or a later one."""
-    if not machine.is_in_cluster or machine.process.is_paused or machine.is_stopping or machine.level < CURRENT:
+    if not machine.is_in_cluster or machine.process.is_paused or machine.is_stopping or machine.level < LAST_RELEASED:
         return False
     log = machine.last_voter.alive.raft.log
     term = log.term(log.committed) or 0

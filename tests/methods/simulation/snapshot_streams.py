@@ -21,7 +21,6 @@ from twisted.internet.error import ConnectionRefusedError
 from tests.methods.simulation.admission import End
 from tests.methods.simulation.disk import Disk, WorldPool
 from tests.methods.simulation.world import Process
-from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers import snapshot_receive, snapshot_send
 from znoded.zab_raft.peers.acceptor import Incoming
@@ -217,9 +216,7 @@ class SnapshotStreams:
 
     def accepted(self, connection: Incoming, hello: Hello) -> None:
         Peers.accepted(self._admission, connection, hello)
-        self._receivers.append(receiver := self._admission._receivers[connection])
-        if self._peers.levels.supported < Level.HEALING:
-            receiver._timer.cancel()
+        self._receivers.append(self._admission._receivers[connection])
 
     def gone(self, connection: Incoming, by_other: bool) -> None:
         self._admission.gone(connection, by_other)

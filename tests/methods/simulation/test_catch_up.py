@@ -127,22 +127,14 @@ def test_leadership_does_not_go_round_when_no_member_can_checkpoint(play):
 
 
 @pytest.mark.parametrize(
-    ("pace", "is_old"),
-    [
-        ({"bytes_per_s": 700}, False),
-        ({"receiver_verifies_s": 5.0}, False),
-        ({"sender_verifies_s": 13.0}, False),
-        ({"bytes_per_s": 700, "receiver_verifies_s": 12.0}, True),
-    ],
-    ids=["slow-link", "receiver-verifies", "sender-verifies", "old-receiver"],
+    "pace",
+    [{"bytes_per_s": 700}, {"receiver_verifies_s": 5.0}, {"sender_verifies_s": 13.0}],
+    ids=["slow-link", "receiver-verifies", "sender-verifies"],
 )
-def test_one_transfer_is_enough_however_long_it_takes(play, monkeypatch, pace, is_old):
+def test_one_transfer_is_enough_however_long_it_takes(play, monkeypatch, pace):
     def steps(run, catch_up, leader, _other, away):
         leave_behind(catch_up, away)
         sent, term = count_streams(monkeypatch, leader), leader.replica.term
-        if is_old:  # both ends take the receiver's level for one below that which reports progress
-            monkeypatch.setattr("znoded.zab_raft.peers.snapshot_send.Level", type("Level", (), {"HEALING": 99}))
-            monkeypatch.setattr("tests.methods.simulation.snapshot_streams.Level", type("Level", (), {"HEALING": 99}))
         catch_up.bring_back(away)
         assert (len(sent), run.reached["snapshot"], leader.replica.term) == (1, 1, term)
 

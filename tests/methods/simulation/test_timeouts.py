@@ -16,7 +16,6 @@ from tests.methods.simulation.outages import Outages
 from tests.methods.simulation.scenarios import SCRIPTS, Scenario, Script
 from tests.methods.simulation.slow_disks import SlowDisks
 from tests.methods.simulation.trouble import ELECTION_MS
-from znoded.common.feature_level import Level
 
 ELECTION_S = ELECTION_MS / 1000
 
@@ -149,24 +148,6 @@ def test_a_stalled_connection_is_replaced(way, lanes):
         (link,) = (each for each in run.network.links() if each.way == way)
         for lane in lanes:
             link.connections[lane].stall()
-        run.features.blocked_streams.await_new_connections()
-
-    play(steps)
-
-
-@pytest.mark.parametrize("level", [Level.TENANT_MOVES, Level.SAFETY])
-@pytest.mark.parametrize("way", [(1, 2), (2, 1)])
-def test_a_stalled_connection_to_an_older_member_is_replaced(way, level):
-    """Only its control frames are lost, which no receipt shows."""
-
-    def steps(run):
-        run.elect(1)
-        (link,) = (each for each in run.network.links() if each.way == way)
-        levels = link.other.levels
-        with patch.object(levels, "supported", level), patch.object(link.owner, "reaches", lambda *_: link.other):
-            link.break_off()
-            run._await("new link", lambda: link.is_open)
-        link.connections[-1].stall()
         run.features.blocked_streams.await_new_connections()
 
     play(steps)

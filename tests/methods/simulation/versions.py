@@ -1,11 +1,11 @@
 """Simulates rolling upgrades and rollbacks, and checks that no new format reaches a member of an old version.
 
-An old member runs the current code, limited to feature level 1. Like znoded 0.1, it recognises its own commands only if
-they come back unchanged, and it cannot open a data directory of format 2.
+An old member runs the current code, limited to the feature level and the wire formats of the last release. In half of
+these runs it is also held at level 1, so that the cluster has the data of the first release.
 
-- old members get old formats: a member gets no frame, and applies no command, above its feature level
-- old releases are locked out: a member gets the entry that raises the level only after its data directory has a format
-  that old versions refuse to open
+- old members get old formats: a member gets no frame that it does not know, and applies no command above its level
+- old releases are locked out: a member gets the entry that raises the level only after its data directory requires
+  that level, so that old versions refuse to open it
 - level hold: while the operator pins the feature level (`hold_feature_level`), no tree and no data directory is above
   it
 """
@@ -26,12 +26,13 @@ from znoded.tree.tree import Tree
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.errors import FileDamaged
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord
-from znoded.zab_raft.storage.directory import CLUSTER_FORMAT, Meta
+from znoded.zab_raft.storage.directory import Meta
 
 if TYPE_CHECKING:
     from tests.methods.simulation.machine import Machine
     from tests.methods.simulation.simulation import Simulation
 
+LAST_RELEASED = Level.LINEAGE
 #: The share of runs that begin with old members.
 MIXED_ODDS = 0.3
 OLD_AT_FIRST_ODDS = 0.8
@@ -59,6 +60,7 @@ class Versions:
         self.are_mixed = self._chance.random() < MIXED_ODDS
         self._is_over = not self.are_mixed
         self._installed: dict[int, int] = {}
+        self._old_level = (Level.BASE, LAST_RELEASED)[simulation.seed % 2]
         may_hold = not self.are_mixed and simulation.seed >= FIRST_SEED_WITH_HOLD
         self._holds = may_hold and self._chance.random() < HOLD_ODDS
 
@@ -69,9 +71,9 @@ class Versions:
     def level_at_start(self, machine: Machine) -> int:
         """What the process supports that starts on the machine now."""
         if machine.number not in self._installed:
-            self._installed[machine.number] = Level.BASE if self._chance.random() < OLD_AT_FIRST_ODDS else CURRENT
+            self._installed[machine.number] = self._old_level if self._chance.random() < OLD_AT_FIRST_ODDS else CURRENT
         is_standalone = not self._simulation.operator.files[machine.number]
-        if self._is_over or is_standalone or _format_of(machine) != CLUSTER_FORMAT:
+        if self._is_over or is_standalone or not self._may_be_old(machine):
             self._installed[machine.number] = CURRENT
         return self._installed[machine.number]
 
@@ -100,6 +102,9 @@ class Versions:
                 )
         self._holds = False
 
+    def _may_be_old(self, machine: Machine) -> bool:
+        return _stored_level(machine) <= self._old_level
+
     def _restart_one(self) -> None:
         if self._is_over:
             return
@@ -107,9 +112,9 @@ class Versions:
         old = [machine for machine in machines if machine.level < CURRENT]
         is_rollback = not old or self._chance.random() < ROLLBACK_ODDS
         machine = self._chance.choice(machines if is_rollback else old)
-        if not is_rollback or _format_of(machine) == CLUSTER_FORMAT:
+        if not is_rollback or self._may_be_old(machine):
             self._simulation.reached["rollback" if is_rollback else "upgrade"] += 1
-            self._installed[machine.number] = Level.BASE if is_rollback else CURRENT
+            self._installed[machine.number] = self._old_level if is_rollback else CURRENT
             machine.end()
             machine.start()
         elif machine.has_joined and machine.tree.level == CURRENT:
@@ -117,10 +122,10 @@ class Versions:
         self.start()
 
     def frame_arrives(self, machine: Machine, kind: FrameKind, record: FrameRecord) -> None:
-        if FRAME_LEVELS.get(kind, Level.BASE) > machine.level:
+        if FRAME_LEVELS.get(kind, Level.BASE) > machine.peers.levels.supported:
             require(False, "old members get old formats", f"old member {machine.number} got {record}")
-        if isinstance(record, AppendRequest) and any(map(_raises_level, record.entries)):
-            is_closed = machine.level == CURRENT and _format_of(machine) != CLUSTER_FORMAT
+        if isinstance(record, AppendRequest) and (level := max(map(_level_of, record.entries), default=0)):
+            is_closed = machine.level >= level and _stored_level(machine) >= level
             require(
                 is_closed,
                 "old releases are locked out",
@@ -139,16 +144,19 @@ class Versions:
         return all(machine.tree.level == CURRENT for machine in self._simulation.machines.values() if machine.runs)
 
 
-def _raises_level(entry: Entry) -> bool:
-    is_long = entry.kind is EntryKind.COMMAND and len(entry.data) > _OLD_TERM_BYTES
-    return is_long and HEAD.unpack_from(entry.data)[4] == Command.NEW_TERM
+def _level_of(entry: Entry) -> int:
+    """The level that a log entry raises the cluster to, or 0."""
+    if entry.kind is not EntryKind.COMMAND or len(entry.data) <= _OLD_TERM_BYTES:
+        return 0
+    is_term = HEAD.unpack_from(entry.data)[4] == Command.NEW_TERM
+    return int.from_bytes(entry.data[_OLD_TERM_BYTES:][:4]) if is_term else 0
 
 
-def _format_of(machine: Machine) -> int:
-    """0 if it is damaged: no version opens it, and only the current one replaces it."""
+def _stored_level(machine: Machine) -> int:
+    """The level that the data directory requires. Only the current version replaces a damaged one."""
     if not (machine.path / "meta").exists():
-        return CLUSTER_FORMAT
-    return meta.format if (meta := _meta_of(machine)) else 0
+        return Level.BASE
+    return meta.level if (meta := _meta_of(machine)) else CURRENT
 
 
 def _meta_of(machine: Machine) -> Meta | None:

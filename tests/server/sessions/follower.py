@@ -2,7 +2,7 @@
 
 from tests.member.follower import FollowerHarness
 from tests.server.harness import ping
-from znoded.server.sessions.reports import read_report
+from znoded.common.session_reports import ACTIVITY, Activity
 
 STEP_MS = 25
 PONG = (-2, 0)
@@ -28,7 +28,7 @@ class Follower(FollowerHarness):
 
     def take_reported(self):
         reports, self.replica.sent_to_leader[:] = list(self.replica.sent_to_leader), []
-        return [each for report in reports if any(report[:8]) for each in read_report(report)[0]]
+        return [each for report in reports if report.startswith(ACTIVITY) for each in Activity.decode(report)[0]]
 
     def stop_confirming(self):
         """Right after a confirmed report."""

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 from twisted.internet.task import Clock
 
 from znoded.common.feature_level import Level
+from znoded.common.session_reports import ADDRESSES, Activity, addresses_in
 from znoded.net.rate_limited_log import ClientLog
 from znoded.server.backend import Uplink
 from znoded.server.connection import NEW
-from znoded.server.sessions.expiry_log import ADDRESSES, ExpiryLog, addresses_in
+from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import SessionTracker
 from znoded.server.sessions.orphans import Orphans
-from znoded.server.sessions.reports import read_report
 
 START_MS = 1_000_000
 LONG_LEASE_MS = 3_000
@@ -77,7 +77,7 @@ class Process:
             orphans=self.orphans,
             has_backlog=lambda: self.has_backlog,
         )
-        self.expiry_log = ExpiryLog(self.clock, self.backend, self.tree)
+        self.expiry_log = ExpiryLog(self.clock, self.backend)
 
     def now_ms(self):
         return START_MS + self.paused_ms + round(self.clock.seconds() * 1000)
@@ -109,4 +109,6 @@ class Process:
     def reports(self):
         """The reports since the last call: the set of a report's sessions, or the list of its addresses."""
         payloads, self.sent[:] = list(self.sent), []
-        return [addresses_in(each) if each.startswith(ADDRESSES) else set(read_report(each)[0]) for each in payloads]
+        return [
+            addresses_in(each) if each.startswith(ADDRESSES) else set(Activity.decode(each)[0]) for each in payloads
+        ]

@@ -7,7 +7,6 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.sessions.process import START_MS, Connection, Process
-from znoded.common.feature_level import Level
 from znoded.net.log_level import threshold
 from znoded.server.sessions.unconnected import UnconnectedSessions
 from znoded.tree.sessions import AT_A_PROXY, next_attach
@@ -49,7 +48,7 @@ def test_each_leader_is_told_each_address_once(process):
 
 @pytest.mark.parametrize(
     ("part", "name", "value"),
-    [("backend", "leads", True), ("backend", "reaches_leader", False), ("tree", "level", Level.BASE)],
+    [("backend", "leads", True), ("backend", "reaches_leader", False)],
 )
 def test_an_address_waits_for_a_leader_that_can_take_it(process, monkeypatch, part, name, value):
     regular_report(process)

@@ -1,7 +1,5 @@
 """Which sessions a backlog of connections keeps from expiring, and for how long."""
 
-import struct
-
 import pytest
 from twisted.logger import capturedLogs
 
@@ -9,9 +7,9 @@ from tests.member.follower import FollowerHarness
 from tests.server.harness import ping
 from tests.server.sessions.process import SERVER_ID, START_MS, Process
 from tests.support.codec import Session, connect_request
-from znoded.server.sessions.expiry_log import ADDRESSES
+from znoded.common.session_reports import Activity
 from znoded.server.sessions.live import SessionTracker
-from znoded.server.sessions.reports import END_OF_TIME_MS, read_report, report_of
+from znoded.server.sessions.reports import END_OF_TIME_MS
 
 HEALTHY, LOST, BUSY = 0x11111101, 0x22222202, 0x33333303
 TIMEOUT_MS, STEP_MS = 10_000, 250
@@ -29,8 +27,8 @@ def expiry_ms(server, backlog, hold_ms=45_000, silence=NEVER, events=()):
     sessions.add(1, TIMEOUT_MS, 0, attach_at(server))
     for now_ms in range(0, 100_000, STEP_MS):
         if now_ms not in silence:
-            sessions.receive_report(report_of([], 9 << 32 | HEALTHY, now_ms), now_ms)
-        sessions.receive_report(report_of([], 7 << 32 | BUSY, now_ms, (), now_ms in backlog), now_ms)
+            sessions.receive_report(Activity([], 9 << 32 | HEALTHY, now_ms), now_ms)
+        sessions.receive_report(Activity([], 7 << 32 | BUSY, now_ms, (), now_ms in backlog), now_ms)
         if now_ms in events:
             sessions.receive_report(events[now_ms], now_ms)
         if sessions.due(now_ms, 10):
@@ -67,23 +65,23 @@ def test_a_server_is_lost_if_it_was_silent_for_half_the_timeout(silence, is_held
 
 
 def test_a_server_is_not_lost_for_a_client_that_it_has_heard_since_its_silence():
-    heard = {9_000: report_of([1], 9 << 32 | HEALTHY, 9_000)}
+    heard = {9_000: Activity([1], 9 << 32 | HEALTHY, 9_000)}
     assert expiry_ms(HEALTHY, ALWAYS, silence=range(1_000, 7_000), events=heard) == 19_250
 
 
 def test_a_server_is_lost_with_its_last_report():
-    last = {8_000: report_of([], 9 << 32 | HEALTHY, END_OF_TIME_MS)}
+    last = {8_000: Activity([], 9 << 32 | HEALTHY, END_OF_TIME_MS)}
     assert expiry_ms(HEALTHY, ALWAYS, silence=range(8_000, 99_000), events=last) == 55_250
 
 
 @pytest.mark.parametrize(("sender", "due_ms"), [(HEALTHY, 55_250), (BUSY, 10_250)])
 def test_only_its_own_server_can_give_a_session_up(sender, due_ms):
-    assert expiry_ms(HEALTHY, ALWAYS, events={500: report_of([], 4 << 32 | sender, 500, [1])}) == due_ms
+    assert expiry_ms(HEALTHY, ALWAYS, events={500: Activity([], 4 << 32 | sender, 500, [1])}) == due_ms
 
 
 @pytest.mark.parametrize(("opened_at", "called_at", "due_ms"), [(LOST, HEALTHY, 10_250), (HEALTHY, LOST, 56_000)])
 def test_a_session_is_at_the_server_that_last_reported_it(opened_at, called_at, due_ms):
-    assert expiry_ms(opened_at, ALWAYS, events={0: report_of([1], 9 << 32 | called_at, 0)}) == due_ms
+    assert expiry_ms(opened_at, ALWAYS, events={0: Activity([1], 9 << 32 | called_at, 0)}) == due_ms
 
 
 def test_a_hold_is_logged_and_counted_until_its_sessions_are_back_or_gone():
@@ -104,22 +102,11 @@ def test_a_hold_is_logged_and_counted_until_its_sessions_are_back_or_gone():
     assert [(each["event"], each.get("count")) for each in events] == [("expiry_held", None), ("expiry_hold_ended", 2)]
 
 
-@pytest.mark.parametrize("has_backlog", [False, True])
-@pytest.mark.parametrize("orphans", [[], [0x0100_0000_0000_0007, -0x0100_0000_0000_0009]])
-def test_an_older_leader_reads_only_the_active_sessions_and_unknown_ids(orphans, has_backlog):
-    active = (0x0200_0000_0000_0001,)
-    report = report_of(active, 77, 123, orphans, has_backlog)
-    assert read_report(report) == (active, 77, 123, orphans, has_backlog)
-    *as_ids, sender = struct.unpack_from(f">{len(report) // 8}q", report)
-    assert (set(as_ids) & {*active, *orphans}, sender, len(report) % 8) == (set(active), 77, 7)
-    assert not report_of((), 77, 123, orphans, has_backlog).startswith(ADDRESSES)
-
-
 def test_a_report_tells_of_a_backlog():
     process = Process()
     for process.has_backlog in (False, True):
         process.leases.renew()
-    assert [read_report(each)[4] for each in process.sent] == [False, True]
+    assert [Activity.decode(each)[4] for each in process.sent] == [False, True]
 
 
 def test_an_orphan_is_repeated_for_one_timeout():
@@ -129,7 +116,7 @@ def test_an_orphan_is_repeated_for_one_timeout():
     reported = {}
     for _ in range(40):
         process.confirm()
-        reported[process.now_ms() - START_MS] = read_report(process.sent.pop())[3]
+        reported[process.now_ms() - START_MS] = list(Activity.decode(process.sent.pop()).orphans)
         process.wait(STEP_MS)
     assert {ms: ids for ms, ids in reported.items() if ids} == {ms: [1] for ms in range(0, 4_000, 750)}
 
@@ -142,13 +129,13 @@ def test_a_new_leader_is_told_of_api_sessions_that_have_not_called_lately():
     process.wait(2_500)
     process.sessions.touch(calling, process.now_ms())
     process.leases.report_again()
-    assert read_report(process.sent.pop())[3] == [1]
+    assert list(Activity.decode(process.sent.pop()).orphans) == [1]
 
 
 def orphans_of(server):
     server.now_ms += 750  # an orphan that was just reported is repeated then
     server.member.leases.renew()
-    return read_report(server.replica.sent_to_leader[-1])[3]
+    return list(Activity.decode(server.replica.sent_to_leader[-1]).orphans)
 
 
 @pytest.mark.parametrize("how", ["is sent away", "leaves", "leaves after its lease"])

@@ -4,9 +4,10 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.sessions.process import LONG_LEASE_MS, START_MS, Connection, Process
+from znoded.common.session_reports import Activity
 from znoded.server.sessions.leases import MAX_OUTSTANDING
 from znoded.server.sessions.live import SessionTracker
-from znoded.server.sessions.reports import read_report, report_interval_ms, report_of
+from znoded.server.sessions.reports import report_interval_ms
 
 
 @pytest.fixture
@@ -133,7 +134,9 @@ def test_reports_carry_the_id_and_the_clock_of_their_process(process):
     for each in process, process, other:
         each.wait(70)
         each.leases.renew()
-    (first, first_ms), (second, second_ms), (third, _) = (read_report(each)[1:3] for each in process.sent + other.sent)
+    (first, first_ms), (second, second_ms), (third, _) = (
+        Activity.decode(each)[1:3] for each in process.sent + other.sent
+    )
     assert (first_ms, second_ms) == (START_MS + 70, START_MS + 140)
     assert 0 != first == second != third
 
@@ -145,7 +148,7 @@ def test_the_leader_adds_no_lease_to_the_timeout_after_a_last_report(process, me
     process.connect(1)
     getattr(process.leases, method)()
     for report in process.sent:
-        leader.receive_report(report, 1_000)
+        leader.receive_report(Activity.decode(report), 1_000)
     assert (leader.has_due(due_ms - 1), leader.has_due(due_ms)) == (False, True)
 
 
@@ -157,13 +160,7 @@ def test_a_leader_waits_for_no_report_of_its_own_client():
     assert process.sessions.has_due(START_MS + 4_250)
 
 
-def test_the_format_of_a_report_is_that_of_earlier_releases():
-    ids = bytes.fromhex("0000000000000005 fffffffffffffffd")
-    report = ids + bytes.fromhex("000000000000004d 81000000000102")
-    assert report_of([5, -3], 77, 0x81000000000102) == report
-    assert read_report(report) == ((5, -3), 77, 0x81000000000102, [], False)
-    old = [read_report(each) for each in (ids, ids + b"x", b"x" * 7)]
-    assert old == [((5, -3), 0, 0, [], False)] * 2 + [((), 0, 0, [], False)]
+def test_the_interval_of_reports():
     assert [report_interval_ms(tick_ms) for tick_ms in (100, 300, 2_000)] == [25, 37.5, 250]
 
 

@@ -4,9 +4,9 @@ import pytest
 
 from tests.server.harness import exists, ping
 from tests.server.sessions.follower import PONG, Follower
+from znoded.common.session_reports import Activity
 from znoded.daemon.front_end import FrontEnd
 from znoded.server.sessions.leases import MAX_OUTSTANDING, SLACK_MS
-from znoded.server.sessions.reports import report_of
 from znoded.tree.proposals import attach_session
 from znoded.tree.sessions import next_attach
 from znoded.zab_raft.peers.wire import FrameKind
@@ -122,7 +122,7 @@ LATE_SIGNS = {
     "an attach elsewhere": attach_elsewhere,
     "a keep-alive": lambda server, client: server.member.unconnected.touch(client.connection.live),
     "a report for a former leader": lambda server, client: server.replica.bus.deliver(
-        3, FrameKind.TELL, report_of([client.session_id], 1, 0)
+        3, FrameKind.TELL, Activity([client.session_id], 1, 0).encode()
     ),
 }
 

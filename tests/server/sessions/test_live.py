@@ -7,8 +7,9 @@ from itertools import product
 
 import pytest
 
+from znoded.common.session_reports import Activity
 from znoded.server.sessions.live import SessionTracker
-from znoded.server.sessions.reports import REPORTS_PER_TICK, report_of
+from znoded.server.sessions.reports import END_OF_TIME_MS, REPORTS_PER_TICK
 
 STEP_MS = 1000
 
@@ -50,17 +51,10 @@ def test_a_timeout_counts_from_the_last_answer_that_a_server_may_have_given(
 ):
     sessions = SessionTracker(2000, 0, cut_off_ms=4000)
     sessions.add(1, timeout_ms, 0, 0)
-    sessions.receive_report(report_of([1], 77, 500_000), 0)
-    sessions.receive_report(report_of([], 77, 500_000 + last_sent_ms), last_arrived_ms)
-    sessions.receive_report(report_of([], 78, 900_000), 5000)
+    sessions.receive_report(Activity([1], 77, 500_000), 0)
+    sessions.receive_report(Activity([], 77, 500_000 + last_sent_ms), last_arrived_ms)
+    sessions.receive_report(Activity([], 78, 900_000), 5000)
     assert next(now_ms for now_ms in range(5000, 60_000, 250) if ended(sessions, now_ms)) == end_ms
-
-
-def test_a_report_of_an_older_release_is_a_sign_of_life():
-    sessions = tracker()
-    sessions.add(1, 2500, 0, 0)
-    sessions.receive_report((1).to_bytes(8), 2000)
-    assert (ended(sessions, 4999), ended(sessions, 5000)) == ([], [1])
 
 
 def test_a_touch_moves_the_end() -> None:
@@ -174,7 +168,7 @@ def test_each_session_ends_at_the_first_step_after_its_timeout_whatever_happens_
             case "touch":
                 sessions.touch(live, now_ms)
             case "report":
-                sessions.receive_report((99).to_bytes(8) + session_id.to_bytes(8), now_ms)
+                sessions.receive_report(Activity([99, session_id], 77, END_OF_TIME_MS), now_ms)
             case "renew":
                 sessions.renew(live, timeout_ms, now_ms)
             case "remove":
@@ -224,8 +218,8 @@ def test_a_new_leader_waits_for_the_lease_of_a_process_that_it_has_not_heard(con
 def test_a_reporters_clock_is_compared_only_with_itself(later_ms, end_ms):
     sessions = SessionTracker(2_000, 0, cut_off_ms=4_000)
     sessions.add(1, 6_000, 49_000, 0)
-    sessions.receive_report(report_of([1], 77, 700), 50_000)
-    sessions.receive_report(report_of([], 77, 700 + later_ms), 53_000)
+    sessions.receive_report(Activity([1], 77, 700), 50_000)
+    sessions.receive_report(Activity([], 77, 700 + later_ms), 53_000)
     sessions.restart_clock(50_100)
     assert (ended(sessions, end_ms - 1), ended(sessions, end_ms)) == ([], [1])
 

@@ -12,11 +12,10 @@ from tests.member.follower import FollowerHarness
 from tests.net.sockets import connected
 from tests.server.harness import ServerHarness, create, ping, set_data
 from znoded.common.metrics.metric import monitor_values
+from znoded.common.session_reports import ADDRESSES, Activity, addresses_in
 from znoded.jute.ops import Op
 from znoded.server.limiter import MIN_WINDOW_WRITES
 from znoded.server.sessions import new_sessions
-from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
-from znoded.server.sessions.reports import read_report
 from znoded.server.sessions.resumes import STORM_ATTACHES, STORM_WAITING
 from znoded.tree.commands import ATTACH, HEAD
 from znoded.tree.proposals import attach_session, new_term
@@ -60,7 +59,9 @@ def proposed(server):
 
 def reports(server):
     payloads, server.replica.sent_to_leader = server.replica.sent_to_leader, []
-    return [set(ids) for payload in payloads if not payload.startswith(ADDRESSES) and (ids := read_report(payload)[0])]
+    return [
+        set(ids) for payload in payloads if not payload.startswith(ADDRESSES) and (ids := Activity.decode(payload)[0])
+    ]
 
 
 def run(server, seconds, commits=True):

@@ -9,7 +9,6 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 
 from tests.zab_raft.peers.loop import CELL, Handler, incarnation_of
-from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import Heartbeat, HeartbeatResponse
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import Peers
@@ -51,7 +50,7 @@ class Way(StringTransport):
 class Relay:
     """Member 1 sends heartbeats, and member 2 answers them."""
 
-    def __init__(self, path, level=Level.HEALING, delay_s=0.0):
+    def __init__(self, path, delay_s=0.0):
         self.clock, self.delay_s, self.step_bytes = Clock(), delay_s, 1 << 20
         self.ways, self.lost, self.peers, self.handlers = [], set(), {}, {1: Handler(), 2: Handler()}
         for number, handler in self.handlers.items():
@@ -68,7 +67,6 @@ class Relay:
                 random=lambda: 0.5,
                 connect=self.connect,
             )
-        self.peers[2].levels.supported = level
         self.beats, self.forwards = 0, []
         for peers in self.peers.values():
             peers.set_members({1: (1, "relay:1"), 2: (2, "relay:2")}, 2)

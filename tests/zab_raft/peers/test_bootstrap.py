@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from znoded.jute.primitives import JuteError
 from znoded.zab_raft.peers.bootstrap import (
     UNUSED,
     Bootstrap,
@@ -20,11 +19,10 @@ from znoded.zab_raft.peers.bootstrap import (
     Wait,
     Welcome,
     decide,
-    decode_response,
-    encode_response,
-    seed_in,
 )
+from znoded.zab_raft.peers.join_wire import JoinFormat
 
+decode_response, encode_response = JoinFormat().decode_response, JoinFormat().encode_response
 SAME = Empty(b"digest")
 TABLE = Table(b"digest", frozenset({1, 2, 3}), {number: f"host{number}:2888" for number in (1, 2, 3, 4)})
 WELCOME = Welcome(bytes(range(16)), 3, True, b"roster", {1: (1, "a:1"), 3: (3, "b:2")})
@@ -76,7 +74,7 @@ def test_members_found_a_cluster_only_if_all_or_none_have_migrate(migrating: set
         else:
             assert isinstance(decision, Wait)
             assert decision.why.startswith("[migrate] is in the configuration of member")
-            assert ("a version before 0.4" in decision.why) == table.migrates  # it answers as one without [migrate]
+            assert (f"not in that of member {own}," in decision.why) != table.migrates
 
 
 def test_a_cell_of_one_founds_itself() -> None:
@@ -98,52 +96,6 @@ def test_no_two_members_found_a_cell(data: st.DataObject) -> None:
         if decide(number, TABLE, dict.fromkeys(heard, SAME)) == Bootstrap():
             founders.append(number)
     assert founders in ([], [1])
-
-
-ADDRESSES = st.text(max_size=20)
-VOTERS = st.sampled_from([b"", b"v" * 32])
-ANSWERS = st.one_of(
-    st.builds(Empty, st.binary(max_size=32), VOTERS),
-    st.builds(Denied, st.integers(0, 2**40), st.text(max_size=40)),
-    st.builds(
-        Welcome,
-        st.binary(min_size=16, max_size=16),
-        st.integers(0, 2**40),
-        st.booleans(),
-        st.binary(max_size=40),
-        st.dictionaries(st.integers(0, 2**40), st.tuples(st.integers(0, 254), ADDRESSES), max_size=5),
-        st.dictionaries(st.integers(0, 2**40), st.binary(min_size=16, max_size=16), max_size=5),
-    ),
-    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b""), st.just(False), VOTERS),
-    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b"h" * 16), st.booleans(), VOTERS),
-)
-
-
-@given(ANSWERS)
-def test_an_answer_comes_back_as_it_was(answer: Response) -> None:
-    assert decode_response(encode_response(answer)) == answer
-
-
-@given(ANSWERS, st.data())
-def test_damaged_answers_raise_nothing_but_jute_errors(answer: Response, data: st.DataObject) -> None:
-    payload = bytearray(encode_response(answer))
-    payload[data.draw(st.integers(0, len(payload) - 1))] = data.draw(st.integers(0, 255))
-    try:
-        decode_response(bytes(payload[: data.draw(st.integers(0, len(payload)))]))
-    except JuteError:
-        pass
-
-
-def test_an_address_without_end_is_refused() -> None:
-    with pytest.raises(JuteError, match="an address of 301 bytes"):
-        decode_response(encode_response(WELCOME._replace(members={1: (1, "x" * 301)})))
-
-
-def test_a_count_that_cannot_be_is_refused_before_anything_is_allocated() -> None:
-    payload = bytearray(encode_response(WELCOME._replace(members={})))
-    payload[-10:-6] = b"\xff\xff\xff\xff"
-    with pytest.raises(JuteError, match="4294967295 members in 6 bytes"):
-        decode_response(bytes(payload))
 
 
 def seed(zxid: int, history: bytes = b"a" * 16) -> SeedMark:
@@ -168,8 +120,8 @@ def test_one_member_founds_and_it_has_the_highest_seed(seeds: dict[int, int]) ->
     [
         ({2: SAME}, "member 3 did not answer"),
         ({2: SAME, 3: Denied(1, "another disk")}, "does not replace that of an existing cluster"),
-        ({2: SAME, 3: Seeded(b"another table", 1)}, "differs from this member's"),
-        ({2: SAME, 3: SAME, 4: Seeded(b"digest", 10)}, "member 4, which does not vote"),
+        ({2: SAME, 3: Seeded(b"another table", 1, b"h" * 16)}, "differs from this member's"),
+        ({2: SAME, 3: SAME, 4: Seeded(b"digest", 10, seed(10).history)}, "member 4, which does not vote"),
     ],
 )
 def test_a_seed_founds_nothing_unless_all_voters_are_known_to_be_in_no_cell(
@@ -195,8 +147,7 @@ def test_directories_that_two_standalone_servers_ran_on_are_not_ranked(zxid: int
 
 
 def test_a_seed_travels_in_the_question() -> None:
-    table = TABLE._replace(digest=bytes(32))
-    assert (seed_in(table.request), seed_in(table._replace(seed=seed(9)).request)) == (None, seed(9))
+    assert (TABLE.request.seed, TABLE._replace(seed=seed(9)).request.seed) == (None, seed(9))
 
 
 def test_a_binding_outweighs_a_member_that_has_not_applied_it() -> None:

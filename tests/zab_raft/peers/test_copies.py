@@ -4,7 +4,6 @@ import pytest
 
 from tests.zab_raft.peers.loop import CELL, Member, connect
 from tests.zab_raft.peers.relay import Relay
-from znoded.common.feature_level import CURRENT
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.holders import SILENT_S
 from znoded.zab_raft.peers.identity import successor_id
@@ -87,7 +86,7 @@ def second_process(relay, path, cell=CELL):
 
 @pytest.mark.parametrize("cell", [CELL, successor_id(CELL)], ids=["copied", "recovered"])
 def test_a_holder_that_answers_is_not_displaced_and_its_cluster_is_not_given_up(tmp_path, cell):
-    relay = Relay(tmp_path, CURRENT)
+    relay = Relay(tmp_path)
     relay.run(2)
     copy, handler = second_process(relay, tmp_path, cell)
     relay.run(20)
@@ -97,7 +96,7 @@ def test_a_holder_that_answers_is_not_displaced_and_its_cluster_is_not_given_up(
 
 
 def test_a_restart_behind_half_open_connections_is_accepted_once_they_are_silent(tmp_path):
-    relay = Relay(tmp_path, CURRENT)
+    relay = Relay(tmp_path)
     relay.run(2)
     for way in relay.ways:
         way.is_dead = True
@@ -111,7 +110,7 @@ def test_a_restart_behind_half_open_connections_is_accepted_once_they_are_silent
 
 
 def test_a_restarted_member_learns_that_a_caller_which_it_does_not_know_refuses_it(tmp_path):
-    relay = Relay(tmp_path, CURRENT)
+    relay = Relay(tmp_path)
     relay.run(2)
     relay.peers[2], handler = second_process(relay, tmp_path)
     relay.peers[2].set_members({}, 2)

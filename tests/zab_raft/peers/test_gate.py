@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, cause_of
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity, successor_id
 from znoded.zab_raft.peers.incarnations import Incarnations
+from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.storage.files import Files
 
 CELL = bytes(range(16))
@@ -31,7 +32,7 @@ def gate(tmp_path: Path) -> Gate:
 
 
 def hello(identity: Identity, purpose: Purpose = Purpose.FRAMES, to: int = 1) -> Hello:
-    return Hello(purpose, identity, to, "", bytes(32))
+    return Hello(purpose, identity, to, "", Levels().versions, bytes(32))
 
 
 def test_a_member_is_accepted_on_either_side(gate: Gate) -> None:
@@ -43,7 +44,7 @@ def test_a_member_is_accepted_on_either_side(gate: Gate) -> None:
     ("other", "reason"),
     [
         (replace(OTHER, cell=bytes(15) + b"1"), "belongs to cluster"),
-        (BLANK, "member 2 is not in a cell yet"),
+        (BLANK, "member 2 has not joined a cluster yet"),
         (replace(OTHER, raft_id=1), "has the raft id of member 1"),
         (replace(OTHER, raft_id=5), "raft id 5 belongs to member 4, not to member 2"),
         (replace(OTHER, number=3, raft_id=3), r"member 3 \(raft id 3\) was removed from the cluster"),
@@ -70,7 +71,7 @@ def test_only_a_removed_member_that_was_added_again_is_told_to_rejoin(
     gate: Gate, changes: dict, address: str, rejoins: bool
 ) -> None:
     fourth = replace(Identity(CELL, 4, 4, b"4" * 16), **changes)
-    assert gate.why_not_dialler(hello(fourth)._replace(address=address)).endswith(Cause.ADDED_AGAIN) == rejoins
+    assert (cause_of(gate.why_not_dialler(hello(fourth)._replace(address=address))) is Cause.ADDED_AGAIN) == rejoins
 
 
 def test_who_looks_for_another_member_is_told(gate: Gate) -> None:
@@ -92,7 +93,7 @@ def test_a_blank_member_may_ask(gate: Gate) -> None:
 
 def test_a_blank_member_accepts_no_frames(gate: Gate) -> None:
     gate.identity = Identity(NO_CLUSTER, 1, NO_RAFT_ID, b"1" * 16)
-    assert "member 1 is not in a cell yet" in gate.why_not_dialler(hello(OTHER))
+    assert "member 1 has not joined a cluster yet" in gate.why_not_dialler(hello(OTHER))
 
 
 def test_a_second_incarnation_of_an_id_is_refused(gate: Gate) -> None:

@@ -8,10 +8,8 @@ import pytest
 from twisted.internet.task import Clock
 
 from tests.zab_raft.peers.loop import connect
-from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, AppendResponse, Heartbeat, ReadRequest, VoteRequest
 from znoded.zab_raft.peers.lanes import CHECK_S, Lanes, Overtaking, is_control
-from znoded.zab_raft.peers.liveness import RequestTimeout
 from znoded.zab_raft.peers.wire import DigestRequest, Forward, FrameKind, Required, encode_frame
 
 BEAT = Heartbeat(1, 2, 1, 0, 0)
@@ -135,17 +133,6 @@ def test_a_control_frame_without_room_starts_the_link_anew(loop, member):
     loop.run_until(lambda: first.handler.events.count(("opened", 2)) == 2)
 
 
-def test_an_older_member_has_one_connection_in_each_direction(loop, member):
-    first, second = member(1), member(2)
-    second.peers.levels.supported = Level.TENANT_MOVES
-    connect(loop, first, second)
-    assert first.peers.send(2, FrameKind.FORWARD, FORWARD)
-    assert first.peers.send(2, FrameKind.RAFT, BEAT)
-    loop.run_until(lambda: records(second) == [FORWARD, BEAT])
-    assert [len(each.peers._connections) for each in (first, second)] == [1, 1]
-    assert not any(connection.on_bytes for each in (first, second) for connection in each.peers._connections)
-
-
 def test_a_member_that_does_not_dial_back_is_a_one_way_link(loop, member):
     first, second = member(1), member(2)
     second.peers.set_members({1: (1, "127.0.0.1:1"), 2: (2, second.address)}, 2)
@@ -160,8 +147,8 @@ def test_a_member_that_does_not_dial_back_is_a_one_way_link(loop, member):
 @pytest.mark.parametrize("then", ["message", "turn", "close"])
 def test_reports_leave_in_one_send_before_whatever_follows(then):
     clock, control = Clock(), Mock(closing=False)
-    entries = Mock(closing=False, versions=Mock(supported=Level.LINEAGE))
-    lanes = Lanes(clock, entries, Overtaking(1), RequestTimeout(1), Mock()).start(control)
+    entries = Mock(closing=False)
+    lanes = Lanes(clock, entries, Overtaking(1), Mock()).start(control)
     frames = [encode_frame(FrameKind.MEMORY, b"room"), encode_frame(FrameKind.REPORT, b"fitness")]
     frames += [encode_frame(FrameKind.RAFT, BEAT)] * (then == "message")
     assert all(map(lanes.send, frames))

@@ -1,20 +1,22 @@
-"""Feature levels over real connections. A member with `as_version_0_1` sends plain nonces, as that version does."""
+"""Feature levels over real connections."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+import pytest
+
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce, table_of
 from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.zab_raft.peers.identity import NO_CLUSTER
-from znoded.zab_raft.peers.levels import Levels, Versions
-from znoded.zab_raft.peers.wire import Digest, FrameKind
+from znoded.zab_raft.peers.levels import LAST_RELEASE
+from znoded.zab_raft.peers.wire import FrameKind
 
 Make = Callable[..., Member]
 
 
-def as_version_0_1(member: Member) -> Member:
-    member.peers.levels.in_nonce = lambda random: random  # type: ignore[method-assign]
+def as_old_release(member: Member, release=LAST_RELEASE) -> Member:
+    member.peers.levels.supported, member.peers.levels.release = Level.LINEAGE, release
     return member
 
 
@@ -24,38 +26,27 @@ def refusals_of(member: Member) -> list[str]:
     return reasons
 
 
-def test_a_nonce_keeps_its_length_and_96_random_bits() -> None:
-    random = bytes(range(32))
-    nonce = Levels().in_nonce(random)
-    assert (len(nonce), nonce[-12:]) == (32, random[-12:])
-    assert Versions.of_nonce(nonce).process != Levels().own_process
-    assert Versions.of_nonce(nonce)[:2] == (CURRENT, Level.BASE)
-    assert Versions.of_nonce(random)[:2] == (Level.BASE, Level.BASE)
-
-
 def test_a_hold_lowers_what_a_member_allows_and_not_what_it_supports(loop: Loop, member: Make) -> None:
     free, held, previous = member(1), member(2), member(3)
     held.peers.levels.hold = Level.SAFETY
-    previous.peers.levels.supported = Level.SAFETY
-    in_nonce = previous.peers.levels.in_nonce
-    previous.peers.levels.in_nonce = lambda random: in_nonce(random)[:13] + bytes(19)  # any bytes follow there
+    as_old_release(previous)
     connect(loop, free, held, previous)
-    assert [free.peers.level_of(raft_id) for raft_id in (2, 3)] == [CURRENT, Level.SAFETY]
-    assert [free.peers.allowed_level_of(raft_id) for raft_id in (2, 3, 4)] == [Level.SAFETY, Level.SAFETY, 0]
+    assert [free.peers.level_of(raft_id) for raft_id in (2, 3)] == [CURRENT, Level.LINEAGE]
+    assert [free.peers.allowed_level_of(raft_id) for raft_id in (2, 3, 4)] == [Level.SAFETY, Level.LINEAGE, 0]
     assert held.peers.allowed_level_of(1) == CURRENT
     free.peers.levels.require(CURRENT)  # a hold that comes too late keeps nobody out
     loop.run_until(lambda: held.peers.levels.required == CURRENT)
 
 
 def test_a_new_frame_never_reaches_an_old_peer(loop: Loop, member: Make) -> None:
-    new, other, old = member(1), member(2), as_version_0_1(member(3))
+    new, other, old = member(1), member(2), as_old_release(member(3))
     connect(loop, new, other, old)
-    assert [new.peers.level_of(raft_id) for raft_id in (2, 3, 4)] == [CURRENT, Level.BASE, 0]
-    assert [new.peers.send(raft_id, FrameKind.DIGEST, Digest(1, 2)) for raft_id in (2, 3)] == [True, False]
-    new.peers.send(3, FrameKind.TELL, b"known")
+    assert [new.peers.level_of(raft_id) for raft_id in (2, 3, 4)] == [CURRENT, Level.LINEAGE, 0]
+    assert [new.peers.send(raft_id, FrameKind.TELL, b"new") for raft_id in (2, 3)] == [True, False]
+    new.peers.send(3, FrameKind.USAGE, b"known")
     loop.run_until(lambda: other.handler.frames and old.handler.frames)
-    assert other.handler.frames == [(1, FrameKind.DIGEST, Digest(1, 2))]
-    assert old.handler.frames == [(1, FrameKind.TELL, b"known")]
+    assert other.handler.frames == [(1, FrameKind.TELL, b"new")]
+    assert old.handler.frames == [(1, FrameKind.USAGE, b"known")]
 
 
 def test_a_level_is_stored_before_any_later_frame_is_handled(loop: Loop, member: Make) -> None:
@@ -84,13 +75,38 @@ def test_a_peer_that_cannot_store_the_level_gets_nothing_later(loop: Loop, membe
 
 
 def test_an_old_peer_is_dropped_and_refused_once_the_level_is_required(loop: Loop, member: Make) -> None:
-    new, old = member(1), as_version_0_1(member(2))
+    new, old = member(1), as_old_release(member(2))
     connect(loop, new, old)
     reasons = refusals_of(old)
     new.peers.levels.require(CURRENT)
-    assert not new.peers.send(2, FrameKind.TELL, b"later")
+    assert not new.peers.send(2, FrameKind.USAGE, b"later")
     loop.run_until(lambda: any("upgrade member 2 to znoded" in reason for reason in reasons))
     assert not new.peers.connected(2)
+
+
+def test_a_member_before_the_last_release_is_refused_with_both_ways_on(loop: Loop, member: Make) -> None:
+    new, last, older = member(1), as_old_release(member(2)), as_old_release(member(3), (0, 8, 9))
+    reasons = refusals_of(older)
+    introduce(new, last, older)
+    loop.run_until(
+        lambda: new.peers.connected(2) and last.peers.connected(1) and {1, 2} <= older.peers.failed_handshakes.keys()
+    )
+    loop.run_until(lambda: 3 in new.peers.failed_handshakes)
+    assert not new.peers.is_in_contact(3)
+    for reason in new.peers.failed_handshakes[3], reasons[-1]:
+        assert "member 3 runs znoded 0.8.9" in reason
+        assert "stop all servers and upgrade them together, or first upgrade them one at a time to 0.9.0" in reason
+
+
+@pytest.mark.parametrize("older_number", [1, 2])
+def test_no_cluster_is_bootstrapped_with_such_a_member(loop: Loop, member: Make, older_number: int) -> None:
+    members = [member(number, cell=NO_CLUSTER) for number in (1, 2)]
+    as_old_release(members[older_number - 1], (0, 8, 0))
+    decisions = [each.enter(table_of(*members)) for each in members]
+    loop.run_until(lambda: all(each.peers.why_waiting and each.peers.failed_handshakes for each in members))
+    assert not any(each.called for each in decisions)
+    for each in decisions:
+        each.addErrback(lambda _cancelled: None)
 
 
 def test_a_member_below_the_level_of_its_cell_is_told_to_stop(loop: Loop, member: Make) -> None:
@@ -113,10 +129,10 @@ def test_the_level_of_another_cell_changes_nothing(loop: Loop, member: Make) -> 
 
 
 def test_a_new_cell_starts_at_the_level_that_all_founders_support(loop: Loop, member: Make) -> None:
-    for number, level in ((1, CURRENT), (3, Level.BASE)):
+    for number, level in ((1, CURRENT), (3, Level.LINEAGE)):
         founder, other = member(number, cell=NO_CLUSTER), member(number + 1, cell=NO_CLUSTER)
-        if level == Level.BASE:
-            as_version_0_1(other)
+        if level < CURRENT:
+            as_old_release(other)
         table = table_of(founder, other)
         other.enter(table)
         loop.result_of(founder.enter(table))

@@ -5,23 +5,15 @@ from __future__ import annotations
 import pytest
 
 from tests.zab_raft.peers.relay import Relay
-from znoded.common.feature_level import Level
 from znoded.zab_raft.peers.connection import SILENCE_S
-from znoded.zab_raft.peers.liveness import RequestTimeout
 from znoded.zab_raft.peers.wire import Forward, FrameKind
 
 LARGE = Forward(1, [bytes(60_000)])
 
 
-@pytest.mark.parametrize(
-    ("level", "lanes"),
-    [(level, lanes) for level in (Level.HEALING, Level.SAFETY) for lanes in ((0,), (1,), (0, 1))]
-    + [(Level.TENANT_MOVES, (0,))],
-)
-def test_a_dead_lane_is_dialled_again(tmp_path, monkeypatch, level, lanes):
-    if level < Level.HEALING:
-        monkeypatch.setattr("znoded.zab_raft.peers.peers.SilenceWatch", lambda *_: None)
-    relay = Relay(tmp_path, level)
+@pytest.mark.parametrize("lanes", [(0,), (1,), (0, 1)])
+def test_a_dead_lane_is_dialled_again(tmp_path, lanes):
+    relay = Relay(tmp_path)
     relay.run(5 * SILENCE_S)
     assert relay.dials == 1
     for lane in lanes:
@@ -35,24 +27,13 @@ def test_a_dead_lane_is_dialled_again(tmp_path, monkeypatch, level, lanes):
     assert relay.beats
 
 
-@pytest.mark.parametrize("level", [Level.HEALING, Level.SAFETY])
-def test_a_frame_that_takes_a_minute_does_not_cut_the_link(tmp_path, level):
-    relay = Relay(tmp_path, level)
+def test_a_frame_that_takes_a_minute_does_not_cut_the_link(tmp_path):
+    relay = Relay(tmp_path)
     relay.run(2)
     relay.step_bytes = 100
     assert relay.peers[1].send(2, FrameKind.FORWARD, LARGE)
     relay.run(65)
     assert (relay.dials, relay.forwards) == (1, [LARGE])
-
-
-def test_such_a_frame_reaches_a_member_without_receipts_after_a_few_tries(tmp_path):
-    relay = Relay(tmp_path, Level.TENANT_MOVES)
-    relay.step_bytes, sent = 100, 0
-    for _ in range(200):
-        if relay.dials > sent:
-            sent += relay.peers[1].send(2, FrameKind.FORWARD, LARGE)
-        relay.run(1)
-    assert relay.forwards == [LARGE]
 
 
 def test_a_round_trip_of_four_seconds_is_enough(tmp_path):
@@ -70,8 +51,3 @@ def test_a_busy_member_that_sends_heartbeats_keeps_its_link(tmp_path):
         relay.peers[1].push()
         relay.run(1)
     assert (relay.dials, relay.peers[1].connected(2)) == (1, True)
-
-
-def test_requests_that_are_far_apart_prove_nothing():
-    requests = RequestTimeout(1.0)
-    assert not any(requests.sent(age_s) for age_s in range(0, 600, 30))

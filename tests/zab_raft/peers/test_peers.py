@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 
 from tests.zab_raft.peers.loop import CELL, Loop, Member, connect, introduce, table_of
 from znoded.jute.frames import frame
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, Reason
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot, Snapshot
 from znoded.zab_raft.peers import join
@@ -276,7 +276,7 @@ def test_a_snapshot_without_its_state_is_refused(loop: Loop, member: Make) -> No
         (b"\0\1\0\0", "a frame of 65536 bytes; 0 to 1024 are allowed"),
         (frame(b"hello?"), "bytes are needed"),
         (frame(b"x" * 100), "the peer is not a znoded member"),
-        (frame(b"znoded peer\n\0\2\1" + bytes(80)), "one side uses format 2, the other 1"),
+        (2 * frame(b"znoded peer\n\0\7\1" + bytes(80)), "one side uses format 7, the other 2"),
         (frame(b"znoded peer\n\0\1\3" + bytes(80)), "expected handshake part 1, got part 3"),
         (b"\0", "closed during the handshake"),
     ],
@@ -401,7 +401,7 @@ def test_an_empty_member_that_has_met_a_cluster_keeps_all_from_bootstrapping(loo
 
 def test_meeting_an_unused_cluster_of_one_prevents_no_bootstrap(loop: Loop, member: Make) -> None:
     first, second = member(1), member(2, cell=NO_CLUSTER)
-    first.handler.membership = {2: Denied(0, f"member 1 {Cause.UNUSED}")}
+    first.handler.membership = {2: Denied(0, Reason("in any words", Cause.UNUSED))}
     table = table_of(first, second)
     with capturedLogs() as events:
         second.enter(table)

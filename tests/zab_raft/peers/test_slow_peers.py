@@ -14,7 +14,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from znoded.jute.frames import frame
 from znoded.net.rate_limited_log import PERIOD_S
 from znoded.net.sender import DirectSender
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, Reason
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, SendQueue
 from znoded.zab_raft.peers.gate import Gate
@@ -61,15 +61,16 @@ def test_a_member_that_joins_during_a_handshake_postpones_it(tmp_path: Path) -> 
     connection = Acceptor(clock, gate, RefusalLog(clock.seconds), NoGuests(), bytes).buildProtocol(None)
     connection.makeConnection(transport := StringTransport())
     other = Identity(OWN.cell, 2, 2, b"2" * 16)
-    dialling = Dialling(Hello(Purpose.FRAMES, other, 1, "", gate.levels.in_nonce(bytes(32))), b"")
+    dialling = Dialling(Hello(Purpose.FRAMES, other, 1, "", gate.levels.versions, bytes(32)), b"")
     connection.dataReceived(frame(dialling.hello))
     dialling.receive_reply(transport.value()[4:])
     transport.clear()
     gate.identity = OWN
     with capturedLogs() as events:
         connection.dataReceived(frame(dialling.proof))
-    with pytest.raises(Refused, match=Cause.NOT_JOINED_YET):
+    with pytest.raises(Refused) as refused:
         dialling.receive_verdict(transport.value()[4:])
+    assert refused.value.cause is Cause.NOT_JOINED_YET
     assert [(event["log_level"], event["outcome"]) for event in events] == [(LogLevel.info, "postponed")]
 
 
@@ -94,7 +95,7 @@ def test_a_member_that_is_still_blank_is_no_reason_to_warn() -> None:
     clock = Clock()
     refusals = RefusalLog(clock.seconds)
     with capturedLogs() as events:
-        for reason in (f"member 2 {Cause.NOT_JOINED_YET}", f"the peer reports: member 2 {Cause.NOT_JOINED_YET}"):
+        for reason in (Reason("a", Cause.NOT_JOINED_YET), Reason("b", Cause.NOT_RECORDED_YET)):
             refusals.add("a", "a:1", reason)
             refusals.add("a", "a:1", reason)
         clock.advance(PERIOD_S)

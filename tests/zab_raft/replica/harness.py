@@ -204,7 +204,6 @@ class TestMember:
     def _make_peers(self, identity: Identity, path: str, handler: PeerHandler, _proxies: None) -> Any:
         self._peers = AttachedPeers(self._cell.network, identity, path, handler)
         self._peers._sending_pool = self._peers._receiving_pool = cast(Any, Pool())
-        self._peers.levels.supported = max(self._cell.level, Level.HEALING)
         return self._peers
 
     def _make_log_thread(self, *arguments: Any) -> Any:
@@ -215,9 +214,8 @@ class TestMember:
 class Cell:
     """A test cluster, indexed by member number. `start` bootstraps it and elects a leader, by default member 1.
 
-    The cluster is held at the feature level `level`. Its members support at least `Level.HEALING`, so they exchange
-    health reports and digests at any level. With `heals`, the leader replaces a member that has lost its data, and a
-    member may restart itself.
+    The cluster is held at the feature level `level`. With `heals`, the leader replaces a member that has lost its data,
+    and a member may restart itself.
     """
 
     def __init__(

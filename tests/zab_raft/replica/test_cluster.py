@@ -324,6 +324,7 @@ def test_read_without_a_leader_fails(quick_path: Path) -> None:
 
 def test_read_that_its_leader_did_not_live_to_confirm_is_confirmed_by_the_next_one(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
+    cell.run(0.3)  # member 2 gets all entries, so that it wins before the read is retried at its next tick
     cell.network.cuts.add((1, 2))  # the answer does not come
     answers = reads_at(cell[2])
     cell.run(0.01)

@@ -19,7 +19,7 @@ from znoded.net.reactor.interface import wall_ms
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Position, ProxyStatus, Welcome
-from znoded.status.cluster_survey import TOO_OLD, Neighbour, Place
+from znoded.status.cluster_survey import Neighbour, Place
 from znoded.tree.commands import (
     ATTACH,
     EXPIRY_SEQUENCE,
@@ -128,8 +128,7 @@ class Downstream:
 
     def _neighbour(self) -> Neighbour:
         connection = self._connection
-        fault = TOO_OLD if connection.hello.versions.supported < wire.SURVEY_LEVEL else ""
-        fault = fault or ("is loading a snapshot" if self.is_loading_snapshot else "")
+        fault = "is loading a snapshot" if self.is_loading_snapshot else ""
         place = Place.WORKER if self.is_worker else Place.PROXY
         name = self._statuses[0].name if self._statuses else connection.where
         return Neighbour(self, place, name, lambda message: self.send(wire.encode(Kind.SURVEY, message)), fault)
@@ -222,7 +221,6 @@ class Downstream:
             oldest_index,
             backend.writable,
             settings,
-            True,
             feed.proxy_id,
             members,
             backend.grade,
@@ -234,7 +232,7 @@ class Downstream:
             invites=feed.invites,
         )
         self.is_welcomed = True
-        self.send_now(wire.encode_welcome(welcome))
+        self.send_now(wire.encode_welcome(welcome, self._connection.hello.versions.supported))
 
     def _subscribe(self, position: Position | None, history_bytes: int) -> None:
         feed = self._feed
@@ -287,15 +285,15 @@ class Downstream:
         backend = self._feed.backend
         if kind == Kind.SUBSCRIBE and self.is_welcomed and not self._got_subscribe:
             self._handle_subscribe(reader)
-        elif kind in (Kind.TELL, Kind.READ) and not self._got_subscribe:
+        elif not self._got_subscribe and kind in (*wire.TELLS, Kind.READ):
             self._handle_report(kind, reader)
         elif not self.is_subscribed:
             raise JuteError(f"the proxy sent a frame of kind {kind} before it had subscribed")
         elif kind == Kind.READ:
             self._propose_held()
             backend.confirm_reads(partial(self._read_confirmed, reader.long()))
-        elif kind == Kind.TELL:
-            backend.send_to_leader(wire.rest(reader))
+        elif kind in wire.TELLS:
+            self._pass_report(kind, reader)
         elif kind in ALLOWED_OPS:
             self._propose(Kind(kind), wire.decode_list(reader))
         elif kind == Kind.OPEN:
@@ -330,10 +328,14 @@ class Downstream:
         if not self._feed.availability.serving:
             raise JuteError("the proxy sent a report to a server that is starting or stopping")
         self.only_reports = True
-        if kind == Kind.TELL:
-            self._feed.backend.send_to_leader(wire.rest(reader))
+        if kind in wire.TELLS:
+            self._pass_report(kind, reader)
         else:
             self._feed.confirm_reports(partial(self._read_confirmed, reader.long()))
+
+    def _pass_report(self, kind: int, reader: Reader) -> None:
+        if report := wire.decode_report(kind, reader):
+            self._feed.backend.send_to_leader(report)
 
     def _handle_subscribe(self, reader: Reader) -> None:
         """Handle a proxy's SUBSCRIBE: let this server catch up with the leader, then send the proxy what it lacks.

@@ -11,7 +11,7 @@
 The upstream sends in the order in which things happen. So a proxy that reads CONFIRMED has applied all that the read
 has to see, and it knows the id of a new session before the command that creates it.
 
-A connection that does not subscribe may carry TELL, READ, CONFIRMED and RETELL, if the welcome has `takes_reports`.
+A connection that does not subscribe may carry TELL, READ, CONFIRMED and RETELL.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from io import BytesIO
 from struct import Struct, pack, unpack_from
 from typing import Any, NamedTuple
 
-from znoded.common.feature_level import Level
 from znoded.config.schema import MAX_FRAME_BYTES, MIB
 from znoded.jute.primitives import INT, LONG, JuteError, Reader
 from znoded.tree.tree import Tree
+from znoded.zab_raft.peers import release_0_9
 from znoded.zab_raft.replica.fitness.ranking import FIT
 
 #: A list is continued in a new frame once the current frame has this many bytes.
@@ -46,8 +46,6 @@ CONFIRMED = Struct(">q?qqq")
 HEALTH = Struct(">BI?")
 #: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
 NO_READ = 0
-#: The feature level from which an upstream sends `NO_READ`.
-NO_READ_LEVEL = Level.HEALING
 #: The cluster id, zero for a new or diverged copy; the `Position`; how many bytes of history the proxy keeps.
 SUBSCRIBE = Struct(">16sqqq")
 #: The request number, the attach (the session's ownership token) and the session timeout in ms.
@@ -83,8 +81,8 @@ class Kind(IntEnum):
     #: Long: an increasing read number. CONFIRMED answers it and all lower numbers, but only while there is a leader.
     READ = 13
     CONFIRMED = 14
-    #: A session report, for `Backend.send_to_leader`.
-    TELL = 15
+    #: What 0.9 sends in place of `TELL`.
+    TELL_OF_0_9 = 15
     #: TELL frames may have been lost: the proxy reports its sessions again, and repeats its reads after that.
     RETELL = 16
     #: A tenant usage report, in either direction.
@@ -99,11 +97,11 @@ class Kind(IntEnum):
     DIGEST = 31
     #: In either direction: a message of a `ClusterSurvey`.
     SURVEY = 32
+    #: A session report, for `Backend.send_to_leader`. An empty one is a keep-alive. It needs feature level 7.
+    TELL = 33
 
 
-#: The feature level from which a kind of frame may be sent. Every proxy knows the kinds without an entry.
-FRAME_LEVELS = {Kind.DIGEST_REQUEST: Level.SAFETY, Kind.DIGEST: Level.SAFETY, Kind.SURVEY: Level.HEALING}
-SURVEY_LEVEL = FRAME_LEVELS[Kind.SURVEY]
+TELLS = (Kind.TELL, Kind.TELL_OF_0_9)
 
 
 class Position(NamedTuple):
@@ -139,7 +137,6 @@ class Welcome(NamedTuple):
     oldest_index: int
     writable: bool
     settings: dict[str, Any]
-    takes_reports: bool
     #: The upstream's random id, which distinguishes proxies that share an address; 0 if it is a member.
     proxy_id: int
     #: The numbers of all members, if the upstream is a member of a cluster.
@@ -151,10 +148,16 @@ class Welcome(NamedTuple):
     #: The last term that the upstream has applied, and whether it is the leader.
     term: int = 0
     leads: bool = False
-    #: How many other proxies follow the upstream, or may be about to. Releases before 0.8 do not say.
+    #: How many other proxies follow the upstream, or may be about to.
     proxies: int = FEW_PROXIES
     #: Whether the upstream is the leader, and has the capacity for a proxy that works well elsewhere.
     invites: bool = False
+
+
+#: The JSON type of each field.
+_WELCOME_TYPES = dict(
+    zip(Welcome._fields, (str, int, bool, dict, int, list, int, str, list, int, bool, int, bool), strict=True)
+)
 
 
 class ProxyStatus(NamedTuple):
@@ -233,36 +236,29 @@ def command_frames(first_index: int, commands: Sequence[bytes]) -> Iterator[byte
         first_index += len(chunk)
 
 
-def encode_welcome(welcome: Welcome) -> bytes:
-    return encode(Kind.WELCOME, json.dumps(welcome._asdict()).encode())
+def encode_report(report: bytes, level: int) -> bytes:
+    """Encode a session report for an upstream that supports the feature level `level`."""
+    if release_0_9.is_spoken(level):
+        return encode(Kind.TELL_OF_0_9, release_0_9.report_for(report))
+    return encode(Kind.TELL, report)
 
 
-def decode_welcome(reader: Reader) -> Welcome:
-    """Decode a WELCOME frame, ignoring fields from later versions. Raises JuteError."""
-    match fields := _json(reader):
-        case {"cluster": str(cluster), "oldest_index": int(oldest), "writable": bool(writable), "settings": dict(keys)}:
-            takes_reports = fields.get("takes_reports") is True
-            members, grade, zone = fields.get("members", []), fields.get("grade", FIT), str(fields.get("zone", ""))
-            proxy_id, left_behind = fields.get("proxy_id", 0), fields.get("left_behind", [])
-            term, proxies = fields.get("term", 0), fields.get("proxies", FEW_PROXIES)
-            has_lists = isinstance(members, list) and isinstance(left_behind, list)
-            if has_lists and all(isinstance(number, int) for number in (*members, grade, term, proxies)):
-                return Welcome(
-                    cluster,
-                    oldest,
-                    writable,
-                    keys,
-                    takes_reports,
-                    proxy_id,
-                    members,
-                    grade,
-                    zone,
-                    left_behind=tuple(map(str, left_behind)),
-                    term=term,
-                    leads=fields.get("leads") is True,
-                    proxies=proxies,
-                    invites=fields.get("invites") is True,
-                )
+def decode_report(kind: int, reader: Reader) -> bytes:
+    return release_0_9.report_from(rest(reader)) if kind == Kind.TELL_OF_0_9 else rest(reader)
+
+
+def encode_welcome(welcome: Welcome, level: int) -> bytes:
+    """Encode a WELCOME frame for a proxy that supports the feature level `level`."""
+    return encode(Kind.WELCOME, json.dumps(release_0_9.welcome_for(level, welcome._asdict())).encode())
+
+
+def decode_welcome(reader: Reader, level: int) -> Welcome:
+    """Decode the WELCOME of an upstream that supports `level`, without fields of later versions. Raises JuteError."""
+    fields = _json(reader)
+    if isinstance(fields, dict) and all(type(fields.get(name)) is kind for name, kind in _WELCOME_TYPES.items()):
+        welcome = Welcome._make(map(fields.get, Welcome._fields))
+        if {*map(type, welcome.members)} <= {int} and {*map(type, welcome.left_behind)} <= {str}:
+            return welcome._replace(settings=release_0_9.settings_from(level, welcome.settings))
     raise JuteError("invalid welcome frame")
 
 

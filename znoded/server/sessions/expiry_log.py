@@ -6,26 +6,20 @@ can name a client even if that member is down when the session expires.
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Iterable
 
 from twisted.logger import Logger
 
 from znoded.common.addresses import Address
-from znoded.common.feature_level import Level
+from znoded.common.session_reports import encode_addresses
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession
 from znoded.tree.sessions import AT_A_PROXY, attach_member
-from znoded.tree.tree import Tree
 
 LINES_PER_MINUTE = 100
-#: The prefix of an address report. A report of active sessions never starts with it, since no session has the id 0.
-ADDRESSES = bytes(8)
-#: Session id, attach and the length of the address that follows.
-_ENTRY = struct.Struct(">qqB")
 
 log = Logger()
 
@@ -33,10 +27,9 @@ log = Logger()
 class ExpiryLog:
     """Tracks each session's client address and shares it with the leader, to name it in the log on expiry."""
 
-    def __init__(self, reactor: Reactor, backend: Backend, tree: Tree) -> None:
+    def __init__(self, reactor: Reactor, backend: Backend) -> None:
         self._log = RateLimitedLog.about(log, reactor, "expired sessions", LINES_PER_MINUTE)
         self._backend = backend
-        self._tree = tree
         self._new: list[LiveSession] = []  # connected since the last regular report
         self._reported_term: int | None = None  # the term whose leader has all addresses except those in `_new`
 
@@ -60,8 +53,8 @@ class ExpiryLog:
 
     @property
     def _may_report(self) -> bool:
-        """Whether another server is the leader and can be sent client addresses, which needs feature level 2."""
-        return not self._backend.leads and self._backend.reaches_leader and self._tree.level >= Level.ONE_ENGINE
+        """Whether another server is the leader and can be sent client addresses."""
+        return not self._backend.leads and self._backend.reaches_leader
 
     def report(self, sessions: Iterable[LiveSession | None]) -> None:
         """Send the leader these sessions' client addresses, once per term, so that it can log them on expiry."""
@@ -73,10 +66,9 @@ class ExpiryLog:
         for live in sessions:
             if live is not None and live.address_term != term and live.address:
                 live.address_term = term
-                address = live.address.encode()[:255]
-                entries.append(_ENTRY.pack(live.session_id, live.address_attach, len(address)) + address)
+                entries.append((live.session_id, live.address_attach, live.address))
         if entries:
-            backend.send_to_leader(ADDRESSES + b"".join(entries))
+            backend.send_to_leader(encode_addresses(entries))
 
     def expired(self, live: LiveSession, own_number: int) -> None:
         """Log that a session expired, if this server (member `own_number`) proposed that or served its client."""
@@ -93,15 +85,3 @@ class ExpiryLog:
             address=live.address if has_address else "(unknown address)",
             member=member,
         )
-
-
-def addresses_in(report: bytes) -> list[tuple[int, int, str]]:
-    """Decode the client addresses that a server sent the leader into (session id, connection's token, address)."""
-    entries = []
-    at = len(ADDRESSES)
-    while at + _ENTRY.size <= len(report):
-        session_id, attach, length = _ENTRY.unpack_from(report, at)
-        at += _ENTRY.size + length
-        address = report[at - length : at].decode(errors="replace")
-        entries.append((session_id, attach, address if address.isprintable() else ""))
-    return entries

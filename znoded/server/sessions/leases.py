@@ -27,6 +27,7 @@ from typing import Any
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
+from znoded.common.session_reports import Activity
 from znoded.jute.ops import Op
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
@@ -34,7 +35,7 @@ from znoded.server.backend import Backend, Uplink
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker
 from znoded.server.sessions.orphans import Orphans
-from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, SERVER_BITS, report_of
+from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, SERVER_BITS
 
 #: Sessions whose silence deadlines fall in the same slot of this length share a timer.
 SLOT_MS = 50
@@ -169,7 +170,7 @@ class Leases:
     def report_last(self) -> None:
         """At shutdown, send the last report, which restarts the active sessions' timeouts. Answer nothing after it."""
         self.report()
-        self._backend.send_to_leader(report_of((), self._id, END_OF_TIME_MS))
+        self._backend.send_to_leader(Activity((), self._id, END_OF_TIME_MS).encode())
 
     def report_again(self) -> None:
         """Report again the active sessions that the leader may have missed, after a leader change or a reconnect.
@@ -211,8 +212,8 @@ class Leases:
 
     def _send_report(self, session_ids: Collection[int]) -> None:
         now_ms = self._clock_ms()
-        report = report_of(session_ids, self._id, now_ms, self.orphans.to_report(now_ms), self.has_backlog())
-        self._backend.send_to_leader(report)
+        report = Activity(session_ids, self._id, now_ms, self.orphans.to_report(now_ms), self.has_backlog())
+        self._backend.send_to_leader(report.encode())
 
     def _confirm(self, confirm: Callable[[Callable[[bool], None]], None]) -> None:
         now_ms = self._clock_ms()

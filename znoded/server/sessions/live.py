@@ -11,8 +11,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
+from znoded.common.session_reports import Activity
 from znoded.server.sessions.hold import ExpiryHold
-from znoded.server.sessions.reports import END_OF_TIME_MS, read_report, report_interval_ms, server_of
+from znoded.server.sessions.reports import END_OF_TIME_MS, report_interval_ms, server_of
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -131,16 +132,16 @@ class SessionTracker:
         else:
             live.late_ms = now_ms
 
-    def receive_report(self, report: bytes, now_ms: int) -> None:
+    def receive_report(self, report: Activity, now_ms: int) -> None:
         """At the leader, restart the timeouts of the sessions that another process reports as active."""
-        session_ids, sender, sent_ms, orphans, has_backlog = read_report(report)
+        session_ids, sender, sent_ms, orphans, has_backlog = report
         if (reporter := self._reporters.get(sender)) is None:
             reporter = self._reporters[sender] = Reporter(now_ms)
         offset_ms = now_ms - sent_ms
         reporter.arrived_ms, reporter.sent_ms = now_ms, sent_ms
         server = server_of(sender)
         for live in filter(None, map(self.get, session_ids)):
-            live.contact_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
+            live.contact_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter, offset_ms
             live.server = server
         for live in filter(None, map(self.get, orphans)):
             if live.server_id == server:

@@ -183,7 +183,7 @@ class TimeoutNow(NamedTuple):
     term: int
 
 
-#: A flag bit in `ReadRequest.request`: the read can wait for the next heartbeat. A 0.6 leader only echoes the bit.
+#: A flag bit in `ReadRequest.request`: the read can wait for the next heartbeat.
 CAN_WAIT = 1 << 63
 
 

@@ -29,7 +29,7 @@ def successor(members: Members, number: int, address: str, server_lines: str) ->
     """
     file = {each.number: each for each in parse_members(server_lines)}
     if number not in file:
-        raise BadServers("it has data or runs a version before 0.8, or another member still hears the old machine")
+        raise BadServers("it has data, or another member still hears the old machine")
     if others := [f"server.{each}" for each in differences(file, members) if each != number]:
         raise BadServers(f"its file also differs from the membership in {', '.join(others)}")
     old, line = members[number], file[number]

@@ -11,9 +11,10 @@ from twisted.internet.protocol import ServerFactory
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, PeerConnection
-from znoded.zab_raft.peers.gate import Gate
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, Refused, verdict
+from znoded.zab_raft.peers.gate import Gate, not_joined
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.refusal_log import RefusalLog
+from znoded.zab_raft.peers.release_0_9 import Accepting
 
 #: The maximum number of connections with an unfinished handshake, from all hosts together.
 MAX_HANDSHAKES = 64
@@ -33,14 +34,14 @@ class AcceptHandler(Protocol):
 class Incoming(PeerConnection):
     """An incoming peer connection. `hello` identifies the dialler, and is trustworthy only after the handshake."""
 
+    handshake: Accepting
     hello: Hello
     first_payload_timeout_s = HANDSHAKE_TIMEOUT_S
 
     def __init__(self, acceptor: Acceptor) -> None:
         super().__init__(acceptor.reactor)
         self._acceptor = acceptor
-        self._accepting: Accepting | None = None
-        self._accepted = self._replied_unjoined = False
+        self._has_answered = self._has_hello = self._accepted = self._replied_unjoined = False
 
     def connectionMade(self) -> None:
         super().connectionMade()
@@ -48,34 +49,39 @@ class Incoming(PeerConnection):
 
     def handshake_received(self, payload: bytes) -> None:
         gate = self._acceptor.gate
-        if self._accepting is None:
-            nonce, access = gate.levels.in_nonce(self._acceptor.random_bytes(NONCE_BYTES)), gate.proxy_access
-            self._accepting = Accepting(gate.identity, gate.secret, nonce, access and bytes(access.secret))
-            self.hello = self._accepting.receive_hello(payload)
-            self._replied_unjoined = gate.identity.unjoined
-            self.send_handshake(self._accepting.reply)
+        if not self._has_hello:
+            self._hello_received(payload, gate)
             return
         try:
-            self._accepting.receive_proof(payload)
+            self.handshake.receive_proof(payload)
         except Refused as refusal:
             if refusal.cause in (Cause.HELD, Cause.HELD_ELSEWHERE):
                 gate.on_refused(None)
             raise
         if self.hello.purpose is Purpose.PROXY:
-            why = gate.why_not_proxy(self.transport)
+            why = gate.why_not_proxy(self.transport) or self.hello.versions.why_unsupported("the proxy")
         else:
             why = gate.why_not_certificate(self.hello.identity, self.hello.purpose, self.transport, incoming=True)
             why = why or gate.why_not_dialler(self.hello)
             if self._replied_unjoined and self.hello.purpose is not Purpose.ENTER:
                 # Reject even if this member has joined since: the dialler knows only the identity in the reply.
-                why = why or f"member {gate.identity.number} {Cause.NOT_JOINED_YET}"
+                why = why or not_joined(gate.identity.number)
         if why:
             raise Mistrusted(why)
         self._accepted = True
         self.sends_bulk = self.hello.purpose is Purpose.PROXY
         self._acceptor.remove_pending(self)
-        self.send_handshake(verdict())
+        self.send_handshake(self.handshake.format.verdict())
         self._acceptor.handler.accepted(self, self.hello)
+
+    def _hello_received(self, payload: bytes, gate: Gate) -> None:
+        if not self._has_answered:
+            nonce, access = self._acceptor.random_bytes(NONCE_BYTES), gate.proxy_access
+            self.handshake = Accepting(nonce, gate.secret, access and bytes(access.secret))
+        self._has_answered = True
+        if hello := self.handshake.receive_hello(payload, gate.identity, gate.levels.versions):
+            self.hello, self._has_hello, self._replied_unjoined = hello, True, gate.identity.unjoined
+        self.send_handshake(self.handshake.reply)
 
     def refused(self, reason: str) -> None:
         where = self.where
@@ -91,7 +97,7 @@ class Incoming(PeerConnection):
         self._acceptor.remove_pending(self)
         # Do not log a health check, which sends nothing, or a member that disconnects after its hello: that member has
         # stopped or no longer needs a response.
-        if by_other and (self.has_tls_error or (self.received_bytes and self._accepting is None)):
+        if by_other and (self.has_tls_error or (self.received_bytes and not self._has_answered)):
             self.refused(f"the connection closed during the handshake: {why}")
 
 

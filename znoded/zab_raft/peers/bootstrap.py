@@ -18,7 +18,7 @@ to which no client has written, is discarded in favour of any other seed or an e
 
 A member that the installer set up earlier, and that finds no data, may have lost it and so blocks a bootstrap. It stops
 blocking when another member reports a seed with data, or a voter forwards the operator's request for an empty tree. It
-then simply answers polls like a new member, so the member that bootstraps may run any version.
+then answers polls like a new member.
 """
 
 from __future__ import annotations
@@ -30,16 +30,13 @@ from struct import Struct
 from types import MappingProxyType
 from typing import NamedTuple
 
-from znoded.jute.primitives import JuteError, Reader, encode_buffer
-from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
-from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
 from znoded.zab_raft.peers.identity import NO_CLUSTER
 
 HISTORY_BYTES = 16
-#: The history id of a seed that no client wrote to. In a join response (`Seeded`), such a seed has no history, and its
-#: zxid is lowered by `_UNUSED_OFFSET` so that it ranks below any seed with data.
-UNUSED, _UNUSED_OFFSET = bytes(HISTORY_BYTES), 1 << 62
+#: The history id of a seed that no client wrote to. Such a seed ranks below any seed with data.
+UNUSED = bytes(HISTORY_BYTES)
 NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
+_VOTER = Struct(">I")
 
 
 class SeedMark(NamedTuple):
@@ -97,20 +94,19 @@ class Table(NamedTuple):
         return self.seed is not None and self.seed.history != UNUSED
 
     @property
-    def response(self) -> Empty | Seeded:
+    def response(self) -> Empty | Seeded | Blocked:
         """What this member, which has no cluster yet, answers when polled: `Seeded` offers initial data."""
         if self.was_member:
-            return _WAS_MEMBER
+            return Blocked.WAS_MEMBER
         if self.obstacle:
-            return _HAS_NEIGHBOUR
+            return Blocked.HAS_NEIGHBOUR
         if self.may_have_lost_data and not (self.seed or self.sees_data or self.migrates):
-            return _OBJECTS
+            return Blocked.MAY_HAVE_LOST_DATA
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
             return Empty(digest, self._voters_digest)
-        if not self.has_data:  # lower the zxid, so that older versions also rank this seed below any with data
-            return Seeded(digest, self.seed.zxid - _UNUSED_OFFSET, voters=self._voters_digest)
-        return Seeded(digest, self.seed.zxid, self.seed.history, self.was_standalone, self._voters_digest)
+        was_standalone = self.was_standalone and self.has_data
+        return Seeded(digest, self.seed.zxid, self.seed.history, was_standalone, self._voters_digest)
 
     @property
     def _voters_digest(self) -> bytes:
@@ -123,42 +119,43 @@ class Table(NamedTuple):
     def agrees_with(self, response: Response) -> bool:
         """Return whether the responder's configuration matches this member's, so that both can bootstrap together."""
         own = self.response
+        if isinstance(own, Blocked):
+            return response is own
         return isinstance(response, Empty | Seeded) and (
             response.digest == own.digest or response.voters == own.voters != b""
         )
 
     @property
-    def request(self) -> bytes:
-        """The payload of this member's join request.
-
-        It is the hash of the configured member list. If this member has initial data with client writes, the origin and
-        last zxid of that data follow. Otherwise a flag may follow: the operator wants a new cluster without data.
-        """
+    def request(self) -> JoinRequest:
         if self.seed and self.has_data and not self.is_seed_empty:
-            return self.digest + _MARK.pack(*self.seed)
-        if self.requests_empty and not self.was_member:
-            return self.digest + _EMPTY_REQUEST
-        return self.digest
+            return JoinRequest(self.seed)
+        return JoinRequest(wants_empty=self.requests_empty and not self.was_member)
 
-    def after_request(self, number: int, request: bytes) -> Table:
+    def after_request(self, number: int, request: JoinRequest) -> Table:
         """Return a copy of this bootstrap state that accounts for a join request from member `number`.
 
         A member that may have lost its data blocks a bootstrap, until a voter asks for a cluster without data.
         """
-        is_request = number in self.voters and request[_DIGEST_BYTES:] == _EMPTY_REQUEST
+        is_request = number in self.voters and request.wants_empty
         return self._replace(may_have_lost_data=False) if is_request else self
 
     def after_round(self, reached: Mapping[int, bytes], responses: Iterable[Response]) -> Table:
         """Return a copy that records a poll of the other members: who answered (`reached`), and if any has data."""
-        sees_data = any(isinstance(response, Seeded) and response.zxid >= 0 for response in responses)
+        sees_data = any(isinstance(response, Seeded) and response.has_data for response in responses)
         return self._replace(reached=reached, sees_data=sees_data)
+
+
+class JoinRequest(NamedTuple):
+    """A poll by a member without a cluster. It has a `seed` with clients' writes, or else it may want an empty tree."""
+
+    seed: SeedMark | None = None
+    wants_empty: bool = False
 
 
 class Empty(NamedTuple):
     """A join response: the responder has neither a cluster nor a seed (initial data).
 
-    `digest` is a hash of its member list. `voters` is a hash of its voters' numbers and data directory ids, and is sent
-    only to members that support feature level 5.
+    `digest` is a hash of its member list. `voters` is a hash of its voters' numbers and data directory ids.
     """
 
     digest: bytes
@@ -169,14 +166,26 @@ class Seeded(NamedTuple):
     """A join response: the responder has no cluster, but has initial data (a seed) that ends at `zxid`.
 
     `digest` and `voters` are hashes of its member list and its voters. `history` identifies the data's origin, and
-    `was_standalone` says that a standalone server left it. These two need feature level 4, the response itself level 2.
+    `was_standalone` says that a standalone server left it.
     """
 
     digest: bytes
     zxid: int
-    history: bytes = b""
+    history: bytes
     was_standalone: bool = False
     voters: bytes = b""
+
+    @property
+    def has_data(self) -> bool:
+        return self.history != UNUSED
+
+
+class Blocked(IntEnum):
+    """A join response: the responder has no cluster, and a reason why none may be bootstrapped."""
+
+    WAS_MEMBER = 1
+    HAS_NEIGHBOUR = 2
+    MAY_HAVE_LOST_DATA = 3
 
 
 class Welcome(NamedTuple):
@@ -206,113 +215,7 @@ class Denied(NamedTuple):
     reason: str
 
 
-Response = Empty | Seeded | Welcome | Denied
-#: Responses that block a bootstrap. Their digests match no real member list, so they block older versions too.
-_WAS_MEMBER = Empty(b"was in a cluster")
-_HAS_NEIGHBOUR = Empty(b"is beside a data directory")
-_OBJECTS = Empty(b"may have lost its data")
-#: Follows the digest in a join request to ask for an empty tree. Older versions ignore it: a `SeedMark` is longer.
-_EMPTY_REQUEST = b"bootstrap"
-
-RESPONSE_BYTES_LIMIT = 1 << 20
-DIGEST_BYTES_LIMIT = 64
-
-_WELCOME = Struct(">16sQ?I")
-_DENIED = Struct(">Q")
-_SEEDED = Struct(">q")
-_MARK = Struct(f">{HISTORY_BYTES}sq")
-_DIGEST_BYTES = 32
-_MEMBER = Struct(">QI")
-_VOTER = Struct(">I")
-
-
-class _Kind(IntEnum):
-    BLANK = 1
-    WELCOME = 2
-    DENIED = 3
-    SEEDED = 4
-    SEEDED_WITH_HISTORY = 5
-    WELCOME_WITH_BINDINGS = 6
-    SEEDED_BY_STANDALONE = 7
-    #: The digest of the voters, followed by an `Empty` or a `Seeded`.
-    WITH_VOTERS = 8
-
-
-def seed_in(request: bytes) -> SeedMark | None:
-    """Return the origin and last zxid of the initial data that a join request announces. Older releases send none."""
-    mark = request[_DIGEST_BYTES:]
-    return SeedMark(*_MARK.unpack(mark)) if len(mark) == _MARK.size else None
-
-
-def encode_response(response: Response) -> bytes:
-    if isinstance(response, Empty | Seeded) and response.voters:
-        return bytes([_Kind.WITH_VOTERS]) + response.voters + encode_response(response._replace(voters=b""))
-    if isinstance(response, Empty):
-        return bytes([_Kind.BLANK]) + response.digest
-    if isinstance(response, Seeded) and response.history:
-        seeded = _Kind.SEEDED_BY_STANDALONE if response.was_standalone else _Kind.SEEDED_WITH_HISTORY
-        return bytes([seeded]) + _MARK.pack(response.history, response.zxid) + response.digest
-    if isinstance(response, Seeded):
-        return bytes([_Kind.SEEDED]) + _SEEDED.pack(response.zxid) + response.digest
-    if isinstance(response, Denied):
-        return bytes([_Kind.DENIED]) + _DENIED.pack(response.raft_id) + response.reason.encode()
-    head = _WELCOME.pack(response.cell, response.raft_id, response.is_initial, len(response.members))
-    members = [
-        _MEMBER.pack(raft_id, number) + encode_buffer(address.encode())
-        for raft_id, (number, address) in sorted(response.members.items())
-    ]
-    kind = bytes([_Kind.WELCOME])
-    if response.bindings:
-        kind = bytes([_Kind.WELCOME_WITH_BINDINGS]) + encode_bindings(response.bindings.items())
-    return b"".join((kind, head, *members, response.membership))
-
-
-def decode_response(payload: bytes) -> Response:
-    """Decode the payload of a join response. Raises JuteError if it is malformed."""
-    if payload[:1] != bytes([_Kind.WITH_VOTERS]):
-        return _decode_plain(payload)
-    response = _decode_plain(payload[1 + _DIGEST_BYTES :])
-    if not isinstance(response, Empty | Seeded):
-        raise JuteError("a digest of voters in the answer of a member that is in a cluster")
-    return response._replace(voters=payload[1 : 1 + _DIGEST_BYTES])
-
-
-def _decode_plain(payload: bytes) -> Response:
-    kind, reader = payload[:1], Reader(payload, min(1, len(payload)))
-    try:
-        if kind == bytes([_Kind.BLANK]):
-            return Empty(payload[1:])
-        if kind == bytes([_Kind.SEEDED]):
-            (zxid,) = reader.unpack(_SEEDED)
-            return Seeded(payload[reader.position :], zxid)
-        if kind in (bytes([_Kind.SEEDED_WITH_HISTORY]), bytes([_Kind.SEEDED_BY_STANDALONE])):
-            history, zxid = reader.unpack(_MARK)
-            return Seeded(payload[reader.position :], zxid, history, kind[0] == _Kind.SEEDED_BY_STANDALONE)
-        if kind == bytes([_Kind.DENIED]):
-            (raft_id,) = reader.unpack(_DENIED)
-            return Denied(raft_id, payload[reader.position :].decode())
-        if kind == bytes([_Kind.WELCOME]):
-            return _decode_welcome(reader)
-        if kind == bytes([_Kind.WELCOME_WITH_BINDINGS]):
-            bindings = dict(read_bindings(reader))
-            return _decode_welcome(reader)._replace(bindings=bindings)
-    except UnicodeDecodeError as error:
-        raise JuteError("an answer that is not text") from error
-    raise JuteError(f"no answer begins with {kind.hex() or 'nothing'}")
-
-
-def _decode_welcome(reader: Reader) -> Welcome:
-    cell, raft_id, is_initial, count = reader.unpack(_WELCOME)
-    if count * (_MEMBER.size + 4) > reader.remaining:
-        raise JuteError(f"{count} members in {reader.remaining} bytes")
-    members = {}
-    for _ in range(count):
-        member, number = reader.unpack(_MEMBER)
-        address = reader.buffer() or b""
-        if len(address) > ADDRESS_BYTES_LIMIT:
-            raise JuteError(f"an address of {len(address)} bytes")
-        members[member] = number, address.decode()
-    return Welcome(cell, raft_id, is_initial, reader.data[reader.position :], members)
+Response = Empty | Seeded | Blocked | Welcome | Denied
 
 
 class Bootstrap(NamedTuple):
@@ -387,7 +290,7 @@ def decide(own_number: int, table: Table, responses: Mapping[int, Response], cal
 def _decide_bootstrap(own_number: int, table: Table, responses: Mapping[int, Response]) -> Decision:
     """Decide whether this member bootstraps a cluster now, given that no existing cluster has responded."""
     everybody = {**responses, own_number: table.response}
-    if former := [number for number, response in everybody.items() if response == _WAS_MEMBER]:
+    if former := [number for number, response in everybody.items() if response is Blocked.WAS_MEMBER]:
         return Wait(
             f"a cluster was known to {_members(former)}, so no new one is bootstrapped: start a member that has its "
             "data. If none starts, stop all members: `znoded recover DATA_DIR` shows what each has left, and "
@@ -398,29 +301,29 @@ def _decide_bootstrap(own_number: int, table: Table, responses: Mapping[int, Res
     # `Bootstrap` makes the startup fail with the obstacle. A learner waits, or the voters would bootstrap without it.
     if table.obstacle:
         return Wait(table.obstacle) if missing or own_number not in table.voters else Bootstrap()
-    if others := [number for number, response in responses.items() if response == _HAS_NEIGHBOUR]:
+    if others := [number for number, response in responses.items() if response is Blocked.HAS_NEIGHBOUR]:
         return Wait(f"there is data directly above or below the data directory of {_members(others)}: see its log")
     opposite = table._replace(migrates=not table.migrates)
     if others := [number for number, response in responses.items() if opposite.agrees_with(response)]:
         if table.migrates:
             return Wait(
-                f"[migrate] is in the configuration of member {own_number}, and {_members(others)} either lacks it, "
-                "which would start an empty cluster beside ZooKeeper, or has a version before 0.4, which does not "
-                "tell: give all members [migrate] and this version, and restart those that lacked either"
+                f"[migrate] is in the configuration of member {own_number} and not in that of {_members(others)}, "
+                "which would start an empty cluster beside ZooKeeper: give it to all members, and restart those that "
+                "lacked it"
             )
         return Wait(
             f"[migrate] is in the configuration of {_members(others)} and not in that of member {own_number}, which "
             "would start an empty cluster beside ZooKeeper: give it to all members, and restart those that lacked it"
         )
     silent = Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")
-    if objectors := [number for number, response in everybody.items() if response == _OBJECTS]:
+    if objectors := [number for number, response in everybody.items() if response is Blocked.MAY_HAVE_LOST_DATA]:
         return Wait(_why_objected(own_number, table, objectors) + (f". Also, {silent.why}" if missing else ""))
     if others := [number for number, response in responses.items() if not table.agrees_with(response)]:
         why = silent.why if missing else "all must list the same voters, and reach them"
         return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's; {why}")
     seeds = {number: response for number, response in everybody.items() if isinstance(response, Seeded)}
-    unused_zxid = max((seed.zxid + _UNUSED_OFFSET for seed in seeds.values() if seed.zxid < 0), default=0)
-    seeds = {number: seed for number, seed in seeds.items() if seed.zxid >= 0 or number in table.voters}
+    unused_zxid = max((seed.zxid for seed in seeds.values() if not seed.has_data), default=0)
+    seeds = {number: seed for number, seed in seeds.items() if seed.has_data or number in table.voters}
     if _have_diverged(seeds.values()):
         return Wait(
             f"the data of {_members(seeds)} is from different clusters, or from copies that ran separately, so the "
@@ -451,7 +354,7 @@ def _have_diverged(seeds: Collection[Seeded]) -> bool:
     That is so if they come from different clusters (`history`). It is also so if two standalone servers stopped at
     different zxids: they may have run on copies of one directory, and accepted different writes.
     """
-    histories = {seed.history for seed in seeds if seed.history}
+    histories = {seed.history for seed in seeds if seed.has_data}
     return len(histories) > 1 or len({seed.zxid for seed in seeds if seed.was_standalone}) > 1
 
 
@@ -460,7 +363,8 @@ def _bootstrapper(voters: frozenset[int], seeds: Mapping[int, Seeded]) -> int:
 
     On a tie, or if there are no seeds, it is the lowest-numbered voter.
     """
-    return max(seeds, key=lambda number: (seeds[number].zxid, number in voters, -number), default=min(voters))
+    ranks = {number: (seed.has_data, seed.zxid, number in voters, -number) for number, seed in seeds.items()}
+    return max(ranks, key=ranks.__getitem__, default=min(voters))
 
 
 def _describe_clusters(responses: Mapping[int, Response]) -> str:

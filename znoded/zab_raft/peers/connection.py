@@ -22,7 +22,8 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.sender import sender_for
 from znoded.net.socket_options import allow_bulk, detect_dead_peer, fit_reads, push, retransmit_quickly, tcp_socket_of
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
-from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
+from znoded.zab_raft.causes import Reason
+from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Accepting, Dialling, Mistrusted, Refused
 
 #: The approximate size of each write when the queue is flushed to the transport.
 FLUSH_BYTES = 1 << 20
@@ -106,11 +107,12 @@ class DelayedCall(Protocol):
 class PeerConnection(TwistedProtocol):
     """The base class for both ends of a peer connection: a handshake, followed by length-prefixed frames.
 
-    A subclass handles handshake payloads in `handshake_received`. After `open`, payloads go to `on_payload`, which may
-    raise JuteError, and `send` writes frames. Protocol violations end in `refuse`. `where` is the remote address, for
-    the log. `closing` stays true after the connection has closed.
+    A subclass sets `handshake`, and handles its payloads in `handshake_received`. After `open`, payloads go to
+    `on_payload`, which may raise JuteError, and `send` writes frames. Protocol violations end in `refuse`. `where` is
+    the remote address, for the log. `closing` stays true after the connection has closed.
     """
 
+    handshake: Accepting | Dialling
     where = "?"
     host = "?"
     first_payload_timeout_s = SILENCE_S
@@ -246,11 +248,11 @@ class PeerConnection(TwistedProtocol):
         try:
             self.handshake_received(payload)
         except Mistrusted as error:
-            self.send_handshake(verdict(str(error)))
-            self.refused(str(error))
+            self.send_handshake(self.handshake.format.verdict(error.reason))
+            self.refused(error.reason)
             self.close_when_sent()
         except Refused as error:
-            self.refused(f"the peer reports: {error}")
+            self.refused(Reason(f"the peer reports: {error}", error.cause))
             self.close()
         if not self._is_open and not self.closing:
             self._start_timeout(SILENCE_S)

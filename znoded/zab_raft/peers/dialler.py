@@ -17,14 +17,16 @@ from znoded.common.addresses import Address
 from znoded.jute.frames import frame
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
-from znoded.zab_raft.causes import HANDSHAKE_FAILS, Cause
+from znoded.zab_raft.causes import HANDSHAKE_FAILS, Cause, cause_of
 from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
-from znoded.zab_raft.peers.gate import Gate, why_not_expected
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
+from znoded.zab_raft.peers.gate import Gate, not_joined, why_not_expected
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
 from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.join_wire import REQUEST_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, Lines, Query
 from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.refusal_log import RefusalLog
+from znoded.zab_raft.peers.release_0_9 import Dialling, join_format
 
 #: The initial connect timeout. Short, so that a restarted host is reached soon; it doubles for slow addresses.
 CONNECT_TIMEOUT_S = 1.0
@@ -98,6 +100,7 @@ class Dialled(PeerConnection):
     peer's identity, and closing calls `on_ended(by_other)` with the reason in `why_ended`.
     """
 
+    handshake: Dialling
     other: Identity
     why_ended = ""
 
@@ -117,34 +120,38 @@ class Dialled(PeerConnection):
     @property
     def versions(self) -> Versions:
         """The acceptor's feature levels, once the connection is open."""
-        return self._handshake.versions
+        return self.handshake.versions
 
-    def request(self, request: bytes, limit_bytes: int) -> Deferred[bytes]:
-        """Send one request, fire with the response and close. Fires with b"" if the peer closes; fails on a timeout."""
-        response: Deferred[bytes] = Deferred(lambda _: self.close())
+    def request(self, query: Query) -> Deferred[str]:
+        """Send one query, fire with the lines and close. Fires with "" if the peer closes; fails on a timeout."""
+        response: Deferred[str] = Deferred(lambda _: self.close())
+        form = join_format(self.handshake.format)
 
-        def end(payload: bytes) -> None:
+        def end(lines: object) -> None:
             if not response.called:
-                response.callback(payload)
+                response.callback(lines.text if isinstance(lines, Lines) else "")
             self.close()
 
-        self.open(limit_bytes, limit_bytes, end)
-        self.on_ended = lambda _by_other: end(b"")
-        self.send(frame(request))
+        self.open(REQUEST_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, lambda payload: end(form.decode_response(payload)))
+        self.on_ended = end
+        self.send(frame(form.encode_request(query)))
         return response.addTimeout(SILENCE_S, self._reactor)
 
     def connectionMade(self) -> None:
         super().connectionMade()
         gate = self._dialler.gate
-        nonce = gate.levels.in_nonce(self._dialler.random_bytes(NONCE_BYTES))
-        self._handshake = Dialling(Hello(self._purpose, gate.identity, self._number, gate.address, nonce), gate.secret)
-        self.send_handshake(self._handshake.hello)
+        nonce = self._dialler.random_bytes(NONCE_BYTES)
+        hello = Hello(self._purpose, gate.identity, self._number, gate.address, gate.levels.versions, nonce)
+        self.handshake = Dialling(hello, gate.secret)
+        self.send_handshake(self.handshake.hello)
 
     def handshake_received(self, payload: bytes) -> None:
-        if not self._replied:
+        if self.handshake.starts_over(payload):
+            self.send_handshake(self.handshake.hello)
+        elif not self._replied:
             self._check_reply(payload)
             self._replied = True
-            self.send_handshake(self._handshake.proof)
+            self.send_handshake(self.handshake.proof)
         else:
             self._handle_verdict(payload)
             if self._purpose is not Purpose.ENTER:
@@ -158,7 +165,7 @@ class Dialled(PeerConnection):
     def _handle_verdict(self, payload: bytes) -> None:
         """Handle the peer's final handshake message. The peer is authenticated, so trust its reason for a rejection."""
         try:
-            self._handshake.receive_verdict(payload)
+            self.handshake.receive_verdict(payload)
         except Refused as refusal:
             if refusal.cause:
                 self._dialler.gate.on_refused(refusal.cause)
@@ -166,7 +173,7 @@ class Dialled(PeerConnection):
 
     def _why_not_member(self, gate: Gate) -> str:
         if self.other.cell != gate.identity.cell:
-            return f"member {self._number} {Cause.NOT_JOINED_YET}"  # the peer has joined since its reply
+            return not_joined(self._number)  # the peer has joined since its reply
         if self.other.raft_id != self._raft_id:
             return why_not_expected(self.other, self._raft_id)
         return gate.why_not_process(self.other, self.versions, self._address)
@@ -181,18 +188,22 @@ class Dialled(PeerConnection):
             self.on_ended(by_other)
         else:
             has_answered = self.has_tls_error or (self._refusal and self.received_bytes)
-            self._dialler.note_handshake(self._number, str(self._refusal or why) if has_answered else "")
+            self._dialler.note_handshake(
+                self._number, (self._refusal.reason if self._refusal else why) if has_answered else ""
+            )
             self.opened.errback(self._refusal or ConnectionLost(why))
 
     def _check_reply(self, payload: bytes) -> None:
         gate = self._dialler.gate
-        identity = self.other = self._handshake.receive_reply(payload)
+        identity = self.other = self.handshake.receive_reply(payload)
         why = gate.why_not_number(identity, self._number)
         why = why or gate.why_not_certificate(identity, self._purpose, self.transport, incoming=False)
         # Two kinds of peer will reject us, but still get our proof, as they may know nobody to dial: an unjoined member
         # learns that a cluster expects it, and a member from before a recovery that its cluster was replaced.
         refuses = identity.unjoined or gate.supersedes(identity)
-        if self._purpose is not Purpose.ENTER and not refuses:
+        if self._purpose is Purpose.ENTER:
+            why = why or self.versions.why_unsupported(f"member {self._number}")
+        elif not refuses:
             why = why or gate.why_not_process(identity, self.versions, self._address)
             why = why or gate.why_not_acceptor(identity, self._raft_id, self._number)
             why = why or gate.why_not_versions(self._number, self.versions)
@@ -229,7 +240,7 @@ class Dialler:
 
     def note_handshake(self, number: int, refusal: str) -> None:
         """Record why a handshake with a member failed, or clear the record. "Not joined yet" is not a failure."""
-        if refusal and Cause.of(refusal) is not Cause.NOT_JOINED_YET:
+        if refusal and cause_of(refusal) is not Cause.NOT_JOINED_YET:
             self.failed_handshakes[number] = f"{HANDSHAKE_FAILS}: {' '.join(refusal.split())}"
         else:
             self.failed_handshakes.pop(number, None)

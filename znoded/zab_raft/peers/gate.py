@@ -6,7 +6,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol, SupportsBytes
 
 from znoded.common.addresses import is_loopback, listens_at
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, Reason
+from znoded.zab_raft.errors import ClusterAbandoned
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import Identity, is_successor
@@ -103,7 +104,8 @@ class Gate:
         if why := self.why_not_process(other, hello.versions, hello.address):
             return why
         if self._was_added_again(hello):
-            return f"{_name(other)} {Cause.ADDED_AGAIN}"
+            text = f"{_name(other)} was removed from the cluster and added again under a new raft id"
+            return Reason(text, Cause.ADDED_AGAIN)
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
 
     def why_not_process(self, other: Identity, versions: Versions, address: str) -> str:
@@ -119,8 +121,11 @@ class Gate:
         if not is_known or not self.holders.is_rival(other.raft_id, versions.process):
             return ""
         _, recorded = self.members.get(other.raft_id, (other.number, address))
-        cause = Cause.HELD if listens_at(address, recorded) else Cause.HELD_ELSEWHERE
-        return f"{_name(other)} {cause}: it has just restarted, or one of the two runs on a copy of the data directory"
+        why = "it has just restarted, or one of the two runs on a copy of the data directory"
+        if listens_at(address, recorded):
+            return Reason(f"{_name(other)} is already connected from another process: {why}", Cause.HELD)
+        text = f"{_name(other)} is already connected, and has another address in the membership: {why}"
+        return Reason(text, Cause.HELD_ELSEWHERE)
 
     def supersedes(self, other: Identity) -> bool:
         """Return whether this cluster was created by a quorum-loss recovery to replace the peer's cluster.
@@ -183,9 +188,9 @@ class Gate:
     def _why_not_member(self, other: Identity) -> str:
         own = self.identity
         if own.unjoined:
-            return f"member {own.number} {Cause.NOT_JOINED_YET}"
+            return not_joined(own.number)
         if other.unjoined:
-            return f"member {other.number} {Cause.NOT_JOINED_YET}"
+            return not_joined(other.number)
         if other.cell != own.cell:
             return self._why_not_of_another_cluster(other)
         if other.raft_id == own.raft_id:
@@ -199,12 +204,15 @@ class Gate:
         return self.why_not_incarnation(other, other.raft_id)
 
     def _why_removed(self, other: Identity) -> str:
+        removed = "was removed from the cluster; add it again"
         if address := dict(self.members.values()).get(other.number):
-            return (
-                f"{_name(other)} was replaced by the machine at {address}, and {Cause.REMOVED} only empty and under "
-                "another number, or stop it"
+            what = (
+                f"was replaced by the machine at {address}, and {removed} only empty and under another number, or "
+                "stop it"
             )
-        return f"{_name(other)} {Cause.REMOVED} with reconfig, `znoded members add` or the configuration files"
+        else:
+            what = f"{removed} with reconfig, `znoded members add` or the configuration files"
+        return Reason(f"{_name(other)} {what}", Cause.REMOVED)
 
     def _why_not_of_another_cluster(self, other: Identity) -> str:
         """Return the reason to reject a peer of another cluster, and detect whether this cluster was given up.
@@ -223,14 +231,19 @@ class Gate:
             return clusters  # here a known incarnation is the original of a recovered copy, not a recovered member
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
-                f"{clusters}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
-                "cluster with `znoded members add`, and start it again"
+                f"{clusters}, {ClusterAbandoned.PHRASE} made member {other.number} a new cluster. Add this member to "
+                "the new cluster with `znoded members add`, and start it again"
             )
             return clusters
         return (
             f"{clusters}. Check the peer addresses, or move the stray member's data away. Only if that is the data to "
             "keep: stop all, `znoded restore` it, and start the others empty"
         )
+
+
+def not_joined(number: int) -> Reason:
+    """Return the refusal for a connection to or from a member that is in no cluster."""
+    return Reason(f"member {number} has not joined a cluster yet", Cause.NOT_JOINED_YET)
 
 
 def why_not_expected(other: Identity, raft_id: int) -> str:

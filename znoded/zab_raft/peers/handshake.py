@@ -1,14 +1,17 @@
 """The handshake by which two peers authenticate each other at the start of a connection. Pure.
 
     dialler                                            acceptor
-      hello: purpose, identity, target, nonce       ->
-                                                    <-  reply: identity, nonce, proof
+      hello: identity, purpose, versions, nonce     ->
+                                                    <-  reply: identity, versions, nonce, proof
       proof                                         ->
-                                                    <-  verdict: accepted, or a reason
+                                                    <-  verdict: accepted, or a cause and a reason
 
 A proof is an HMAC-SHA256 of the prover's role, the hello and the reply, keyed with the cluster's shared secret. It can
 therefore be neither replayed nor reflected. Without a secret, the proof is empty. In place of its next message, either
-side may send a verdict with a reason and close. Each nonce also carries its sender's feature levels (see `levels`).
+side may send a verdict with a reason and close.
+
+A hello in another format is answered by a verdict with `Cause.FORMAT`. The dialler may then send one more hello, in the
+verdict's format. That lets a later release change the format.
 """
 
 from __future__ import annotations
@@ -18,14 +21,12 @@ from enum import IntEnum
 from struct import Struct
 from typing import NamedTuple
 
-from znoded.common.feature_level import Level
 from znoded.common.input_files import secret_text
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, Reason, cause_of, decode_reason, encode_reason
 from znoded.zab_raft.peers.identity import Identity
-from znoded.zab_raft.peers.levels import Versions
+from znoded.zab_raft.peers.levels import PROCESS_BYTES, Versions
 
-FORMAT = 1
 #: The maximum size of a handshake payload.
 HANDSHAKE_BYTES_LIMIT = 1024
 NONCE_BYTES = 32
@@ -36,6 +37,8 @@ _MAGIC = b"znoded peer\n"
 _HEAD = Struct(f">{len(_MAGIC)}sHB")
 _IDENTITY = Struct(">16sIQ16s")
 _HELLO = Struct(">BI")
+#: Later releases may append fields.
+_VERSIONS = Struct(f">3B3H{PROCESS_BYTES}s")
 _NONCE = Struct(f">{NONCE_BYTES}s")
 _HELLO_KIND, _REPLY_KIND, _PROOF_KIND, _VERDICT_KIND = range(1, 5)
 
@@ -53,16 +56,21 @@ class Purpose(IntEnum):
     CONTROL = 5
 
 
-class Refused(Exception):
-    """The peer rejected the handshake. The message is the peer's reason."""
+class Rejection(Exception):
+    """One end of a handshake rejects the other, for `reason`."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
-        self.cause = Cause.of(reason)
+        self.reason = reason
+        self.cause = cause_of(reason)
 
 
-class Mistrusted(Exception):
-    """This side rejects the peer. The message is the reason, worded so that either side can log it."""
+class Refused(Rejection):
+    """The peer rejected the handshake."""
+
+
+class Mistrusted(Rejection):
+    """This side rejects the peer. The reason is worded so that either side can log it."""
 
 
 class WrongProof(Mistrusted):
@@ -76,115 +84,141 @@ class Hello(NamedTuple):
     identity: Identity
     to_number: int
     address: str
+    versions: Versions
     nonce: bytes
 
-    @property
-    def versions(self) -> Versions:
-        """The connecting peer's release, and the protocol feature levels that it supports and requires."""
-        return Versions.of_nonce(self.nonce)
 
-    def encode(self) -> bytes:
-        parts = _HELLO.pack(self.purpose, self.to_number), encode_buffer(self.address.encode()), self.nonce
-        return _head(_HELLO_KIND) + _encode_identity(self.identity) + b"".join(parts)
+class Format:
+    """Encodes and decodes the messages of a handshake. Decoding raises JuteError, or Mistrusted for another format."""
 
-    @classmethod
-    def decode(cls, payload: bytes) -> Hello:
-        """Decode a hello. Raises JuteError if it is malformed, or Mistrusted for another protocol version."""
-        reader = _body(payload, _HELLO_KIND)
+    number = 2
+
+    def encode_versions(self, versions: Versions, nonce: bytes) -> bytes:
+        supported, required, allowed, release, process = versions
+        return encode_buffer(_VERSIONS.pack(supported, required, allowed, *release, process)) + nonce
+
+    def decode_versions(self, reader: Reader) -> tuple[Versions, bytes]:
+        supported, required, allowed, *release, process = Reader(reader.buffer() or b"").unpack(_VERSIONS)
+        (nonce,) = reader.unpack(_NONCE)
+        return Versions(supported, required, allowed, tuple(release), process), nonce
+
+    def encode_reason(self, reason: str) -> bytes:
+        return encode_reason(reason)
+
+    def decode_reason(self, payload: bytes) -> Reason:
+        return decode_reason(payload)
+
+    def encode_hello(self, hello: Hello) -> bytes:
+        target = _HELLO.pack(hello.purpose, hello.to_number) + encode_buffer(hello.address.encode())
+        versions = self.encode_versions(hello.versions, hello.nonce)
+        return self.head(_HELLO_KIND) + _encode_identity(hello.identity) + target + versions
+
+    def decode_hello(self, payload: bytes) -> Hello:
+        reader = self.body(payload, _HELLO_KIND)
         identity = _decode_identity(reader)
         purpose, to_number = reader.unpack(_HELLO)
         address = reader.buffer() or b""
-        nonce = reader.data[reader.position :]
-        if len(nonce) != NONCE_BYTES or len(address) > ADDRESS_BYTES_LIMIT or purpose not in Purpose._value2member_map_:
+        versions, nonce = self.decode_versions(reader)
+        if reader.remaining or len(address) > ADDRESS_BYTES_LIMIT or purpose not in Purpose._value2member_map_:
             raise JuteError("invalid hello message")
         try:
-            return cls(Purpose(purpose), identity, to_number, address.decode(), nonce)
+            return Hello(Purpose(purpose), identity, to_number, address.decode(), versions, nonce)
         except UnicodeDecodeError as error:
             raise JuteError("the address in a hello is not text") from error
+
+    def verdict(self, reason: str = "") -> bytes:
+        """Encode the final handshake message: a rejection for `reason`, or an acceptance if `reason` is empty."""
+        return self.head(_VERDICT_KIND) + (self.encode_reason(reason)[:REASON_BYTES_LIMIT] if reason else b"")
+
+    def head(self, kind: int) -> bytes:
+        return _HEAD.pack(_MAGIC, self.number, kind)
+
+    def body(self, payload: bytes, kind: int) -> Reader:
+        """Check a message's format and kind, and return a reader for the rest. Raises Refused for a rejection."""
+        if why := self.why_not(payload):
+            raise Mistrusted(why)
+        reader = Reader(payload)
+        *_, found = reader.unpack(_HEAD)
+        if found == _VERDICT_KIND and reader.remaining:
+            raise Refused(self.decode_reason(payload[_HEAD.size : _HEAD.size + REASON_BYTES_LIMIT]))
+        if found != kind:
+            raise JuteError(f"expected handshake part {kind}, got part {found}")
+        return reader
+
+    def why_not(self, payload: bytes) -> str:
+        """Return an error text if a message has another format, or else ""."""
+        magic, number, _ = Reader(payload).unpack(_HEAD)
+        if magic != _MAGIC:
+            raise JuteError("the peer is not a znoded member")
+        if number == self.number:
+            return ""
+        text = f"peer protocol mismatch: one side uses format {number}, the other {self.number}; upgrade the older one"
+        return Reason(text, Cause.FORMAT)
 
 
 class Dialling:
     """The dialler's side of one handshake. The caller sends `hello`, and then `proof` after the reply."""
 
     def __init__(self, hello: Hello, secret: bytes) -> None:
-        self.hello = hello.encode()
+        self.format = Format()
+        self._hello = hello
         self._secret = secret
-        self._own_versions = hello.versions
+
+    @property
+    def hello(self) -> bytes:
+        return self.format.encode_hello(self._hello)
 
     def receive_reply(self, payload: bytes) -> Identity:
         """Verify the acceptor's reply, set `proof` and `versions`, and return the acceptor's identity.
 
         Raises JuteError, Mistrusted or Refused.
         """
-        _raise_refusal(payload)
-        reader = _body(payload, _REPLY_KIND)
+        reader = self.format.body(payload, _REPLY_KIND)
         identity = _decode_identity(reader)
-        self.versions = Versions.of_nonce(*reader.unpack(_NONCE))
+        self.versions, _ = self.format.decode_versions(reader)
         transcript = _transcript(self.hello, payload[: reader.position])
-        secret = _common_form(self._secret, self._own_versions, self.versions)
-        _check_proof(secret, b"acceptor", transcript, payload[reader.position :])
-        self.proof = _head(_PROOF_KIND) + _proof(secret, b"dialer", transcript)
+        _check_proof(self._secret, b"acceptor", transcript, payload[reader.position :])
+        self.proof = self.format.head(_PROOF_KIND) + _proof(self._secret, b"dialer", transcript)
         return identity
 
     def receive_verdict(self, payload: bytes) -> None:
         """Check the acceptor's final message. Raises Refused if it is a rejection, or JuteError if it is malformed."""
-        _raise_refusal(payload)
-        _body(payload, _VERDICT_KIND)
+        self.format.body(payload, _VERDICT_KIND)
 
 
 class Accepting:
-    """Authenticates the peer of an incoming connection. Its owner sends `reply` to the hello, and then the verdict."""
+    """Authenticates the peer of an incoming connection. Its owner sends `reply` to a hello, and then the verdict."""
 
-    def __init__(self, identity: Identity, secret: bytes, nonce: bytes, proxy_secret: bytes | None = None) -> None:
+    def __init__(self, nonce: bytes, secret: bytes, proxy_secret: bytes | None = None) -> None:
         """Prepare the handshake. If `proxy_secret` is given, proxies authenticate with it instead of `secret`."""
-        self._reply_body = _head(_REPLY_KIND) + _encode_identity(identity) + nonce
+        self.format = Format()
+        self.reply = b""
+        self._nonce = nonce
         self._secret = secret
         self._proxy_secret = proxy_secret
-        self._own_versions = Versions.of_nonce(nonce)
 
-    def receive_hello(self, payload: bytes) -> Hello:
-        """Decode the unverified hello, and put our answer in `reply`. Raises JuteError, Mistrusted or Refused."""
-        _raise_refusal(payload)
-        hello = Hello.decode(payload)
+    def receive_hello(self, payload: bytes, own: Identity, versions: Versions) -> Hello | None:
+        """Decode the unverified hello, and put our answer in `reply`. Return None if that asks for another format.
+
+        Raises JuteError, Mistrusted or Refused.
+        """
+        if not self.reply and (why := self.format.why_not(payload)):
+            self.reply = self.format.verdict(why)
+            return None
+        hello = self.format.decode_hello(payload)
         if hello.purpose is Purpose.PROXY and self._proxy_secret is not None:
             self._secret = self._proxy_secret
-        self._secret = _common_form(self._secret, self._own_versions, hello.versions)
-        self._transcript = _transcript(payload, self._reply_body)
-        self.reply = self._reply_body + _proof(self._secret, b"acceptor", self._transcript)
+        body = (
+            self.format.head(_REPLY_KIND) + _encode_identity(own) + self.format.encode_versions(versions, self._nonce)
+        )
+        self._transcript = _transcript(payload, body)
+        self.reply = body + _proof(self._secret, b"acceptor", self._transcript)
         return hello
 
     def receive_proof(self, payload: bytes) -> None:
         """Verify the dialler's proof of the shared secret. Raises JuteError, Mistrusted or Refused."""
-        _raise_refusal(payload)
-        reader = _body(payload, _PROOF_KIND)
+        reader = self.format.body(payload, _PROOF_KIND)
         _check_proof(self._secret, b"dialer", self._transcript, payload[reader.position :])
-
-
-def verdict(reason: str = "") -> bytes:
-    """Encode the final handshake message: a rejection for `reason`, or an acceptance if `reason` is empty."""
-    return _head(_VERDICT_KIND) + reason.encode()[:REASON_BYTES_LIMIT]
-
-
-def _head(kind: int) -> bytes:
-    return _HEAD.pack(_MAGIC, FORMAT, kind)
-
-
-def _body(payload: bytes, kind: int) -> Reader:
-    """Check a handshake payload's magic, format and kind, and return a reader positioned after them."""
-    reader = Reader(payload)
-    magic, version, found = reader.unpack(_HEAD)
-    if magic != _MAGIC:
-        raise JuteError("the peer is not a znoded member")
-    if version != FORMAT:
-        raise Mistrusted(f"peer protocol mismatch: one side uses format {version}, the other {FORMAT}")
-    if found != kind:
-        raise JuteError(f"expected handshake part {kind}, got part {found}")
-    return reader
-
-
-def _raise_refusal(payload: bytes) -> None:
-    if payload[: _HEAD.size] == _head(_VERDICT_KIND) and len(payload) > _HEAD.size:
-        raise Refused(payload[_HEAD.size : _HEAD.size + REASON_BYTES_LIMIT].decode(errors="replace"))
 
 
 def _encode_identity(identity: Identity) -> bytes:
@@ -199,16 +233,8 @@ def _transcript(hello: bytes, reply: bytes) -> bytes:
     return encode_buffer(hello) + encode_buffer(reply)
 
 
-def _common_form(secret: bytes, own: Versions, other: Versions) -> bytes:
-    """Return the secret as normalized text if both peers support that, and otherwise as the file's raw bytes.
-
-    Releases before 0.4 treat a byte order mark, UTF-16 encoding and CRLF as part of the secret.
-    """
-    return secret_text(secret) if min(own.supported, other.supported) >= Level.SAFETY else secret
-
-
 def _proof(secret: bytes, prover: bytes, transcript: bytes) -> bytes:
-    return hmac.digest(secret, prover + b"\0" + transcript, "sha256") if secret else b""
+    return hmac.digest(secret_text(secret), prover + b"\0" + transcript, "sha256") if secret else b""
 
 
 def _check_proof(secret: bytes, prover: bytes, transcript: bytes, proof: bytes) -> None:

@@ -22,7 +22,7 @@ class Connection(Protocol):
 
 
 class Holders:
-    """Tracks which remote process is connected under each raft id. Old versions send an empty process id."""
+    """Tracks which remote process is connected under each raft id."""
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self._seconds = seconds

@@ -109,7 +109,7 @@ class IncomingState:
         """Verify the snapshot's index, term and table digests. Return an error text, or "" if all are correct.
 
         The chunks' checksums detect only damage in transit. This also detects a checkpoint that was corrupt on the
-        sender's disk, which older releases send without checking it.
+        sender's disk.
         """
         try:
             with closing(CheckpointSource(self._environment, self._on_step)) as source:

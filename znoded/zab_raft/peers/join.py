@@ -12,9 +12,9 @@ from twisted.python.failure import Failure
 
 from znoded.common.backoff import Backoff
 from znoded.jute.frames import frame
-from znoded.zab_raft.causes import Cause
+from znoded.jute.primitives import JuteError
+from znoded.zab_raft.causes import Cause, cause_of
 from znoded.zab_raft.peers.bootstrap import (
-    RESPONSE_BYTES_LIMIT,
     Bootstrap,
     Decision,
     Denied,
@@ -22,12 +22,13 @@ from znoded.zab_raft.peers.bootstrap import (
     Table,
     Wait,
     decide,
-    decode_response,
 )
 from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
+from znoded.zab_raft.peers.join_wire import RESPONSE_BYTES_LIMIT, Lines
+from znoded.zab_raft.peers.release_0_9 import join_format
 
 #: The timeout of a round, which ends earlier if every member has responded or failed. After a timeout it doubles, up to
 #: the maximum, because the network may be slow or a member busy.
@@ -116,11 +117,14 @@ class Joiner:
             RESPONSE_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, partial(self._response_received, number, connection)
         )
         connection.on_ended = partial(self._ended, number)
-        connection.send(frame(self.table.request))
+        connection.send(frame(join_format(connection.handshake.format).encode_request(self.table.request)))
 
     def _response_received(self, number: int, connection: Dialled, payload: bytes) -> None:
-        response = self._responses[number] = decode_response(payload)
-        is_unused = isinstance(response, Denied) and Cause.of(response.reason) is Cause.UNUSED
+        response = join_format(connection.handshake.format).decode_response(payload)
+        if isinstance(response, Lines):
+            raise JuteError("server lines in response to a join request")
+        self._responses[number] = response
+        is_unused = isinstance(response, Denied) and cause_of(response.reason) is Cause.UNUSED
         if not connection.other.unjoined and not is_unused:
             self._has_met_cluster = True
         self._incarnations[number] = connection.other.incarnation
@@ -180,7 +184,7 @@ class Joiner:
             return
         if has_met:
             self._on_met()
-        causes = {Cause.of(each.reason) for each in self._responses.values() if isinstance(each, Denied)}
+        causes = {cause_of(each.reason) for each in self._responses.values() if isinstance(each, Denied)}
         self.may_take_over = not (self.table.has_data or self.table.has_old_files or Cause.STILL_ANSWERS in causes)
         if decision.why != self.why:
             self.why = decision.why

@@ -6,7 +6,7 @@ needs that: a read request never overtakes a report on sessions, and no report i
 
 A member whose log entries do not get through must not stay leader, or keep its clients, on heartbeats alone. So the
 receiver sends *receipts*, which count the bytes received on the entries connection. While that count stalls, the sender
-holds control frames back until earlier entries arrive. Members below `Level.SAFETY` use a single connection.
+holds control frames back until earlier entries arrive.
 
 Connections that deliver no data are closed and redialled: see `liveness`.
 """
@@ -21,7 +21,6 @@ from struct import Struct
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from znoded.common.feature_level import Level
 from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
 from znoded.net.packet_loss import LossMeter
@@ -32,14 +31,14 @@ from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.levels import Versions
-from znoded.zab_raft.peers.liveness import RequestTimeout, silence_s
+from znoded.zab_raft.peers.liveness import silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
 #: The kinds of report that may be buffered until the next frame. Session reports are sent at once, because they wake
 #: the leader for the read that follows.
 REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
 #: The frame kinds that use the control connection, besides Raft messages other than appends.
-CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL}
+CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL, FrameKind.TELL_OF_0_9, FrameKind.TRANSFER}
 #: The size limit of each connection's send queue, and of the queue of held-back control frames.
 QUEUE_BYTES_LIMIT = 32 << 20
 #: Reports are buffered up to this size, so that they still fit into one small packet.
@@ -59,19 +58,12 @@ _KIND_AT, _CODE_AT = 4, 5
 _RAFT, _APPEND_CODE = FrameKind.RAFT.value, 1
 #: Frame kinds that no later frame may overtake, and that are therefore sent on both connections.
 _ON_BOTH_LANES = (FrameKind.LEVEL.value, FrameKind.LINEAGE.value)
-#: The wire codes of `Heartbeat`, `VoteRequest` and `ReadRequest`.
-_REQUEST_CODES = (3, 5, 9)
 
 
 def is_control(encoded: bytes) -> bool:
     """Return whether a frame is a heartbeat, vote or similar small message, sent apart from the log entries."""
     kind = encoded[_KIND_AT]
     return encoded[_CODE_AT] != _APPEND_CODE if kind == _RAFT else kind in CONTROL_KINDS
-
-
-def has_two_lanes(own_level: int, other: Versions) -> bool:
-    """Return whether both members support a separate control connection, and acknowledgements of received bytes."""
-    return min(own_level, other.supported) >= Level.SAFETY
 
 
 class Receipts:
@@ -143,23 +135,19 @@ class Lanes:
         reactor: Reactor,
         entries: Dialled,
         overtaking: Overtaking,
-        requests: RequestTimeout,
         on_loss: Callable[[int], None],
     ) -> None:
         """Start with `entries`, the open connection for log entries. `start` adds the one for heartbeats and votes.
 
-        `overtaking` decides if heartbeats may pass undelivered entries, and `requests` detects a member that stopped
-        responding. `on_loss(percent)` is called periodically while packets are being lost.
+        `overtaking` decides if heartbeats may pass undelivered entries. `on_loss(percent)` is called periodically while
+        packets are being lost.
         """
         self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
         self._call_soon = call_soon_of(reactor)
         self._entries = entries
-        self._control: Dialled | None = None
+        self._control: Dialled
         self._connections: list[Dialled] = []
         self._overtaking = overtaking
-        self._requests = requests
-        self._counts_requests = entries.versions.supported < Level.HEALING
-        self._is_unanswered = False
         self._on_loss = on_loss
         self.loss = LossMeter()
         #: Held-back control frames, each with the number of bytes sent on the entries connection before it.
@@ -177,14 +165,12 @@ class Lanes:
 
     @property
     def closing(self) -> bool:
-        return self._entries.closing or (self._control is not None and self._control.closing)
+        return self._entries.closing or self._control.closing
 
     @property
     def fault(self) -> str:
         """A description of the network problem on the path to the member, or "" if none is known."""
-        if self._is_unanswered:
-            return "it answers nothing that is sent to it"
-        if self._control and self._overtaking.is_stuck:
+        if self._overtaking.is_stuck:
             if self.loss.percent:
                 return "data sent to it is lost in the network (check packet loss, firewalls and the MTU)"
             return "it does not read what is sent to it"
@@ -192,14 +178,12 @@ class Lanes:
             return f"packet loss, {self.loss.percent} % of the packets to it are sent again"
         return ""
 
-    def start(self, control: Dialled | None) -> Lanes:
-        """Begin to monitor the link, and return self. `control` carries heartbeats and votes; None for old peers."""
+    def start(self, control: Dialled) -> Lanes:
+        """Begin to monitor the link, and return self. `control` carries heartbeats and votes."""
         self._timer.start(CHECK_S, now=False)
-        self._requests.clear()
-        if control:
-            self._control = control
-            self._add(control)
-            self._overtaking.reconnected()
+        self._control = control
+        self._add(control)
+        self._overtaking.reconnected()
         return self
 
     def send(self, encoded: bytes) -> bool:
@@ -207,26 +191,18 @@ class Lanes:
 
         Heartbeats and votes have their own connection. If one is dropped, the link closes, so no later frame passes it.
         """
-        if self._counts_requests and encoded[_KIND_AT] == _RAFT and encoded[_CODE_AT] in _REQUEST_CODES:
-            self._is_unanswered = self._is_unanswered or self._requests.sent(self._checks * CHECK_S)
-        if self._control is None:
-            return self._send_entries(encoded)
         if not is_control(encoded):
             is_sent = self._send_entries(encoded)
             if not is_sent or encoded[_KIND_AT] not in _ON_BOTH_LANES:
                 return is_sent
         if self._overtaking.is_allowed and not self._held:
-            return self._send_control(self._control, encoded)
+            return self._send_control(encoded)
         self._held.append((self._overtaking.sent_bytes, encoded))
         self._held_bytes += len(encoded)
         self._release()
         if self._held_bytes > QUEUE_BYTES_LIMIT:
             self.close()
         return not self.closing
-
-    def response_received(self) -> None:
-        """Record that the member answered a heartbeat, read or vote request, so that it does not count as silent."""
-        self._requests.clear()
 
     def push(self) -> None:
         """Send keep-alives and flush both connections now, for when the reactor is too busy to run its timers."""
@@ -252,7 +228,7 @@ class Lanes:
             self._overtaking.sent_bytes += len(encoded)
         return is_sent
 
-    def _send_control(self, control: Dialled, encoded: bytes) -> bool:
+    def _send_control(self, encoded: bytes) -> bool:
         """Send a heartbeat, vote or status report. If that fails, close both connections and return False.
 
         A small status report is buffered instead, to share a packet with the next frame. During packet loss it is sent
@@ -265,22 +241,22 @@ class Lanes:
             self._reports += encoded
             return True
         encoded, self._reports = self._reports + encoded, b""
-        if not control.send(encoded):
+        if not self._control.send(encoded):
             self.close()
             return False
         return True
 
     def _send_reports(self) -> None:
-        if self._reports and self._control:
-            self._send_control(self._control, b"")
+        if self._reports:
+            self._send_control(b"")
 
     def _release(self) -> None:
         """Send the heartbeats and votes that were held back behind stuck log entries, as far as they may go now."""
         held, overtaking = self._held, self._overtaking
-        while self._control and held and (overtaking.is_allowed or held[0][0] <= overtaking.arrived_bytes):
+        while held and (overtaking.is_allowed or held[0][0] <= overtaking.arrived_bytes):
             _, encoded = held.popleft()
             self._held_bytes -= len(encoded)
-            self._send_control(self._control, encoded)
+            self._send_control(encoded)
 
     def _receipt_received(self, payload: bytes) -> None:
         if len(payload) < _RECEIPT.size:
@@ -296,18 +272,16 @@ class Lanes:
         self.loss.sample([connection.transport for connection in self._connections])
         if self.loss.percent:
             self._on_loss(self.loss.percent)
-        if self._control:
-            self._overtaking.check()
-            self._release()
-        if self._is_unanswered or (self._control and self._overtaking.is_dead):
+        self._overtaking.check()
+        self._release()
+        if self._overtaking.is_dead:
             self.close()
         elif self._checks % CHECKS_PER_KEEP_ALIVE == 0:
             self._send_keep_alives()
 
     def _send_keep_alives(self) -> None:
-        if self._control:
-            self._send_entries(_KEEP_ALIVE)
-            self._control.send(_KEEP_ALIVE)
+        self._send_entries(_KEEP_ALIVE)
+        self._control.send(_KEEP_ALIVE)
 
     def _ended(self, by_other: bool, why: str) -> None:
         on_ended, self.on_ended = self.on_ended, lambda by_other, why: None
@@ -328,7 +302,6 @@ class LaneDialler:
         self._raft_id = raft_id
         self._number = number
         self._overtaking = Overtaking(timeout_s)
-        self._requests = RequestTimeout(timeout_s)
         self._log = log
         self._quiet_until_s = 0.0
 
@@ -339,10 +312,8 @@ class LaneDialler:
     def _dial(self, purpose: Purpose, address: str) -> Deferred[Dialled]:
         return self._dialler.dial(purpose, self._raft_id, self._number, address)
 
-    def _dial_control(self, entries: Dialled, address: str) -> Lanes | Deferred[Lanes]:
-        lanes = Lanes(self.reactor, entries, self._overtaking, self._requests, self._log_loss)
-        if not has_two_lanes(self._dialler.gate.levels.supported, entries.versions):
-            return lanes.start(None)
+    def _dial_control(self, entries: Dialled, address: str) -> Deferred[Lanes]:
+        lanes = Lanes(self.reactor, entries, self._overtaking, self._log_loss)
 
         def give_up(failure: Failure) -> Failure:
             lanes.close()

@@ -13,19 +13,15 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable
-from struct import Struct
 from typing import NamedTuple
 
 from znoded import __version__
-from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded, first_release
+from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
 
 PROCESS_BYTES = 6
-#: znoded 0.1 accepts no extra handshake field, so the levels occupy the start of the nonce. The proofs cover them, and
-#: 12 bytes remain random. Peers below `Level.HEALING` send random bytes in place of the allowed level, and peers below
-#: `Level.LINEAGE` in place of the process id.
-_IN_NONCE = Struct(f">8sBB3BB{PROCESS_BYTES}s")
-_MARKER = b"\xd2levels\x00"
-_RELEASE = tuple(int(part) for part in re.findall(r"\d+", __version__)[:3])
+RELEASE = tuple(int(part) for part in re.findall(r"\d+", __version__)[:3])
+#: The oldest release that may run beside this one.
+LAST_RELEASE = (0, 9, 0)
 
 
 class Versions(NamedTuple):
@@ -38,19 +34,23 @@ class Versions(NamedTuple):
     supported: int
     required: int
     allowed: int
-    release: str
+    release: tuple[int, ...]
     #: A random id, new at each start, that distinguishes a member from a process on a copy of its directory.
-    process: bytes = b""
+    process: bytes
 
-    @classmethod
-    def of_nonce(cls, nonce: bytes) -> Versions:
-        """Decode a peer's release and feature levels from its handshake nonce. Without them, it runs znoded 0.1."""
-        marker, supported, required, *release, allowed, process = _IN_NONCE.unpack_from(nonce)
-        if marker != _MARKER:
-            return cls(Level.BASE, Level.BASE, Level.BASE, "0.1.0")
-        allowed = allowed if supported >= Level.HEALING else supported
-        process = process if supported >= Level.LINEAGE else b""
-        return cls(supported, required, allowed, ".".join(map(str, release)), process)
+    def why_unsupported(self, name: str) -> str:
+        """Return an error text if this peer, called `name`, is older than the last release, or else ""."""
+        if self.release >= LAST_RELEASE:
+            return ""
+        last = _text(LAST_RELEASE)
+        return (
+            f"{name} runs znoded {_text(self.release)}, and {__version__} works only beside {last} or later; stop all "
+            f"servers and upgrade them together, or first upgrade them one at a time to {last}"
+        )
+
+
+def _text(release: tuple[int, ...]) -> str:
+    return ".".join(map(str, release))
 
 
 class Levels:
@@ -61,7 +61,8 @@ class Levels:
     """
 
     def __init__(self) -> None:
-        self._process = os.urandom(PROCESS_BYTES)
+        self.own_process = os.urandom(PROCESS_BYTES)
+        self.release = RELEASE
         self.supported: int = CURRENT
         self.required: int = Level.BASE
         #: The operator's limit for the required level; 0 for none.
@@ -80,9 +81,9 @@ class Levels:
         return min(self.supported, self.hold or self.supported)
 
     @property
-    def own_process(self) -> bytes:
-        """This process' random id, as a peer decodes it from the handshake."""
-        return Versions.of_nonce(self.in_nonce(bytes(_IN_NONCE.size))).process
+    def versions(self) -> Versions:
+        """What this process says of itself in a handshake."""
+        return Versions(self.supported, self.required, self.allowed, self.release, self.own_process)
 
     def use_storage(
         self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]
@@ -93,11 +94,6 @@ class Levels:
         """
         self.required, self.store, self.on_outdated = stored, store, on_outdated
 
-    def in_nonce(self, random: bytes) -> bytes:
-        """Return a handshake nonce: `random`, but starting with this member's release and supported features."""
-        levels = _IN_NONCE.pack(_MARKER, self.supported, self.required, *_RELEASE, self.allowed, self._process)
-        return levels + random[len(levels) :]
-
     def require(self, level: int) -> None:
         """Durably raise the required feature level to `level`, so that older peers are rejected. Raises OSError."""
         if level > self.required:
@@ -106,19 +102,18 @@ class Levels:
             self.on_raised()
 
     def why_too_old(self, number: int, other: Versions) -> str:
-        """Return an error text if member `number` does not support the required feature level, or "" if it does."""
+        """Return an error text if member `number` is too old for the cluster or for this release, or else ""."""
         if other.supported >= self.required:
-            return ""
+            return other.why_unsupported(f"member {number}")
         return (
-            f"member {number} runs znoded {other.release}, which supports feature level {other.supported:d}, and the "
-            f"cluster is at level {self.required:d}; upgrade member {number} to znoded {first_release(self.required)} "
-            "or later"
+            f"member {number} runs znoded {_text(other.release)}, which supports feature level {other.supported:d}, "
+            f"and the cluster is at level {self.required:d}; upgrade member {number} to znoded {__version__}"
         )
 
     def adopt(self, number: int, other: Versions) -> str:
         """Require the feature level that a peer requires, if higher. Return why it cannot be used or stored, or ""."""
         if other.required > self.supported:
-            error = UpgradeNeeded.for_level("the cluster", other.required, other.release)
+            error = UpgradeNeeded.for_level("the cluster", other.required, _text(other.release))
             self.on_outdated(error)
             return f"member {number} requires feature level {other.required}, which its peer does not support"
         try:

@@ -121,11 +121,6 @@ class Link:
         """Send an encoded frame. Return False if the link is disconnected or its queue is full."""
         return self._connection is not None and self._connection.send(frame)
 
-    def response_received(self) -> None:
-        """Record that the member answered a heartbeat, read or vote request, so the link is not closed as dead."""
-        if self._connection is not None:
-            self._connection.response_received()
-
     def push(self) -> None:
         """Flush buffered frames to the socket now, without waiting for the reactor."""
         if self._connection is not None:

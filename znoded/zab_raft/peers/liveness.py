@@ -10,22 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import ceil
 
-from znoded.common.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
-from znoded.zab_raft.core.messages import HeartbeatResponse, ReadResponse, VoteResponse
 from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
 
 #: A connection may be silent for this many election timeouts, if that is longer than `SILENCE_S`.
 SILENCE_ELECTIONS = 5
 #: The check interval. The timeout counts checks, not seconds, so that a local stall is not blamed on the network.
 CHECK_S = 1.0
-#: The largest factor by which a `RequestTimeout` grows.
-MAX_BACKOFF = 16
-#: A `RequestTimeout` returns to its initial value once a connection has lasted for this many timeouts.
-GOOD_TIMEOUTS = 4
-#: The Raft responses that prove that control frames reach a member.
-RESPONSES = (HeartbeatResponse, ReadResponse, VoteResponse)
 
 
 def silence_s(election_s: float) -> float:
@@ -56,35 +48,3 @@ class SilenceWatch:
         if self._silent_checks >= ceil(self._timeout_s / CHECK_S):
             self._timer.stop()
             self._on_silent(f"nothing has arrived on it for {self._timeout_s:g} s")
-
-
-class RequestTimeout:
-    """Detects that a member has stopped responding to heartbeats, votes and reads. Its state survives reconnects.
-
-    It is used only for older peers (below feature level 5), where responses are the only sign that requests arrive. On
-    a slow link, a response may just be queued behind a large frame, so the timeout doubles each time it expires.
-    """
-
-    def __init__(self, election_s: float) -> None:
-        self._timeout = Backoff(silence_s(election_s), MAX_BACKOFF * silence_s(election_s))
-        self._first_s: float | None = None
-        self._last_s = 0.0
-
-    def sent(self, age_s: float) -> bool:
-        """Record a request, and return True if requests have gone unanswered for so long that the link must close.
-
-        `age_s` is the connection's age. A peer may ignore a single request, so that alone never causes a timeout.
-        """
-        if self._first_s is None or age_s - self._last_s > self._timeout.delay:
-            self._first_s = age_s
-            if age_s > GOOD_TIMEOUTS * self._timeout.delay:
-                self._timeout.reset()
-        self._last_s = age_s
-        if age_s - self._first_s < self._timeout.delay:
-            return False
-        self._timeout.next()
-        return True
-
-    def clear(self) -> None:
-        """Forget the unanswered requests, after a response or a reconnect."""
-        self._first_s = None

@@ -13,12 +13,11 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from znoded.common.feature_level import Level
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
-from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Purpose
+from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
+from znoded.zab_raft.peers.join_wire import Query
 
-OWN_LINE_REQUEST = b"own line?"
 PAUSE_S = 0.2
 WAITS_FOR_LINE = "own host is a wildcard or loopback: waiting for another member whose file names this one"
 
@@ -76,8 +75,7 @@ class OwnLineQuery:
 
 
 def _request_line(connection: Dialled) -> Deferred[str | None]:
-    if connection.other.unjoined and connection.versions.supported >= Level.ONE_ENGINE:
-        response = connection.request(OWN_LINE_REQUEST, HANDSHAKE_BYTES_LIMIT)
-        return response.addCallback(lambda line: line.decode(errors="replace") or None)
+    if connection.other.unjoined:
+        return connection.request(Query.OWN_LINE).addCallback(lambda line: line or None)
     connection.close()
-    return succeed(None if connection.other.unjoined else "")
+    return succeed("")

@@ -28,20 +28,15 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import InstallSnapshot, Message
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.bootstrap import (
-    DIGEST_BYTES_LIMIT,
-    RESPONSE_BYTES_LIMIT,
     Bootstrap,
     Decision,
     Denied,
     Empty,
     Join,
     Response,
-    Seeded,
     SeedMark,
     Table,
     Welcome,
-    encode_response,
-    seed_in,
 )
 from znoded.zab_raft.peers.dialler import Connect, Dialled, Dialler, connector
 from znoded.zab_raft.peers.gate import Gate
@@ -50,14 +45,16 @@ from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.join import Joiner
-from znoded.zab_raft.peers.lanes import LaneDialler, Receipts, has_two_lanes
+from znoded.zab_raft.peers.join_wire import REQUEST_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, Lines, Query, Request
+from znoded.zab_raft.peers.lanes import LaneDialler, Receipts
 from znoded.zab_raft.peers.link import Link
-from znoded.zab_raft.peers.liveness import RESPONSES, SilenceWatch
-from znoded.zab_raft.peers.own_line import OWN_LINE_REQUEST, WAITS_FOR_LINE, Listing, OwnLineQuery
+from znoded.zab_raft.peers.liveness import SilenceWatch
+from znoded.zab_raft.peers.own_line import WAITS_FOR_LINE, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.proxies import ProxyAccess
 from znoded.zab_raft.peers.refusal_log import RefusalLog
+from znoded.zab_raft.peers.release_0_9 import join_format
 from znoded.zab_raft.peers.snapshot_receive import SnapshotHandler, SnapshotReceiver
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream, StreamEvents
 from znoded.zab_raft.peers.wire import (
@@ -88,8 +85,6 @@ HOW_TO_ADD = (
     "add it with reconfig or `znoded members add`, or list it in the other members' files and restart them. "
     + INSTEAD_OF_DEAD
 )
-#: Requests an unjoined member's server lines. The response starts with these bytes, except from versions before 0.8.
-FILE_REQUEST = b"server lines?"
 
 
 class Tls(NamedTuple):
@@ -452,9 +447,7 @@ class Peers:
         elif hello.purpose is Purpose.SNAPSHOT:
             self._accept_snapshot(connection)
         else:
-            connection.open(
-                RESPONSE_BYTES_LIMIT, DIGEST_BYTES_LIMIT, partial(self._handle_request, connection, hello.identity)
-            )
+            connection.open(RESPONSE_BYTES_LIMIT, REQUEST_BYTES_LIMIT, partial(self._handle_request, connection))
 
     def gone(self, connection: Incoming, by_other: bool) -> None:
         """Clean up after an accepted incoming connection has closed."""
@@ -554,8 +547,7 @@ class Peers:
         if earlier is not None:
             earlier.close()
         self._close_control(raft_id)
-        if has_two_lanes(self.levels.supported, hello.versions):
-            connection.on_bytes = Receipts(self._reactor, connection, self._election_s).arrived
+        connection.on_bytes = Receipts(self._reactor, connection, self._election_s).arrived
         self._absent.discard(raft_id)
         connection.open(SEND_QUEUE_BYTES, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
         self.placement.called(hello.identity.number, _announced(connection))
@@ -605,8 +597,6 @@ class Peers:
                 raise JuteError(f"a message from {message.sender} to {message.to} came from {raft_id}")
             if isinstance(message, InstallSnapshot):
                 raise JuteError("a snapshot came without its state")
-            if type(message) in RESPONSES and (link := self._links.get(raft_id)):
-                link.response_received()
         elif isinstance(record, Required):
             connection = self._incoming[raft_id]
             hello = connection.hello
@@ -616,29 +606,24 @@ class Peers:
             return
         self._handler.received(raft_id, kind, record)
 
-    def _handle_request(self, connection: Incoming, other: Identity, request: bytes) -> None:
+    def _handle_request(self, connection: Incoming, payload: bytes) -> None:
+        form = join_format(connection.handshake.format)
+        connection.send(frame(form.encode_response(self._response_to(connection, form.decode_request(payload)))))
+
+    def _response_to(self, connection: Incoming, request: Request) -> Response | Lines:
         """Answer a peer that asks to join the cluster, or asks for `server.N` lines of this member's configuration."""
-        if request == OWN_LINE_REQUEST:
-            listing = self._configured.get(other.number)
-            connection.send(frame(listing.line.encode() if listing else b""))
-            return
-        if request == FILE_REQUEST:
+        other = connection.hello.identity
+        if request is Query.OWN_LINE:
+            return Lines(request, listing.line if (listing := self._configured.get(other.number)) else "")
+        if request is Query.SERVER_LINES:
             may_take_over = self.identity.unjoined and self._joiner is not None and self._joiner.may_take_over
-            lines = "\n".join(each.line for each in self._configured.values()) if may_take_over else ""
-            connection.send(frame(FILE_REQUEST + lines.encode()))
-            return
+            return Lines(request, "\n".join(each.line for each in self._configured.values()) if may_take_over else "")
         if self._joiner:
             self._joiner.table = self._joiner.table.after_request(other.number, request)
-        response = self._join_response(connection, other, seed_in(request))
-        # A negative zxid marks an unused seed.
-        needed = Level.SAFETY if isinstance(response, Seeded) and response.zxid < 0 else self.levels.supported
-        if isinstance(response, Seeded) and connection.hello.versions.supported < needed:
-            response = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
-        if isinstance(response, Empty | Seeded) and connection.hello.versions.supported < Level.HEALING:
-            response = response._replace(voters=b"")
+        response = self._join_response(connection, other, request.seed)
         if isinstance(response, Denied):
             self._refusals.add(connection.host, f"member {other.number} at {connection.where}", response.reason)
-        connection.send(frame(encode_response(response)))
+        return response
 
     def _why_not_pinned(self, connection: Incoming) -> str:
         gate = self._gate
@@ -707,8 +692,7 @@ def _identity_at(connection: Dialled) -> Identity:
 
 
 def _file_at(connection: Dialled) -> Deferred[tuple[Identity, str]]:
-    response = connection.request(FILE_REQUEST, RESPONSE_BYTES_LIMIT)
-    return response.addCallback(lambda it: (connection.other, it.partition(FILE_REQUEST)[2].decode(errors="replace")))
+    return connection.request(Query.SERVER_LINES).addCallback(lambda lines: (connection.other, lines))
 
 
 def _announced(connection: Incoming) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from twisted.logger import Logger, LogLevel
 
 from znoded.net.rate_limited_log import RateLimitedLog, printable
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, cause_of
 
 #: The maximum number of lines per minute.
 LINES_LIMIT = 50
@@ -24,10 +24,9 @@ class RefusalLog:
     def add(self, host: str, where: str, reason: str) -> None:
         """Log that a peer connection was refused by either end. `where` names the peer; `host` keys the rate limit."""
         # These rejections are a normal part of every bootstrap and join.
-        is_expected = Cause.of(reason) in (Cause.NOT_JOINED_YET, Cause.NOT_RECORDED_YET)
+        is_expected = cause_of(reason) in (Cause.NOT_JOINED_YET, Cause.NOT_RECORDED_YET)
         if self._limit.admit((host, reason), is_counted=not is_expected):
             level, outcome = (LogLevel.info, "postponed") if is_expected else (LogLevel.warn, "refused")
-            reason = reason.replace(Cause.NOT_JOINED_YET, "has not joined a cluster yet")
             text = "peer connection with {where} {outcome}: {reason}"
             log.emit(level, text, where=where, outcome=outcome, reason=printable(reason))
 

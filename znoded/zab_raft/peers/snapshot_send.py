@@ -13,7 +13,6 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from znoded.common.backoff import Backoff
-from znoded.common.feature_level import Level
 from znoded.jute.primitives import JuteError
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot
@@ -45,9 +44,6 @@ QUEUE_BYTES_LIMIT = 64 << 20
 GIVE_UP_S = 20.0
 #: After this many consecutive connections that stored nothing, only a stored chunk counts as progress.
 FRUITLESS_CONNECTIONS = 5
-#: znoded 0.4 reports no progress while it receives a chunk or verifies. Its timeout is extended using these rates.
-SLOWEST_LINK_BYTES_PER_S = 2 << 10
-SLOWEST_VERIFICATION_BYTES_PER_S = 128 << 10
 
 log = Logger()
 
@@ -313,17 +309,11 @@ class SnapshotStream:
     def _silent_until_s(self) -> float:
         """Return the time from which the transfer's no-progress timeout counts.
 
-        That is the time of the last progress. It is moved later while the rate limit delays sending, and for a receiver
-        of an older release, which reports no progress while it receives a chunk or verifies the snapshot.
+        That is the time of the last progress. It is moved later while the rate limit delays sending.
         """
         if self._fruitless_connections >= FRUITLESS_CONNECTIONS:
             return self._progressed_s
-        until_s = max(self._progressed_s, self._next_send_s)
-        if self._connection is None or self._connection.versions.supported >= Level.HEALING:
-            return until_s
-        if self._unstored_sizes_bytes:
-            return until_s + self._unstored_sizes_bytes[0] / SLOWEST_LINK_BYTES_PER_S
-        return until_s + self._stored_bytes / SLOWEST_VERIFICATION_BYTES_PER_S
+        return max(self._progressed_s, self._next_send_s)
 
     def _give_up(self) -> None:
         log.warn("the snapshot transfer to raft id {raft_id} timed out; aborting it", raft_id=self._message.to)

@@ -8,8 +8,7 @@
       end                                        ->
                                                  <-  done
 
-While the member receives, writes or verifies, it repeats its last `stored` to show progress. Leaders of every release
-accept these repeats, but members of 0.4 and older do not send them.
+While the member receives, writes or verifies, it repeats its last `stored` to show progress.
 
 Each frame is a kind byte and a body. A chunk holds the lengths of its keys and values, the table name, all keys and
 then all values. Its checksum covers all of these.

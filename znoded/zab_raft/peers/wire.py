@@ -49,8 +49,8 @@ class FrameKind(IntEnum):
     FORWARD = 2
     #: A `Change`: one change of the membership for the leader to propose.
     CHANGE = 3
-    #: Bytes, for the leader: the sessions whose clients were recently active at the sender.
-    TELL = 4
+    #: Bytes, for the leader: what 0.9 sends in place of `TELL` and `TRANSFER`.
+    TELL_OF_0_9 = 4
     #: A `Required`: the feature level of everything that follows. The handler never sees it.
     LEVEL = 5
     #: A `DigestRequest` of the leader.
@@ -75,25 +75,19 @@ class FrameKind(IntEnum):
     SURVEY = 32
     #: Bytes, for every member: the sender's `Lineage`, sent on each link before any Raft message.
     LINEAGE = 33
+    #: Bytes, for the leader: a report on the sender's sessions (see `common.session_reports`).
+    TELL = 34
+    #: Bytes, for the leader: an operator's request to transfer the leadership. It has the successor's number, if any.
+    TRANSFER = 35
 
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
 FRAME_LEVELS: dict[FrameKind, Level] = {
-    FrameKind.LEVEL: Level.ONE_ENGINE,
-    FrameKind.DIGEST_REQUEST: Level.ONE_ENGINE,
-    FrameKind.DIGEST: Level.ONE_ENGINE,
-    FrameKind.CONFIGURED: Level.ONE_ENGINE,
-    FrameKind.USAGE: Level.ONE_ENGINE,
-    FrameKind.PROXIES: Level.TENANT_MOVES,
-    FrameKind.APPLICANT: Level.SAFETY,
-    FrameKind.DIGEST_VERDICT: Level.SAFETY,
-    FrameKind.MEMORY: Level.HEALING,
-    FrameKind.REPORT: Level.HEALING,
-    FrameKind.SURVEY: Level.HEALING,
-    FrameKind.LINEAGE: Level.LINEAGE,
+    FrameKind.TELL: Level.ACCESS,
+    FrameKind.TRANSFER: Level.ACCESS,
 }
 #: The frame kinds that `PeerBus` sends only to the leader. It broadcasts all other kinds.
-TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED, FrameKind.MEMORY})
+TO_LEADER = frozenset({FrameKind.TELL, FrameKind.TRANSFER, FrameKind.CONFIGURED, FrameKind.MEMORY})
 
 
 class Forward(NamedTuple):

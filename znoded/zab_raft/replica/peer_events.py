@@ -6,16 +6,13 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import AppendRequest, InstallSnapshot
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import ClusterAbandoned, Excluded
+from znoded.zab_raft.peers import release_0_9
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.wire import RAFT, Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.running import RunningReplica
-
-#: The prefix of a TELL frame that requests a leadership transfer; the successor's number may follow. The frame is
-#: shorter than one session id, so a leader of an older release ignores it.
-TRANSFER_REQUEST = b"T"
 
 
 class PeerEvents:
@@ -42,10 +39,11 @@ class PeerEvents:
         elif isinstance(record, (Forward, Change)):
             running.proposals.forwarded(node, raft_id, record)
         elif isinstance(record, bytes):
-            if kind is not FrameKind.TELL:
+            kind, record = release_0_9.frame_from(kind, record)
+            if kind not in (FrameKind.TELL, FrameKind.TRANSFER):
                 self._bus.deliver(raft_id, kind, record)
-            elif node.role is Role.LEADER and len(record) <= 2 and record.startswith(TRANSFER_REQUEST):
-                running.handover.handle_request(record[1] if len(record) > 1 else None)
+            elif node.role is Role.LEADER and kind is FrameKind.TRANSFER:
+                running.handover.handle_request(record[0] if record else None)
             elif node.role is Role.LEADER:
                 self._bus.deliver(raft_id, kind, record)
             return  # the Raft core is not involved

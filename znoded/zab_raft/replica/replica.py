@@ -15,6 +15,7 @@ from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import CheckpointFailed, FilesChanged
 from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers import release_0_9
 from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
@@ -24,7 +25,7 @@ from znoded.zab_raft.replica.fitness.ranking import FAR, FIT, can_spare, is_over
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.options import Environment, ReplicaOptions
-from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents
+from znoded.zab_raft.replica.peer_events import PeerEvents
 from znoded.zab_raft.replica.recovery.digests import DigestStatus
 from znoded.zab_raft.replica.recovery.repair import REJOINS, note_failure
 from znoded.zab_raft.replica.running import RunningReplica
@@ -335,9 +336,9 @@ class Replica:
         """Return every member's status for the operator. At the leader, this includes replication progress."""
         return list(map(self._joined.fitness.with_fitness, self._joined.members.statuses()))
 
-    def level_of(self, raft_id: int) -> int:
-        """Return the newest feature level (protocol version) that another member supports; 0 if it is not connected."""
-        return self._startup.peers.level_of(raft_id) if self._startup.peers.connected(raft_id) else 0
+    def is_connected(self, raft_id: int) -> bool:
+        """Return whether the link to another member is connected."""
+        return self._startup.peers.connected(raft_id)
 
     def file_reports(self) -> dict[int, bytes]:
         """Return what each connected member says that its configuration file lists as members, by member number."""
@@ -550,7 +551,7 @@ class Replica:
         if self._joined.node.role is Role.LEADER:
             self._joined.handover.handle_request(number)
         else:
-            self.send_to_leader(TRANSFER_REQUEST + bytes([] if number is None else [number]))
+            self.bus.send(FrameKind.TRANSFER, bytes([] if number is None else [number]))
 
     # ---- the bus
 
@@ -562,4 +563,5 @@ class Replica:
         return {raft.leader} - {NOBODY} if kind in TO_LEADER else self.membership.members.keys() - {raft.id}
 
     def _send(self, raft_id: int, kind: FrameKind, payload: bytes) -> None:
-        self._startup.peers.send(raft_id, kind, payload)
+        peers = self._startup.peers
+        peers.send(raft_id, *release_0_9.frame_for(peers.level_of(raft_id), kind, payload))

@@ -64,7 +64,10 @@ BUGS = by_name(
     ),
     Mutant("no-grace-when-the-leader-changes", "server/sessions/live.py", "has_saved = False", "return False"),
     Mutant(
-        "touches-are-not-heard-by-the-leader", "member/peer_messages.py", "elif self._sessions.leads():", "elif False:"
+        "touches-are-not-heard-by-the-leader",
+        "member/peer_messages.py",
+        "elif self._sessions.leads() and",
+        "elif False and",
     ),
     Mutant(
         "a-paused-leader-goes-on-to-expire",

@@ -28,7 +28,12 @@ BUGS = by_name(
         "in list(self._downstreams.values()):\n            downstream.confirm_next_step()",
         "in ():\n            downstream.confirm_next_step()",
     ),
-    Mutant("a-proxy-reports-no-sessions", UPSTREAM, "frame = wire.encode(Kind.TELL, payload)", "return"),
+    Mutant(
+        "a-proxy-reports-no-sessions",
+        UPSTREAM,
+        "if (link := self._subscription.link) is not None:\n            self._subscription.send(wire.encode_report",
+        "return\n        if link := None:\n            self._subscription.send(wire.encode_report",
+    ),
     Mutant(
         "a-proxy-gives-proposals-once",
         "proxy/proposals.py",

@@ -1,4 +1,4 @@
-"""Replicas that measure themselves and hand over: slow disks, packet loss, and members of older releases."""
+"""Replicas that measure themselves and hand over: slow disks and packet loss."""
 
 import pytest
 
@@ -6,7 +6,6 @@ from tests.zab_raft.replica.harness import Cell
 from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.fitness.report import RATES, Report
 
 
 @pytest.fixture
@@ -19,16 +18,6 @@ def cell(quick_path):
 def lose_packets(member, *raft_ids):
     member._peers.lossy = lambda: set(raft_ids)
     member._peers.has_any_loss = lambda: bool(raft_ids)
-
-
-def report_as_0_5(cell, number):
-    for other in cell.running:
-        fitness = other.replica._running.fitness
-        fitness.reconnected(number)
-    send = cell[number]._peers.send
-    cell[number]._peers.send = lambda to, kind, record: send(
-        to, kind, record[: RATES.size] if kind is FrameKind.REPORT else record
-    )
 
 
 def test_disks_that_are_all_slow_are_no_fault_and_an_idle_cluster_forgets_them(cell):
@@ -45,13 +34,6 @@ def test_disks_that_are_all_slow_are_no_fault_and_an_idle_cluster_forgets_them(c
     assert cell[1].replica.leads
     assert cell[1].replica.disk_slack_ms
     cell.run_until(lambda: not cell[1].replica.disk_slack_ms, 35)
-
-
-def test_the_idle_disk_of_a_0_6_member_keeps_its_measurement_until_the_next_commit(cell):
-    fitness = cell[1].replica._running.fitness
-    for committed_index, reported_ms, counted_ms in (5, 40, 40), (5, 0, 40), (5, 0, 40), (6, 0, 0):
-        fitness.report_received(2, Report(committed_index=committed_index, fsync_ms=reported_ms).encode())
-        assert fitness.reports[2].fsync_ms == counted_ms
 
 
 def reports_in(cell, seconds):
@@ -126,27 +108,12 @@ def test_loss_that_follows_the_leadership_moves_it_ever_more_rarely(cell):
     assert cell[1].replica.term <= term + 3
 
 
-@pytest.mark.parametrize("fault", ["full", "hung"])
-def test_a_leader_with_a_bad_disk_hands_over_to_an_older_member(cell, fault):
-    report_as_0_5(cell, 2)
-    report_as_0_5(cell, 3)
-    cell.run(7)
-    assert cell[1].replica.leads
-    assert cell[1].replica.members()[1].priority is None
-    if fault == "full":
-        cell[1].log_thread.on_writable(False)
-    else:
-        cell[1].log_thread.held = True
-        cell.write(2)
-    cell.run_until(lambda: cell[2].replica.leads or cell[3].replica.leads, 4)
-
-
-def test_beside_an_older_member_all_stand_in_its_order(cell):
+def test_voters_stand_by_raft_id_until_each_has_reported(cell):
     fitness = cell[2].replica._running.fitness
     cell[2].log_thread.on_writable(False)
     cell.run(0.3)
     assert fitness.campaign_order(frozenset({2, 3})) == [3, 2]
-    report_as_0_5(cell, 3)
+    fitness.reconnected(3)
     assert fitness.campaign_order(frozenset({2, 3})) == [2, 3]
 
 

@@ -12,7 +12,7 @@ from tests.zab_raft.members import JournalMember, commands_in
 from tests.zab_raft.replica.faults import refusal
 from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.startup.seeds import Backups, end, seeded, stop_waiting
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, cause_of
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity
 from znoded.zab_raft.storage.directory import DataDirectory, read_meta
@@ -114,7 +114,7 @@ def test_a_member_that_met_a_cluster_remembers_that_under_another_number(quick_p
 def test_a_sole_member_says_that_it_is_unused_until_the_first_write(quick_path):
     cell, other = Cell(quick_path, 1).start(), Identity(NO_CLUSTER, 2, 0, bytes(16))
     welcome = cell[1].replica._running.members.welcome
-    assert Cause.of(welcome(other, None, "").reason) is Cause.UNUSED
+    assert cause_of(welcome(other, None, "").reason) is Cause.UNUSED
     cell.write(1)
     assert welcome(other, None, "") is None
 

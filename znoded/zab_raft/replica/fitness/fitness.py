@@ -32,7 +32,6 @@ from znoded.zab_raft.replica.fitness.report import (
     LASTING_S,
     PROMPT_S,
     QUIET_MS,
-    RATES,
     SEVERE_LOSS,
     SOME_LOSS,
     UNREACHABLE,
@@ -68,7 +67,7 @@ class Fitness:
         #: When each member's last report arrived: (tick, ms). Reports expire by ticks, since a busy member may not have
         #: read the next report yet.
         self._received_at: dict[int, tuple[int, int]] = {}
-        #: Recent (tick, round-trip time) samples for each member that sends full reports.
+        #: Recent (tick, round-trip time) samples for each member that has reported since it connected.
         self._round_trips_ms: dict[int, deque[tuple[int, int]]] = {}
         #: By raft id and grade: how long the member has had that grade or a worse one.
         self._scores_s: dict[tuple[int, int], float] = {}
@@ -77,28 +76,22 @@ class Fitness:
     # ---- reports
 
     def report_received(self, raft_id: int, payload: bytes) -> None:
-        now_ms = round(self._seconds() * 1000)
-        if report := Report.decode(payload):
-            round_trips_ms = self._round_trips_ms.setdefault(raft_id, deque(maxlen=self._window_ticks))
-            last = self.reports.get(raft_id, report)
-            if not report.fsync_ms and report.committed_index == last.committed_index:  # an idle disk of znoded 0.6
-                report = report._replace(fsync_ms=last.fsync_ms)
-            if abs(report.distance_ms - last.distance_ms) > DISTANCE_MARGIN_MS:
-                self.alert()
-            if report.echo_ms:
-                round_trips_ms.append((self._ticks, max(0, now_ms - report.echo_ms)))
-            if report.chosen_term > self.chosen[1]:
-                self.chosen = self._node.id, report.chosen_term
-        elif len(payload) >= RATES.size:
-            report = Report(*RATES.unpack_from(payload))
-        else:
+        if (report := Report.decode(payload)) is None:
             return
+        now_ms = round(self._seconds() * 1000)
+        round_trips_ms = self._round_trips_ms.setdefault(raft_id, deque(maxlen=self._window_ticks))
+        if abs(report.distance_ms - self.reports.get(raft_id, report).distance_ms) > DISTANCE_MARGIN_MS:
+            self.alert()
+        if report.echo_ms:
+            round_trips_ms.append((self._ticks, max(0, now_ms - report.echo_ms)))
+        if report.chosen_term > self.chosen[1]:
+            self.chosen = self._node.id, report.chosen_term
         if raft_id not in self.reports or is_urgent(report, self.reports[raft_id]):
             self.alert()
         self.reports[raft_id], self._received_at[raft_id] = report, (self._ticks, now_ms)
 
     def reconnected(self, raft_id: int) -> None:
-        """Discard a reconnected member's round-trip samples: it may have moved, or run another release."""
+        """Discard a reconnected member's round-trip samples: it may have moved."""
         self._round_trips_ms.pop(raft_id, None)
         self.alert()
 
@@ -146,7 +139,7 @@ class Fitness:
         self.reports[node.id] = measured._replace(distance_ms=self._quorum_cost(self._round_trip_ms), loss=loss)
         for raft_id in sorted(node.configuration.members - {node.id}):
             self.send_to(raft_id)
-        self._update_ranks(self.reports | dict.fromkeys(self._older_members(), _assumed_report(self.reports[node.id])))
+        self._update_ranks(self.reports)
         if is_urgent(self.reports[node.id], measured) or any(0 < each < LASTING_S for each in self._scores_s.values()):
             self.alert()
 
@@ -159,11 +152,6 @@ class Fitness:
             chosen_term=self.chosen[1] if self.chosen[0] == raft_id else 0,
         )
         self._peers.send(raft_id, FrameKind.REPORT, report.encode())
-
-    def _older_members(self) -> list[int]:
-        """Return the connected members that send no health measurements, because they run znoded 0.5 or older."""
-        unreported = self._node.configuration.members.difference(self._round_trips_ms, [self._node.id])
-        return list(filter(self._peers.connected, unreported))
 
     def _round_trip_ms(self, raft_id: int) -> int:
         """Return the lowest recent round-trip time to a member. Higher samples include queueing delay."""
@@ -223,10 +211,11 @@ class Fitness:
     def campaign_order(self, voters: frozenset[int]) -> list[int]:
         """Sort voters into the order in which they should campaign, best rank first.
 
-        All members sort by the latest reports, so they agree. Releases up to 0.5 sort by raft id, so all members do
-        that while any voter runs such a release.
+        All members sort by the latest reports, so they agree. Until each connected voter has reported, they sort by
+        raft id.
         """
-        ranks = rank(self.reports, self._node.configuration) if voters.isdisjoint(self._older_members()) else {}
+        unreported = voters.difference(self._round_trips_ms, [self._node.id])
+        ranks = {} if any(map(self._peers.connected, unreported)) else rank(self.reports, self._node.configuration)
         return sorted(voters, key=lambda each: (ranks.get(each, _ABSENT).order, each))
 
     @property
@@ -242,22 +231,9 @@ class Fitness:
     def with_fitness(self, status: MemberStatus) -> MemberStatus:
         """Return `status` with the member's zone, leader priority and health problem added, if they are known."""
         report, verdict = self.reports.get(status.raft_id), self.verdicts.get(status.raft_id)
-        if report is None or verdict is None or status.raft_id in self._older_members():
+        if report is None or verdict is None:
             return status
         return replace(status, zone=report.zone, priority=report.priority, unfit=verdict.why)
 
 
 _ABSENT = Rank(FAILING, Fault.ABSENT, priority=0)
-
-
-def _assumed_report(own: Report) -> Report:
-    """Make up a health report for a member whose release sends none: the latencies in `own`, and no faults."""
-    fsync_ms = 0 if own.hangs else own.fsync_ms
-    return Report(
-        write_rate=own.write_rate,
-        fsync_ms=fsync_ms,
-        commit_ms=own.commit_ms,
-        high_lag_ms=own.high_lag_ms,
-        distance_ms=own.distance_ms,
-        priority=own.priority,
-    )

@@ -12,15 +12,13 @@ NO_LOSS, SOME_LOSS, SEVERE_LOSS = range(3)
 #: The measurement window, and how long a difference must persist before it counts. Both scale with an
 #: election timeout above one second.
 WINDOW_S, LASTING_S = 2, 5
-#: The report interval while all members are healthy. znoded 0.6 discards a report after `WINDOW_S`.
+#: The report interval while all members are healthy. It must be shorter than `WINDOW_S`.
 QUIET_MS = 1000
 #: How long a definite fault, such as a full disk, must persist. The next reports may show that other members share it.
 PROMPT_S = 0.25
 #: The maximum backoff between two moves of the leadership or of clients. It doubles from `LASTING_S`.
 MAX_PAUSE_S = 120
 
-#: The first three fields of a report, which are all that znoded 0.5 sends and reads.
-RATES = Struct(">3q")
 #: The last field is the length of the zone, which follows. Then come the two flags on files; more may be added.
 _FIELDS = Struct(">13q2B5?B")
 
@@ -59,9 +57,9 @@ class Report(NamedTuple):
     #: Whether the sender applies commits late, or is about to.
     is_behind: bool = False
     zone: str = ""
-    #: Whether the sender has just seen that its data files are in place. Releases up to 0.8 never say so.
+    #: Whether the sender has just seen that its data files are in place.
     has_files: bool = False
-    #: Whether a start would not find the sender's data. Releases up to 0.9 never say so.
+    #: Whether a start would not find the sender's data. znoded 0.9 never says so.
     has_lost_files: bool = False
 
     def encode(self) -> bytes:

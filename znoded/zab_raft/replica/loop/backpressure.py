@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping
 
 from twisted.internet.interfaces import IDelayedCall
 
-from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.quorum import MAX_INDEX, joint_committed
@@ -84,8 +83,7 @@ class Backpressure:
     def refuses_entries(self) -> bool:
         """Whether this follower drops the leader's new entries, because too much data is waiting for a checkpoint.
 
-        It never does while the quorum needs it, or if the leader's release is too old to say when that is. Nor does it
-        if it has no committed entries to checkpoint.
+        It never does while the quorum needs it, or if it has no committed entries to checkpoint.
         """
         node = self._node
         stored = node.raft.log.stored
@@ -96,7 +94,6 @@ class Backpressure:
             )
             and node.committed_index > stored.snapshot.index
             and node.leader not in (NOBODY, node.id)
-            and self._peers.level_of(node.leader) >= Level.HEALING
             and (stored.last_index < self._needed_from_index or node.id not in node.configuration.all_voters)
         )
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from struct import Struct
 
 from znoded.common.feature_level import Level
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, Reason, cause_of
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
@@ -67,8 +67,9 @@ class Binder:
         else:
             self._peers.send(node.leader, FrameKind.APPLICANT, applicant)
         if self._is_taken(node, cluster, raft_id, other.incarnation):
-            return f"{why_replaced(other.number, raft_id)}{advice}"
-        return f"{Cause.NOT_RECORDED_YET} {other.number} yet"
+            return Reason(why_replaced(other.number, raft_id) + advice, cause_of(advice))
+        text = f"the leader has not recorded the data directory of member {other.number} yet"
+        return Reason(text, Cause.NOT_RECORDED_YET)
 
     def take_applicant(self, node: Node, cluster: ClusterState, applicant: bytes) -> None:
         """At the leader, take a joining member's (raft id, directory id): grant it that raft id, or else a new one."""

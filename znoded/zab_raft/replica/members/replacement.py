@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 
 from znoded.common.feature_level import Level
 from znoded.net.rate_limited_log import printable
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, Reason
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.membership.changes import change, keeps_quorum
@@ -100,10 +100,11 @@ class Replacer:
                 "other members as the cluster does; restart none of them until then, and see the leader's log"
             )
         if raft_id in self._responsive:
-            why = f"{Cause.STILL_ANSWERS}, or did within {SILENT_S} s. {why}"
-        return (
+            why = f"The member still answers, or did within {SILENT_S} s. {why}"
+        return Reason(
             f". The membership has member {member.number} at {member.peer}, and this process is at {address}. {why}. "
-            f"To move the member here by hand, run `znoded members replace {member.number} NEW_SERVER_LINE`"
+            f"To move the member here by hand, run `znoded members replace {member.number} NEW_SERVER_LINE`",
+            Cause.STILL_ANSWERS if raft_id in self._responsive else None,
         )
 
     def handle_request(self, raft_id: int, incarnation: bytes) -> None:

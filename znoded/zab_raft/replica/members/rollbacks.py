@@ -14,7 +14,6 @@ from math import ceil
 
 from twisted.logger import Logger
 
-from znoded.common.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY
 from znoded.zab_raft.core.node import Node
@@ -106,8 +105,6 @@ class RollbackGuard:
         new = {each for each, at in self._link_ticks.items() if self._ticks - at < self._raft.options.election_ticks}
         if self._raft.leadership and not self._node.configuration.is_quorum(self._members.synced() - new):
             self._raft.leadership.forget_match(raft_id)
-        if self._peers.level_of(raft_id) < Level.LINEAGE:
-            self._compare(raft_id, Lineage(NO_FLOOR, ()))
 
     def received(self, raft_id: int, payload: bytes) -> None:
         """Check a peer's summary of its log for committed entries that differ from this member's. Raises JuteError."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zlib import crc32
 
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import Cause, Reason
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.messages import Entry
@@ -192,10 +192,8 @@ class MembershipTracker:
         raft_id = self.membership.raft_id(other.number)
         if raft_id is None:
             if was_always_alone(self.cluster, self.cluster.configuration.highest_id) and self._machine.is_unused:
-                return Denied(
-                    NO_RAFT_ID,
-                    f"member {other.number} is not in the cluster, whose member {Cause.UNUSED}; {HOW_TO_ADD}",
-                )
+                text = f"member {other.number} is not in the cluster, whose member runs alone and has no data yet"
+                return Denied(NO_RAFT_ID, Reason(f"{text}; {HOW_TO_ADD}", Cause.UNUSED))
             return None
         initial = self.cluster.initial_membership
         elsewhere = self._replacer.note_address(address, raft_id, self.membership, initial)

@@ -79,6 +79,16 @@ class Repair(NamedTuple):
     reason: str
     promises: Promises = NO_PROMISES
 
+    @property
+    def is_given_up(self) -> bool:
+        """Whether `znoded recover` has replaced the member's cluster."""
+        return ClusterAbandoned.PHRASE in self.reason
+
+    @property
+    def is_conflict(self) -> bool:
+        """Whether znoded 0.5 excluded the member for having committed entries that its cluster lacks."""
+        return "conflicts with the leader's at index" in self.reason
+
 
 def read_repair(data_path: str, cell: str) -> Repair | None:
     """Read `DATA/repair`. Return None if no repair is due or in progress. Raises `DirectoryError`."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 
-from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.errors import FileDamaged, StorageError
 from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.replica.options import ReplicaOptions
@@ -32,7 +31,7 @@ def pending_of(directory: DataDirectory, repair: Repair | None) -> Pending:
     if repair is None or repair.stage is Stage.REFILLING:
         return Pending.NOTHING
     if repair.stage is Stage.EXCLUDED:
-        return Pending.CONFLICT if Cause.of(repair.reason) is Cause.CONFLICT else Pending.EXCLUSION
+        return Pending.CONFLICT if repair.is_conflict else Pending.EXCLUSION
     if repair.stage is Stage.DISCARDING:
         return Pending.DISCARDING
     if repair.stage is Stage.DAMAGED and is_intact(directory):

@@ -13,7 +13,6 @@ from twisted.logger import Logger
 
 from znoded.common.bootstrap_marks import BOOTSTRAP
 from znoded.common.feature_level import Level
-from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd
 from znoded.zab_raft.core.node import Node
@@ -280,7 +279,7 @@ class Startup:
             self._repair, self.floor, self._error = due, due.promises.floor, LogDamaged(due.reason)
             if due.stage is repair.Stage.EXCLUDED:
                 self._error = Excluded(f"{directory.path} is excluded from its cluster: {due.reason}")
-            if Cause.of(due.reason) is Cause.GIVEN_UP:
+            if due.is_given_up:
                 self._given_up = directory.identity.cell
         return self._with_meta(directory.meta)._replace(phase=Phase.OPEN, pending=pending_of(directory, due))
 
