@@ -40,8 +40,6 @@ STREAM_LAWS: list[tuple[Any, str, Any]] = [
     (snapshot_send, "GIVE_UP_S", 2.0),
     (snapshot_receive, "REPORT_S", 0.2),
     (snapshot_send, "CHUNK_BYTES", 2_000),
-    (snapshot_send, "SLOWEST_LINK_BYTES_PER_S", 200),
-    (snapshot_send, "SLOWEST_VERIFICATION_BYTES_PER_S", 200),
     (checkpoint, "READER_GROWTH_BYTES", 32_000),
 ]
 

@@ -168,7 +168,8 @@ def test_each_session_ends_at_the_first_step_after_its_timeout_whatever_happens_
             case "touch":
                 sessions.touch(live, now_ms)
             case "report":
-                sessions.receive_report(Activity([99, session_id], 77, END_OF_TIME_MS), now_ms)
+                sessions.receive_report(Activity([99, session_id], step, now_ms), now_ms)
+                sessions.receive_report(Activity([], step, END_OF_TIME_MS), now_ms)
             case "renew":
                 sessions.renew(live, timeout_ms, now_ms)
             case "remove":
