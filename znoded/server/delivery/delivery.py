@@ -79,9 +79,8 @@ class Delivery:
         tree, load = self._state.tree, self._state.load
         if (now_s := time.monotonic()) >= load.period_ends_s:
             load.end_period(now_s)
-        last_zxid = tree.base + first_index + len(commands) - 1 if tree.migration is None else -1
-        for run, applied in runs(tree, first_index, commands, self._migration):
-            self._deliver(run, applied, last_zxid)
+        apply = self._apply if tree.migration is None else self._apply_in_migration
+        apply(first_index, commands)
         for before_replies in self._observers.before_replies:
             before_replies()
         if self.auditor is not None:
@@ -91,6 +90,19 @@ class Delivery:
             self._count_notifications(commands[0])
         for after_replies in self._observers.after_replies:
             after_replies(commands)
+
+    def _apply(self, first_index: int, commands: list[bytes]) -> None:
+        tree, remaining, end_index = self._state.tree, iter(commands), first_index + len(commands)
+        self._deliver(remaining, tree.apply_batch(first_index, commands), tree.base + end_index - 1)
+        if tree.migration is not None:  # one of the commands began it
+            self._migration.phase_changed()
+            rest = list(remaining)
+            self._apply_in_migration(end_index - len(rest), rest)
+
+    def _apply_in_migration(self, first_index: int, commands: list[bytes]) -> None:
+        """Take the place of `_apply` during a live migration, in which a command can have no result or several."""
+        for run, applied in runs(self._state.tree, first_index, commands, self._migration):
+            self._deliver(run, applied, -1)
 
     def _deliver(self, commands: Iterable[bytes], applied: Iterator[Applied], last_zxid: int) -> None:
         """Apply each command by advancing `applied`, and queue its notifications and its reply."""
