@@ -61,11 +61,14 @@ def test_the_chain_of_a_key_is_shown_and_not_trusted(pki: Pki, tmp_path: Path, c
     run(tmp_path, f"keytool {scheme} -importcert -noprompt -alias clients -file clients.crt {STORE} new.p12")
     copy = f"-srckeystore {store} -srcstorepass {PASSWORD} -destkeystore new.p12 -deststorepass {PASSWORD}"
     run(tmp_path, f"keytool {scheme} -importkeystore {copy} && mv new.p12 {store}")
-    with pytest.raises(TlsFilesError, match="must hold no private key") as refusal:
-        load_trusted(str(store), PASSWORD)
-    advice = str(refusal.value).split("`")[1].replace("THIS_FILE", str(store))
-    run(tmp_path, f"{advice} -srcstorepass {PASSWORD} -deststorepass {PASSWORD}")
-    assert names(load_trusted(str(trust := tmp_path / "trust.jks"), PASSWORD)) == ["CN=clients", "CN=own"]
+    trust = store
+    if "AES" not in cipher:
+        with pytest.raises(TlsFilesError, match="must be encrypted with AES") as refusal:
+            load_trusted(str(store), PASSWORD)
+        advice = str(refusal.value).split("`")[1].replace("THIS_FILE", str(store))
+        run(tmp_path, f"{advice} -srcstorepass {PASSWORD} -deststorepass {PASSWORD}")
+        trust = tmp_path / "trust.jks"
+    assert names(load_trusted(str(trust), PASSWORD)) == ["CN=clients", "CN=own"]
     assert names(load_keys(str(store), PASSWORD)[0].chain) == ["CN=ca", "CN=own"]
     context = server(pki, certificate=store, password=PASSWORD, client_ca=trust, ca_password=PASSWORD)
     assert "TLSv" in handshake(context, clients.issue("app"))

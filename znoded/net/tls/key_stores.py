@@ -132,7 +132,7 @@ def load_keys(path: str, password: str = "") -> list[KeyEntry]:
 def load_trusted(path: str, password: str = "") -> list[Certificate]:
     """Load the trusted certificates of a JKS or PKCS12 store: as in Java, its trusted entries and each key's leaf.
 
-    The CAs in a key's chain are not trusted. Raises TlsFilesError, also for a PKCS12 store with a key.
+    The CAs in a key's chain are not trusted. Raises TlsFilesError.
     """
     entries, chains = _load(path, password, _jks_certificates, _pkcs12_certificates)
     if not entries and not chains:
@@ -192,17 +192,17 @@ def _pkcs12_keys(data: bytes, password: str) -> list[KeyEntry]:
 
 
 def _pkcs12_certificates(data: bytes, password: str) -> tuple[list[Certificate], list[list[Certificate]]]:
-    """Return all certificates of a PKCS12 store as trusted, and no chains. Raises ValueError if it holds a key.
+    """Return a PKCS12 store's trusted certificates, and the certificate chain of each of its keys.
 
-    `cryptography` hides Java's mark for trusted entries, which tells them from the CAs in a key's chain.
+    In a store without keys all certificates are trusted, because `openssl pkcs12 -nokeys` marks none as trusted.
     """
     key, certificates = _pkcs12(data, password)
-    if key:
-        raise ValueError(
-            "a PKCS12 trust store must hold no private key; use a PEM file of the CAs, or convert it with "
-            "`keytool -importkeystore -srckeystore THIS_FILE -destkeystore trust.jks -deststoretype JKS`"
-        )
-    return certificates, []
+    if not key:
+        return certificates, []
+    from znoded.common.asn1 import pkcs12_trusted
+
+    entries = list(map(load_der_x509_certificate, pkcs12_trusted(data, password)))
+    return entries, [each.chain for each in _pkcs12_keys(data, password)]
 
 
 def _key_matches(key: PrivateKeyTypes, certificate: Certificate) -> bool:
