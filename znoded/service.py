@@ -18,7 +18,7 @@ from znoded.daemon.newcomer import MemberOrProxy
 from znoded.daemon.options import FrontEndOptions, parameters
 from znoded.daemon.service import ServerService, process_service
 
-#: The environment variable for `hold_feature_level`. It works with any config file, and older releases ignore it.
+#: The environment variable for `hold_feature_level`. It works with any config file.
 HOLD_VARIABLE = "ZNODED_HOLD_FEATURE_LEVEL"
 
 
