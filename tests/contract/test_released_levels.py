@@ -9,7 +9,7 @@ import pytest
 from tests.layout import ROOT
 from tests.methods.replay.generator import Generator
 from tests.support.releases import level_of
-from znoded.common.feature_level import CURRENT, Level, first_release
+from znoded.common.feature_level import Level
 from znoded.common.login_schemes import SCHEMES
 from znoded.jute.ops import Op
 from znoded.proxy.feed import wire as feed
@@ -176,8 +176,3 @@ def test_the_options_of_released_levels_keep_their_stored_form():
 def test_every_level_up_to_the_last_release_is_pinned():
     minor = max(map(int, re.findall(r"(?m)^## \D*0\.(\d+)", (ROOT / "NEWS.md").read_text())))
     assert max(RELEASED) >= level_of(f"0.{minor}"), "add the level of this release to RELEASED"
-
-
-def test_no_release_is_guessed_for_the_level_of_a_newer_server():
-    assert first_release(6) == "0.6"
-    assert first_release(CURRENT + 1) == f"with feature level {CURRENT + 1}"

@@ -9,7 +9,6 @@ import pytest
 
 from tests.tree.world import Client, TreeHarness
 from tests.zab_raft.membership.samples import THREE, member
-from znoded.common.feature_level import Level
 from znoded.config import parse
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -302,9 +301,6 @@ def test_only_an_operator_changes_the_members_while_reconfig_is_off() -> None:
 
 
 @pytest.mark.parametrize("line", [b"server.0=a:1:2;3", b"server.4=shop_zk_4:1:2;3"])
-def test_number_zero_and_underscores_wait_until_all_members_are_upgraded(cell: Cell, line: bytes) -> None:
-    cell.tree.raw.level = Level.BASE
-    assert cell.reconfig(line) == ErrorCode.BAD_ARGUMENTS
-    cell.tree.raw.level = Level.ONE_ENGINE
+def test_number_zero_and_underscores_are_taken(cell: Cell, line: bytes) -> None:
     assert cell.reconfig(line) == ErrorCode.OK
     assert len(cell.membership.members) == 4

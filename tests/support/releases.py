@@ -1,12 +1,9 @@
 """The feature levels of releases."""
 
-from znoded.common.feature_level import FIRST_RELEASES, Level
+#: The level that each release has added, by its minor number. 0.7 to 0.9 have added none.
+NEW_LEVELS = {1: 1, 2: 2, 3: 3, 4: 4, 5: 5, 6: 6, 10: 7}
 
 
 def level_of(version: str) -> int:
     """The highest level that a release such as "0.7" supports."""
-    return max(level.value for level in Level if _numbers(FIRST_RELEASES[level]) <= _numbers(version))
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(part) for part in version.split(".")]
+    return max(level for minor, level in NEW_LEVELS.items() if minor <= int(version.split(".")[1]))

@@ -54,27 +54,18 @@ class Level(IntEnum):
     #: znoded 0.6: process ids in the handshake, the comparison of commits at the start of a link, ephemeral puts.
     LINEAGE = 6
     #: znoded 0.10: a path's quota or lock-delay needs ADMIN on that path; sequence numbers do not wrap; the names
-    #: of the HTTP API's contenders begin with their number.
+    #: of the HTTP API's contenders begin with their number; peers send fields and codes.
     ACCESS = 7
 
 
 #: The highest level that this version supports.
 CURRENT = max(Level)
-#: The release that introduced each level. Not every release adds one: 0.7 to 0.9 do not.
-FIRST_RELEASES: dict[int, str] = {
-    Level.BASE: "0.1",
-    Level.ONE_ENGINE: "0.2",
-    Level.TENANT_MOVES: "0.3",
-    Level.SAFETY: "0.4",
-    Level.HEALING: "0.5",
-    Level.LINEAGE: "0.6",
-    Level.ACCESS: "0.10",
-}
+#: The oldest release that may run beside this one, and to which a held cluster can go back.
+LAST_RELEASE = (0, 9, 0)
 
 
-def first_release(level: int) -> str:
-    """Return the oldest release that supports `level`, for messages: "0.4", or "with feature level N" if unknown."""
-    return FIRST_RELEASES.get(level, f"with feature level {level:d}")
+def release_name(release: tuple[int, ...]) -> str:
+    return ".".join(map(str, release))
 
 
 class UpgradeNeeded(Exception):

@@ -125,11 +125,8 @@ class Leadership:
             self.leader_reached()
 
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
-        """Set the timestamps of forwarded commands to this leader's time.
-
-        Skipped below feature level 2, where a member recognizes its own commands only if they are unchanged.
-        """
-        return with_time(commands, wall_ms()) if self._replica.required_level >= Level.ONE_ENGINE else commands
+        """Set the timestamps of forwarded commands to this leader's time."""
+        return with_time(commands, wall_ms())
 
     def count_clients(self, commands: list[bytes]) -> int:
         """Return the number of distinct sessions that sent `commands`."""

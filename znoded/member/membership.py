@@ -10,7 +10,6 @@ from contextlib import suppress
 
 from twisted.logger import Logger
 
-from znoded.common.feature_level import Level
 from znoded.config import Config
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import JuteError
@@ -87,7 +86,7 @@ class ReconfigPlanner:
             wanted = check_request(tree, command, is_pending=configuration.joint or not tree.membership)
             membership = _wanted_membership(tree, wanted, configuration.highest_id, may_log)
             check_rights(tree, wanted.identities)
-            _check_numbers_last(tree, membership, may_log)
+            _check_numbers_last(membership, may_log)
         except Refused as refused:
             return refused_reconfig(command, refused.err)
         except (NoNumber, JuteError):
@@ -102,15 +101,13 @@ class ReconfigPlanner:
         return refused_reconfig(command, _CODES[refusal])
 
 
-def check_members(membership: Membership, level: int) -> None:
-    """Raise BadServers if `membership` has no voter, or a number or host name that the cluster does not support."""
+def check_members(membership: Membership) -> None:
+    """Raise BadServers if `membership` has no voter, or a member number that is out of range."""
     if not membership.voters:
         raise BadServers("no participant would be left")
     for member in membership.members.values():
         if not 0 <= member.number <= MAX_NUMBER:
             raise BadServers(f"server.{member.number} has no number from 0 to {MAX_NUMBER}")
-        if level < Level.ONE_ENGINE and (member.number == 0 or "_" in member.peer):
-            raise BadServers(f"{member.line}: upgrade all members first; 0.1 takes neither number 0 nor underscores")
 
 
 def show_membership_command(tree: Tree, time_ms: int) -> bytes:
@@ -183,14 +180,14 @@ def _wanted_membership(tree: Tree, wanted: CheckedReconfig, highest_id: int, may
     return membership
 
 
-def _check_numbers_last(tree: Tree, membership: Membership, may_log: Callable[[], bool]) -> None:
-    """Raise BadServers, and log it, if `membership` has no voter, or an unsupported member number or host name.
+def _check_numbers_last(membership: Membership, may_log: Callable[[], bool]) -> None:
+    """Raise BadServers, and log it, if `membership` has no voter, or an unsupported member number.
 
     Call this last, after the permission check. ZooKeeper accepts any server id, so an unauthorized client expects a
     permission error even if its member number is too high.
     """
     try:
-        check_members(membership, tree.level)
+        check_members(membership)
     except BadServers as error:
         _log_refusal(error, may_log)
         raise

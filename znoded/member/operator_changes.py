@@ -1,7 +1,7 @@
 """Makes the membership changes that an operator requests with the operator's secret token, or by editing files.
 
 They need no superuser, and work even if reconfig is disabled. Each is an ordinary reconfig in a short internal session,
-under an identity that no client can have. So it is checked and applied as usual, and older members understand it.
+under an identity that no client can have. So it is checked and applied as usual.
 """
 
 from __future__ import annotations
@@ -50,7 +50,6 @@ class ChangeFailed(Exception):
 
 
 _REFUSALS: dict[int, str] = {
-    ErrorCode.RECONFIG_DISABLED: "the leader runs an older version, which needs tree.reconfig; upgrade it first",
     ErrorCode.RECONFIG_IN_PROGRESS: "the last change is not finished; see `znoded members`, then retry",
     ErrorCode.BAD_VERSION: "the membership changed meanwhile; see `znoded members`, then retry",
     ErrorCode.BAD_ARGUMENTS: "none of the present voters would be left; add the new members first",
@@ -94,7 +93,7 @@ class OperatorChanges:
             leaving = sorted({*remove, *replace} - running)
             joining = {number: members[number] for number in replace} | lines
             after = membership.joined_by(joining.values(), leaving, replica.configuration.highest_id)
-            check_members(after, self._state.tree.level)
+            check_members(after)
         except BadServers as error:
             raise ChangeFailed(Cause.INVALID, str(error)) from None
         numbers = ",".join(map(str, leaving)).encode()
@@ -107,7 +106,7 @@ class OperatorChanges:
         replica = self._replica
         try:
             after = replica.membership.after(members.values(), replica.configuration.highest_id)
-            check_members(after, self._state.tree.level)
+            check_members(after)
         except BadServers as error:
             raise ChangeFailed(Cause.INVALID, str(error)) from None
         await self._reconfig(ReconfigRequest(None, None, _join_lines(members.values()), version), BY_FILES)

@@ -6,7 +6,6 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.contract.upgrade.members import restart
 from tests.member.installed import (
     assert_waits,
     installed_cluster,
@@ -17,7 +16,6 @@ from tests.member.installed import (
     wait_until_all_serve,
 )
 from tests.support.server_process import ServerProcess, free_port
-from tests.support.waiting import wait_until
 from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 
 
@@ -56,7 +54,4 @@ def test_installed_members_bootstrap_wait_and_go_on_beside_an_older_one(tmp_path
         else:
             restore(chosen, "--replace")
         chosen.launch()
-        if restored not in (None, old):  # a restored member starts a cluster only with members of its own level
-            wait_until(lambda: "member 1 is too old to start from a seed: upgrade it" in cluster[old].log())
-            restart(cluster[old])
         wait_until_all_serve(cluster)

@@ -13,7 +13,8 @@ from tests.contract.upgrade.members import have_one_digest, metric, restart
 from tests.contract.upgrade.workload import connected
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.common.feature_level import CURRENT, first_release
+from znoded import __version__
+from znoded.common.feature_level import CURRENT
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.tables import NODES
 from znoded.zab_raft.storage.checkpoint import Checkpoint
@@ -56,7 +57,7 @@ def test_the_level_waits_for_a_learner_then_locks_the_old_release_out(tmp_path: 
         learner.data_dir.rename(tmp_path / "after")
         (tmp_path / "before").rename(learner.data_dir)
         learner.launch()
-        wait_until(lambda: f"upgrade this member to znoded {first_release(CURRENT)}" in learner.log_path.read_text())
+        wait_until(lambda: f"upgrade this member to znoded {__version__}" in learner.log_path.read_text())
         assert not learner.serves()
         learner.kill()
 

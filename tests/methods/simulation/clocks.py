@@ -68,7 +68,7 @@ class Clocks:
         now_s = self._simulation.world.now_s
         time_ms, _, _, _, op, _ = HEAD.unpack_from(command)
         leader = self._leaders.get(tree.term)
-        if op > 0 and leader is not None and not self._simulation.versions.are_mixed:
+        if op > 0 and leader is not None:
             ages_s = [EPOCH_S + offset_s + now_s - time_ms / 1000 for offset_s in self._offsets_s[leader]]
             is_leaders = any(-ROUNDING_S < age_s < LATENCY_S for age_s in ages_s)
             require(

@@ -7,9 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce, table_of
-from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
+from znoded.common.feature_level import CURRENT, LAST_RELEASE, Level, UpgradeNeeded
 from znoded.zab_raft.peers.identity import NO_CLUSTER
-from znoded.zab_raft.peers.levels import LAST_RELEASE
 from znoded.zab_raft.peers.wire import FrameKind
 
 Make = Callable[..., Member]
@@ -95,7 +94,7 @@ def test_a_member_before_the_last_release_is_refused_with_both_ways_on(loop: Loo
     assert not new.peers.is_in_contact(3)
     for reason in new.peers.failed_handshakes[3], reasons[-1]:
         assert "member 3 runs znoded 0.8.9" in reason
-        assert "stop all servers and upgrade them together, or first upgrade them one at a time to 0.9.0" in reason
+        assert "stop all servers and upgrade them together, or go through 0.9.0" in reason
 
 
 @pytest.mark.parametrize("older_number", [1, 2])

@@ -35,7 +35,7 @@ from znoded.cli.connection.stale_files import remedy
 from znoded.cli.connection.zk_client import WORD_TIMEOUT_S, Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped, warn
 from znoded.common.addresses import Address
-from znoded.common.feature_level import first_release
+from znoded.common.feature_level import LAST_RELEASE, release_name
 from znoded.common.input_files import read_text
 from znoded.common.units import counted, rough_duration
 from znoded.status.health_warnings import ServerMetrics, health_warnings
@@ -64,7 +64,7 @@ def upgrade_state(view: ClusterView) -> UpgradeState:
         too_late = any(0 < (each.count("feature_level_hold") or 0) < level for each in view.members)
         warning = f"the hold at {holders} is without effect; the feature level is {level}, and never goes down"
         return UpgradeState(level, "finalized", warning if too_late else "")
-    rollback = f"a rollback to znoded {first_release(level)} is possible"
+    rollback = f"a rollback to znoded {release_name(LAST_RELEASE)} is possible"
     if holders:
         finalize = "to finalize, restart without the hold, one server at a time"
         return UpgradeState(level, "held", f"held at feature level {level} by {holders}, so {rollback}; {finalize}")

@@ -85,7 +85,7 @@ def why_no_moves(tree: Tree) -> str:
     if tree.level < Level.TENANT_MOVES:
         return (
             f"it is at feature level {tree.level:d}, and a move needs level {Level.TENANT_MOVES:d}; "
-            "upgrade every member to znoded 0.3 or later"
+            "remove the hold on the level, and start every member"
         )
     if tree.migration is not None:
         return "it is in a live migration; finish that first"

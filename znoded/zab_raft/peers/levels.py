@@ -16,12 +16,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from znoded import __version__
-from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
+from znoded.common.feature_level import CURRENT, LAST_RELEASE, Level, UpgradeNeeded, release_name
 
 PROCESS_BYTES = 6
 RELEASE = tuple(int(part) for part in re.findall(r"\d+", __version__)[:3])
-#: The oldest release that may run beside this one.
-LAST_RELEASE = (0, 9, 0)
 
 
 class Versions(NamedTuple):
@@ -42,15 +40,11 @@ class Versions(NamedTuple):
         """Return an error text if this peer, called `name`, is older than the last release, or else ""."""
         if self.release >= LAST_RELEASE:
             return ""
-        last = _text(LAST_RELEASE)
+        last = release_name(LAST_RELEASE)
         return (
-            f"{name} runs znoded {_text(self.release)}, and {__version__} works only beside {last} or later; stop all "
-            f"servers and upgrade them together, or first upgrade them one at a time to {last}"
+            f"{name} runs znoded {release_name(self.release)}, and {__version__} works only beside {last} or later; "
+            f"stop all servers and upgrade them together, or go through {last}, one server at a time"
         )
-
-
-def _text(release: tuple[int, ...]) -> str:
-    return ".".join(map(str, release))
 
 
 class Levels:
@@ -106,14 +100,15 @@ class Levels:
         if other.supported >= self.required:
             return other.why_unsupported(f"member {number}")
         return (
-            f"member {number} runs znoded {_text(other.release)}, which supports feature level {other.supported:d}, "
-            f"and the cluster is at level {self.required:d}; upgrade member {number} to znoded {__version__}"
+            f"member {number} runs znoded {release_name(other.release)}, which supports feature level "
+            f"{other.supported:d}, and the cluster is at level {self.required:d}; upgrade member {number} to znoded "
+            f"{__version__}"
         )
 
     def adopt(self, number: int, other: Versions) -> str:
         """Require the feature level that a peer requires, if higher. Return why it cannot be used or stored, or ""."""
         if other.required > self.supported:
-            error = UpgradeNeeded.for_level("the cluster", other.required, _text(other.release))
+            error = UpgradeNeeded.for_level("the cluster", other.required, release_name(other.release))
             self.on_outdated(error)
             return f"member {number} requires feature level {other.required}, which its peer does not support"
         try:
