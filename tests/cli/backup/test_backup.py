@@ -100,13 +100,13 @@ def test_a_download_that_breaks_off_leaves_no_file(archive: Path, tmp_path: Path
                 with listener.accept()[0] as connection:
                     if b"GET /backup" in connection.recv(4096):
                         return connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n" + archive.read_bytes()[:100_000])
-                    connection.sendall(b"HTTP/1.0 404 Not Found\r\n\r\n")
+                    connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n{}")
 
-        thread = threading.Thread(target=serve_half)
+        thread = threading.Thread(target=serve_half, daemon=True)
         thread.start()
         assert main(["backup", str(tmp_path / "file"), "--admin", f"127.0.0.1:{listener.getsockname()[1]}"]) == 1
+        assert "is truncated" in capsys.readouterr().err
         thread.join()
-    assert "is truncated" in capsys.readouterr().err
     assert not list(tmp_path.iterdir())
 
 
