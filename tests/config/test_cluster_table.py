@@ -22,3 +22,11 @@ def test_the_former_name_is_refused_with_the_new_one(read):
     """A member that ignored the table would start as a standalone server."""
     with pytest.raises(ConfigError, match=r"write \[cluster\] for \[cell\]"):
         read({"cell": TABLE})
+
+
+@pytest.mark.parametrize(
+    "key", ["limits.adaptive_outstanding", "limits.shorten_resumed_sessions", "proxy.prefer_leader"]
+)
+def test_a_removed_key_is_not_taken_for_a_misspelt_one(key):
+    with pytest.raises(ConfigError, match=f"{key}: .*remove it"):
+        parse({}, {key: False})

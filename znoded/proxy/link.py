@@ -11,7 +11,6 @@ from twisted.internet.protocol import Factory
 
 from znoded.access.peer_credentials import peer_tls, proxy_secret
 from znoded.common.addresses import host_of
-from znoded.common.feature_level import Level
 from znoded.config import Config
 from znoded.jute.primitives import JuteError, Reader
 from znoded.net.reactor.interface import Reactor
@@ -42,8 +41,6 @@ class Route(NamedTuple):
     connect: Connect
     secret: SupportsBytes = b""
     pinning: Pinning = Pinning({})
-    #: Returns the cluster's feature level, as far as the proxy knows it.
-    level: Callable[[], int] = lambda: Level.BASE
 
 
 def route_of(config: Config, reactor: Reactor) -> Route:
@@ -95,8 +92,7 @@ class Link(PeerConnection):
 
     def connectionMade(self) -> None:
         super().connectionMade()
-        versions = Levels().versions._replace(required=self._route.level())
-        hello = Hello(Purpose.PROXY, NOBODY, 0, "", versions, os.urandom(NONCE_BYTES))
+        hello = Hello(Purpose.PROXY, NOBODY, 0, "", Levels().versions, os.urandom(NONCE_BYTES))
         self.handshake = Dialling(hello, bytes(self._route.secret))
         self.send_handshake(self.handshake.hello)
 

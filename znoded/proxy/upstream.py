@@ -78,7 +78,6 @@ class Upstream:
         self.changes = self.snapshots = 0
         self._reactor = reactor
         self._state = state
-        route = route._replace(level=lambda: state.tree.level)
         self._copy = copy = Copy(state.tree, history)
         self._proposals = proposals = Proposals(CommandCosts(state.tree).of)
         self._reads = reads = Reads(reactor.seconds())

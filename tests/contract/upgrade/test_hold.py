@@ -13,6 +13,7 @@ from tests.contract.upgrade.conftest import LAST_LEVEL, REFUSAL, hold, toml
 from tests.contract.upgrade.members import have_one_digest, restart
 from tests.contract.upgrade.workload import Load, Stored, check_session_goes_on, connected, levels
 from tests.support.cluster_processes import CellProcesses
+from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.common.feature_level import CURRENT
@@ -149,3 +150,24 @@ def test_a_server_that_ran_unused_does_not_raise_the_level_of_a_new_cluster(tmp_
         client.create("/written")
         wait_until(lambda: levels(cluster) == {level})
         wait_until(lambda: have_one_digest(cluster))
+
+
+def test_a_proxy_follows_its_cluster_back_through_a_restore(old_cluster, old_python, tmp_path):
+    first, archive = old_cluster[0], tmp_path / "before.backup"
+    with connected(first.address) as client:
+        client.create("/before")
+    Znoded(admin_port=first.admin_port).ok("backup", archive, "--data-dir", first.data_dir)
+    for member in old_cluster:
+        restart(member)
+    wait_until(lambda: status(first) == (CURRENT, "finalized"))
+    with ProxyProcess(tmp_path / "proxy", old_cluster.peer_addresses) as proxy:
+        old_cluster.stop()
+        for member in old_cluster:
+            shutil.rmtree(member.data_dir)
+            member.python = old_python
+        restore = [old_python.with_name("znoded"), "restore", archive, "--data-dir", first.data_dir]
+        subprocess.run(restore, check=True, capture_output=True, timeout=120)
+        for member in old_cluster:
+            member.launch()
+        with connected(proxy.address) as client:
+            client.create("/before/after")

@@ -74,6 +74,12 @@ def test_a_release_without_this_module_is_reached_below_level_7():
     assert dialling.format.number == 2
 
 
+def test_a_member_at_level_7_names_the_release_of_a_peer_that_refuses_its_hello():
+    dialling = Dialling(Hello(Purpose.FRAMES, DIALLER, 3, "a:1", NEW._replace(required=CURRENT), b"n" * 32), b"")
+    with pytest.raises(Mistrusted, match="runs znoded 0.9 or earlier"):
+        dialling.starts_over(HEAD + b"\4peer protocol mismatch: one side uses format 2, the other 1")
+
+
 def test_a_hello_that_was_made_to_look_older_is_noticed():
     dialling = Dialling(Hello(Purpose.FRAMES, DIALLER, 3, "a:1", NEW, b"n" * 32), b"secret")
     accepting = Accepting(b"m" * 32, b"secret")

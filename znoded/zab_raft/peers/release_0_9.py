@@ -18,7 +18,7 @@ from znoded.zab_raft.causes import Cause, Reason, cause_of
 from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
 from znoded.zab_raft.peers import handshake
 from znoded.zab_raft.peers.bootstrap import UNUSED, Blocked, Denied, Empty, JoinRequest, Response, Seeded, SeedMark
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, REASON_BYTES_LIMIT, Format, Hello
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, REASON_BYTES_LIMIT, Format, Hello, Mistrusted
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.join_wire import (
     DENIED,
@@ -95,7 +95,10 @@ _FORMAT = _Format()
 
 
 class Dialling(handshake.Dialling):
-    """Begins in the format of 0.9 while the cluster may have such a peer. A newer acceptor asks for today's."""
+    """Begins in the format of 0.9 unless the dialler requires a later level. A newer acceptor asks for today's.
+
+    A proxy requires no level: a restore can take its cluster back to 0.9.
+    """
 
     def __init__(self, hello: Hello, secret: bytes) -> None:
         super().__init__(hello, secret)
@@ -104,7 +107,12 @@ class Dialling(handshake.Dialling):
             self.format = _FORMAT
 
     def starts_over(self, payload: bytes) -> bool:
-        """Return whether the acceptor has asked for today's format. If so, send `hello` again. Raises JuteError."""
+        """Return whether the acceptor has asked for today's format. If so, send `hello` again.
+
+        Raises JuteError, or Mistrusted if an acceptor of 0.9 answers a hello in today's format.
+        """
+        if self.format is not _FORMAT and not _FORMAT.why_not(payload):
+            raise Mistrusted("it runs znoded 0.9 or earlier, which lacks the cluster's feature level; upgrade it")
         may_start_over, self._may_start_over = self._may_start_over, False
         if not may_start_over or Format().why_not(payload):
             return False
