@@ -62,6 +62,8 @@ class Link:
         self._connection: Lanes | None = None
         self._dialling: Deferred[Any] | None = None
         self._pause: DelayedCall | None = None
+        #: The feature level that the member supports; 0 without a connection. No property, since each report reads it.
+        self.level = 0
         self._opened_s = 0.0
         self._stopped = False
         self._peer_unjoined = False
@@ -70,11 +72,6 @@ class Link:
     @property
     def connected(self) -> bool:
         return self._connection is not None and not self._connection.closing
-
-    @property
-    def level(self) -> int:
-        """The feature level that the member supports; 0 without a connection."""
-        return self._connection.versions.supported if self._connection is not None and self.connected else 0
 
     @property
     def allowed_level(self) -> int:
@@ -150,6 +147,7 @@ class Link:
         self._dialling = None
         connection.on_ended = self._lost
         self._connection, self._peer_unjoined = connection, False
+        self.level = connection.versions.supported
         self._opened_s = self._dialler.reactor.seconds()
         self._reported_unreachable.clear()
         self._next_address = ""
@@ -175,7 +173,7 @@ class Link:
         self._try_again()
 
     def _lost(self, by_other: bool, why: str) -> None:
-        fault, self._connection = self.fault, None
+        fault, self._connection, self.level = self.fault, None, 0
         if self._stopped:
             return
         self._log.warn(
