@@ -77,7 +77,7 @@ def test_two_voters_go_on_when_the_damaged_one_had_the_longer_log(quick_path: Pa
         cell[1].kill()
         cell.run(0.5)
         cell[1].start()
-        cell.run_until(lambda: cell[1]._peers.connected(2) and cell[2]._peers.connected(1))
+        cell.run_until(lambda: cell[1]._peers.connected(2) and not cell[1].replica._running.node.raft.abstains)
         cell[1].replica._running.elections._campaign()
         cell.run_until(lambda: cell[1].replica._running.node.role is Role.LEADER)
         cell[2].cut_power()

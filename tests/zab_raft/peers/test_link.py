@@ -13,6 +13,7 @@ from twisted.logger import Logger, capturedLogs, formatEvent
 
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.zab_raft.peers.handshake import Refused
+from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.link import Link
 from znoded.zab_raft.peers.placement import Placement
 
@@ -25,6 +26,7 @@ class HandConnection:
         self.sent: list[bytes] = []
         self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
         self.fault = ""
+        self.versions = Levels().versions
 
     def send(self, frame: bytes) -> bool:
         self.sent.append(frame)
