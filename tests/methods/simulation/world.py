@@ -18,8 +18,8 @@ from tests.zab_raft.core.history import require
 
 EPOCH_S = 1_700_000_000.0
 TRACE_LINES_SHOWN = 40
-#: Ends a run that loops. Five members and three proxies that renew their leases make about 4,000 events a second.
-EVENTS_LIMIT = 400_000
+#: Ends a run that loops. Six members and three proxies that serve clients make about 7,500 events a second.
+EVENTS_LIMIT = 500_000
 MIN_DELAY_S = 1e-6
 
 
