@@ -41,7 +41,7 @@ from znoded.net.http.channel import LimitedSite
 from znoded.net.http.hosts import is_known
 from znoded.tree.acl import Identities
 
-log = Logger(namespace="znoded.api.dispatch")  # operators filter their logs by this name
+log = Logger()
 
 #: Metric labels: two results in addition to the error codes, and the operation of a request that was not routed.
 SUCCESS, CLIENT_GONE, NO_OPERATION = "ok", "client_gone", "none"

@@ -36,7 +36,7 @@ CANCEL_LANE = "API cancels"
 
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
 
-log = Logger(namespace="znoded.api.multiplexer")  # operators filter their logs by this name
+log = Logger()
 
 
 class Multiplexer:

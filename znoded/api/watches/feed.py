@@ -39,7 +39,7 @@ from znoded.server.state import ServerState
 from znoded.tree.history.history import Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 
-log = Logger(namespace="znoded.api.feed")  # operators filter their logs by this name
+log = Logger()
 
 #: How long the feed runs before it yields to other work.
 TIME_SLICE_S = 0.005
