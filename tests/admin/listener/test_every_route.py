@@ -65,7 +65,7 @@ class Deployment(ExitStack):
         feed, self.api_ports = free_port(), {"standalone": free_port(), "member": free_port()}
         own = {
             "standalone": f"proxy.listen = {endpoint(feed)}",
-            "member": f'cell.members.1.peer = "127.0.0.1:{free_port()}"',
+            "member": f'cluster.members.1.peer = "127.0.0.1:{free_port()}"',
             "proxy": f'proxy.upstream = ["127.0.0.1:{feed}"]',
             "cells": f'proxy.cells.one.upstream = ["127.0.0.1:{feed}"]',
         }
@@ -80,7 +80,7 @@ class Deployment(ExitStack):
         optional = 'client_auth = "want", port_unification = true'
         lines = [
             own,
-            'cell.secret = "an-example-secret-for-members"',
+            'cluster.secret = "an-example-secret-for-members"',
             "client.drain_ms = 0",
             "admin.edit = true",
             'auth.sasl_users.app = "secret"',

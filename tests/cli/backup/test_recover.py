@@ -44,7 +44,7 @@ Captured = pytest.CaptureFixture[str]
 def table_of(member: ServerProcess) -> dict[int, str]:
     """Member number -> peer address, as in its configuration."""
     text = (member.data_dir.parent / "member.toml").read_text()
-    return {int(number): peer for number, peer in re.findall(r"cell\.members\.(\d)\]\npeer = \"([^\"]+)\"", text)}
+    return {int(number): peer for number, peer in re.findall(r"cluster\.members\.(\d)\]\npeer = \"([^\"]+)\"", text)}
 
 
 @contextmanager
