@@ -141,6 +141,20 @@ def test_one_transfer_is_enough_however_long_it_takes(play, monkeypatch, pace):
     play(steps, **pace)
 
 
+def test_a_transfer_outlasts_a_long_pause_for_the_rate_limit(play, monkeypatch):
+    def steps(run, catch_up, leader, _other, away):
+        leave_behind(catch_up, away)
+        sent = count_streams(monkeypatch, leader)
+        away.start()
+        run._await("stream", lambda: sent)
+        stream = leader.peers.admission._streams[3]
+        stream._next_send_s = stream._reactor.seconds() + 13
+        catch_up.bring_back(away)
+        assert (len(sent), run.reached["snapshot"]) == (1, 1)
+
+    play(steps)
+
+
 @pytest.mark.parametrize("obstacle", ["growth", "larger map", "failed checkpoint", "lost connections"])
 def test_a_transfer_outlives(play, monkeypatch, obstacle):
     def steps(run, catch_up, leader, _other, away):
