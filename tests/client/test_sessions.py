@@ -163,12 +163,27 @@ def test_a_paused_holder_is_not_safe_even_before_its_tasks_run_again(world):
     assert (times_s(world), world.queue()) == ([], [])
 
 
-def test_a_server_that_refuses_the_keys_still_confirms_the_session(world):
+def test_keys_that_exceed_a_frame_are_confirmed_in_parts(world):
+    session = world.session(6000)
+    deleted, *others = (Held(world.client, session, "/l", f"/l/{number}", 7) for number in range(5))
+
+    def answer(request):
+        keys = request.fields.get("keys", [])
+        return refusal("value_too_large", 413) if len(keys) > 2 else (200, {"missing": [*{deleted.key} & {*keys}]})
+
+    world.answer("session/keepalive", answer)
+    world.run(6.5)
+    assert [held.standing for held in others] == [SAFE] * 4
+    assert deleted.standing is LOST
+
+
+def test_a_key_that_cannot_be_confirmed_is_not_safe(world):
     held = world.hold(world.session(6000))
     too_large, without_keys = refusal("value_too_large", 413), in_turn(SILENCE)
     world.answer("session/keepalive", lambda request: too_large if "keys" in request.fields else without_keys)
     world.run(6.5)
-    assert held.standing is SAFE
+    assert held.standing is not SAFE
+    assert len(world.requests("session/keepalive")) < 100
 
 
 def test_keep_alives_confirm_250_keys_each_in_turn(world):

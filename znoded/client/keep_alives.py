@@ -80,15 +80,20 @@ class KeepAlives:
         return set(response.get("missing", ()))
 
     async def _call(self, path: str, fields: Fields, keys: list[str], within_s: float) -> Fields:
-        """Send a keep-alive that asks if the lock znodes `keys` exist. If they exceed a frame, omit them."""
+        """Send a keep-alive that asks if the lock znodes `keys` exist. If they exceed a frame, ask about each half."""
         self._origin.check("this keep-alive")
-        if keys:
-            try:
-                return await self._client.call(path, {**fields, "keys": keys}, within_s=within_s)
-            except ApiError as error:
-                if error.code != "value_too_large":
-                    raise
-        return await self._client.call(path, fields, within_s=within_s)
+        io = self._client.io
+        until_s = io.now_s() + within_s
+        try:
+            return await self._client.call(path, {**fields, "keys": keys} if keys else fields, within_s=within_s)
+        except ApiError as error:
+            if error.code != "value_too_large" or len(keys) < 2:
+                raise
+        missing: list[str] = []
+        for half in keys[: len(keys) // 2], keys[len(keys) // 2 :]:
+            response = await self._call(path, fields, half, max(until_s - io.now_s(), 0.001))
+            missing += response.get("missing", ())
+        return {**response, "missing": missing}
 
     def _stop_collecting(self, key: tuple[int, str | None], batch: Batch) -> None:
         if self._collecting.get(key) is batch:
