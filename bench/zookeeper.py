@@ -5,8 +5,21 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+from bench import maven
 from bench.server import LOOPBACK, Server, ServerError
 
+VERSION = "3.9.5"
+#: What ZooKeeper's distribution has beside the dependencies in its POM.
+BUNDLED = (
+    "com.fasterxml.jackson.core:jackson-databind:2.15.2",
+    "commons-cli:commons-cli:1.5.0",
+    "io.dropwizard.metrics:metrics-core:4.1.12.1",
+    "org.eclipse.jetty:jetty-servlet:9.4.58.v20250814",
+    "org.slf4j:slf4j-api:2.0.13",
+    "org.slf4j:slf4j-simple:2.0.13",
+    "org.xerial.snappy:snappy-java:1.1.10.5",
+)
+OTHER_LOGGERS = ("ch.qos.logback:*", "org.slf4j:slf4j-log4j12")
 # What the server needs of a folder that also holds a whole Spark distribution.
 CLASS_PATH_PATTERNS = (
     "zookeeper-*.jar",
@@ -85,6 +98,11 @@ class ZooKeeper(Server):
             text += TLS_CONFIGURATION.format(port=self.tls.port, loopback=LOOPBACK)
             text += TLS_STORES.format(prefix="ssl", tls=self.tls)
         return text
+
+
+def server_jars(version: str = VERSION) -> Path:
+    """Returns the folder with the jars of a ZooKeeper server. It logs to standard error."""
+    return maven.jars(f"org.apache.zookeeper:zookeeper:{version}", *BUNDLED, without=OTHER_LOGGERS)
 
 
 def java() -> str:

@@ -1,4 +1,4 @@
-"""Real ZooKeeper servers on loopback ports: Debian's 3.8, 3.9.5, or the release in ZNODED_ENSEMBLE_JARS."""
+"""Real ZooKeeper servers on loopback ports: 3.9.5, or the release that ZNODED_ENSEMBLE_VERSION names."""
 
 from __future__ import annotations
 
@@ -6,15 +6,12 @@ import os
 import socket
 import subprocess
 from contextlib import suppress
-from pathlib import Path
 
-from bench.fetch_zookeeper import find_jars
 from bench.server import four_letter_word
+from bench.zookeeper import VERSION, server_jars
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import class_path
 
-JARS_VARIABLE = "ZNODED_ENSEMBLE_JARS"
 SMALL_JVM = ["-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 DEADLINE_S = 90.0
 #: Other numbers than those of a cell's members.
@@ -73,16 +70,12 @@ class OldServer:
 class Ensemble:
     """Servers that end with the block. One alone is standalone."""
 
-    def __init__(self, parts, directory, size=3, flags=(), is_newest=False):
-        """`is_newest` takes 3.9.5 in place of Debian's release."""
-        folder = os.environ.get(JARS_VARIABLE)
-        if is_newest and not folder:
-            folder = find_jars() or parts.missing("no ZooKeeper 3.9.5: run `make zookeeper`")
-        if folder:
-            parts.file(f"{folder}/zookeeper-3*.jar", f"the jars of a ZooKeeper server into {JARS_VARIABLE}={folder}")
+    def __init__(self, parts, directory, size=3, flags=()):
+        parts.program("mvn", "maven")
+        version = os.environ.get("ZNODED_ENSEMBLE_VERSION", VERSION)
         #: 3.4 needs a client port, and Curator 5 does not work with it.
-        self.is_3_4 = bool(folder) and any(Path(folder).glob("zookeeper-3.4.*.jar"))
-        libraries = f"{folder}/*" if folder else class_path(parts, "debian")
+        self.is_3_4 = version.startswith("3.4.")
+        libraries = f"{server_jars(version)}/*"
         java = [parts.program("java", "default-jre-headless"), *SMALL_JVM, *flags, "-cp", libraries]
         self.command = [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
         self.servers = [OldServer(directory, FIRST_ID + place) for place in range(size)]

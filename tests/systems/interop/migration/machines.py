@@ -128,6 +128,8 @@ class Setup:
     """What differs between ensembles. `settings(server, servers)` are the lines of a zoo.cfg beside the common ones."""
 
     size: int = 3
+    #: This many machines have no supervisor for their member.
+    unsupervised: int = 1
     server_flags: list[str] = field(default_factory=list)
     curator_flags: list[str] = field(default_factory=list)
     kazoo_options: dict = field(default_factory=dict)
@@ -145,8 +147,8 @@ class Setup:
 
 
 class Site:
-    def __init__(self, setup, machines):
-        self.setup, self.machines = setup, machines
+    def __init__(self, setup, ensemble):
+        self.setup, self.ensemble, self.machines = setup, ensemble, []
         self.workload = self.curator = self.original_files = None
 
     def srvr(self, machine):
@@ -213,36 +215,47 @@ class Site:
         if self.curator is not None:
             self.curator.say("finish", r"^ok \d+$")
             print("Curator:", self.curator.heard[-1])
+        self.check_logs()
+
+    def check_logs(self):
         for machine in self.machines:
             for log in (*machine.server.directory.glob("*.log"), *machine.server.data_dir.glob("znoded*/*.log")):
                 assert "Traceback" not in log.read_text(), log
 
 
 @contextmanager
-def running_site(parts, directory, setup):
-    """The first machine has no supervisor for its member."""
+def running_machines(parts, directory, setup):
+    """A site whose ZooKeeper serves, still without a workload."""
     with ExitStack() as stack:
         ensemble = stack.enter_context(Ensemble(parts, directory, setup.size, setup.server_flags))
         first_port = free_ports(port_count(setup.size))[0]
-        site = Site(setup, [])
+        site = Site(setup, ensemble)
         for place, server in enumerate(ensemble.servers):
             setup.write_files(server, ensemble.servers)
-            site.machines.append(machine := Machine(server, ensemble.command, first_port, is_supervised=place > 0))
+            machine = Machine(server, ensemble.command, first_port, is_supervised=place >= setup.unsupervised)
+            site.machines.append(machine)
             stack.callback(machine.close)
             machine.start_zookeeper()
-        if not ensemble.is_3_4:
-            java = compile_java(parts, class_path(parts, "debian", curator=True), Path(__file__).parent, directory)
         wait_until(lambda: all("Mode: " in site.srvr(each) for each in site.machines), "all servers to serve")
+        site.original_files = {path: facts for each in site.machines for path, facts in each.files().items()}
+        yield site
+
+
+@contextmanager
+def running_site(parts, directory, setup):
+    """A site with Kazoo and Curator at work."""
+    with running_machines(parts, directory, setup) as site, ExitStack() as stack:
+        ensemble = site.ensemble
         site.workload = stack.enter_context(Workload(WRITE_PAUSE_S))
         for _ in range(2):
             site.workload.join(ensemble.addresses, timeout=SESSION_TIMEOUT_S, **setup.kazoo_options)
         client = site.workload.participants[0].client
         client.retry(client.ensure_path, "/step")
         if not ensemble.is_3_4:
+            java = compile_java(parts, class_path(parts, "debian", curator=True), Path(__file__).parent, directory)
             flags = [*SMALL_JVM, f"-DsessionTimeoutMs={SESSION_TIMEOUT_S * 1000}", *setup.curator_flags]
             site.curator = stack.enter_context(Conversation([*java, *flags, "MigrationProgram", ensemble.addresses]))
             site.curator.wait_for("^ready$")
-        site.original_files = {path: facts for each in site.machines for path, facts in each.files().items()}
         yield site
 
 

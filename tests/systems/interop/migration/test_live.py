@@ -133,7 +133,7 @@ class Operator:
 @pytest.fixture
 def operator(parts, tmp_path):
     with ExitStack() as stack:
-        ensemble = stack.enter_context(Ensemble(parts, tmp_path, is_newest=True))
+        ensemble = stack.enter_context(Ensemble(parts, tmp_path))
         (tmp_path / "old.cfg").write_text(ensemble.zoo_cfg_with_all_addresses())
         text = f'tick_ms = 2000\n[limits]\nconnections_per_address = 0\n[migrate]\nzoo_cfg = "{tmp_path}/old.cfg"\n'
         cell = CellProcesses(tmp_path, lambda _number: text)
