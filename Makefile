@@ -59,7 +59,7 @@ ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run test quick ci-tests coverage mutate full $(PARTS) lint laptop bench helm control-plane minio zookeeper newest-python seeds docs news dist hooks
+.PHONY: help run test quick ci-tests coverage mutate full $(PARTS) lint laptop bench helm control-plane minio newest-python seeds docs news dist hooks
 
 help: ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -112,11 +112,8 @@ lint: $(VENV)/installed-lint ## check style and types
 laptop: $(VENV)/installed-test ## test the fixtures, the libraries and `znoded serve`, as the workflow does on macOS
 	$(PYTEST) tests/testing tests/systems/platforms tests/client
 
-interop: $(VENV)/installed-interop helm minio zookeeper $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/systems/interop/README.md
+interop: $(VENV)/installed-interop helm minio $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/systems/interop/README.md
 	$(PYTEST) --tier=interop
-
-zookeeper: $(BIN)/python
-	if command -v java >/dev/null; then $(BIN)/python -m bench.fetch_zookeeper; fi
 
 minio:
 	if command -v micromamba >/dev/null && ! [ -e $(TOOLS)/bin/minio ]; then \
@@ -151,7 +148,7 @@ rollout: $(VENV)/installed-test ## set up and change a cluster as the manual say
 	PATH="$(abspath $(BIN)):$$PATH" ansible-lint --offline --profile production conf/deploy*.yml
 	$(BIN)/python -m pytest --capture=no tests/systems/ansible/check_*.py $(ARGS)
 
-migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper version
+migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kills and failures; ZNODED_ENSEMBLE_VERSION chooses the ZooKeeper version
 	$(BIN)/python -m pytest -s tests/systems/interop/migration/test_in_place.py tests/systems/interop/migration/variants.py
 
 crash: $(VENV)/installed-test ## run the slow tests of power loss and corruption, then kill a server under load KILLS=200 times

@@ -41,11 +41,11 @@ from bench.driver import (
     load,
     void_reason,
 )
-from bench.fetch_zookeeper import find_jars
 from bench.run import VALUE_BYTES, configure_tls, machine, say
 from bench.server import ServerError
 from bench.table import table
 from bench.tier import Proxy
+from bench.zookeeper import NOT_MEASURED, can_run_zookeeper, server_jars
 
 SERVERS = {"znoded": "znoded", "zookeeper": "ZooKeeper"}
 VOTERS, SESSIONS = 5, 100
@@ -74,7 +74,7 @@ class Deployment:
             cluster = znoded_cell(directory, ports, relayed=True, voters=VOTERS)
             servers = [*cluster, Proxy(directory, next(ports), [])]
         else:
-            cluster = zookeeper_cell(options.zookeeper_jars, directory, ports, relayed=True, voters=VOTERS, observers=1)
+            cluster = zookeeper_cell(server_jars(), directory, ports, relayed=True, voters=VOTERS, observers=1)
             servers = list(cluster)
         self._cluster = cluster
         *self._voters, self._proxy = servers
@@ -240,23 +240,19 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--seconds", type=float, default=3.0, help="measured seconds of a round (default 3)")
     add("--warm-up", type=float, default=0.5, help="seconds before them that do not count (default 0.5)")
     add("--jvm-warm-up", type=float, default=75.0, help="seconds of load that ZooKeeper gets first (default 75)")
-    add("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
     add("--port", type=int, default=21890, help="first port to use, of up to 30 in a row (default 21890)")
     add("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
     add("--json", type=Path, default=CACHE / "deployment.json", help="file for every figure")
     options = parser.parse_args(arguments)
-    options.zookeeper_jars = find_jars(options.zookeeper_jars)
     if min([options.rounds, *(options.rates or ())]) < 1:
         parser.error("--rounds and --rates must be at least 1")
-    if options.server == "zookeeper" and options.zookeeper_jars is None:
-        parser.error("there is no folder with ZooKeeper's jars: give --zookeeper-jars DIR")
     return options
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(arguments)
-    if not options.server and not options.zookeeper_jars:
-        say("ZooKeeper is not measured: there is no folder with its jars. Give --zookeeper-jars DIR.")
+    if not options.server and not can_run_zookeeper():
+        say(NOT_MEASURED)
         options.server = "znoded"
     for directory in options.directory, options.json.parent:
         directory.mkdir(parents=True, exist_ok=True)

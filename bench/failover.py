@@ -1,4 +1,4 @@
-"""The failover of three servers with many sessions: znoded, and ZooKeeper beside it if its jars are found.
+"""The failover of three servers with many sessions: znoded, and ZooKeeper beside it if Java and Maven are there.
 
 The sessions are spread over the servers. They ping, hold watches, and read and write at a steady rate. A key that
 all of them watch changes regularly. In each round the leader is killed with SIGKILL, and stays down until the round
@@ -34,13 +34,12 @@ from bench.driver import (
     exit_status,
     load,
 )
-from bench.fetch_zookeeper import find_jars
 from bench.run import machine, measure_rounds, say, scratch_servers
 from bench.scale import ZOOKEEPER_HEAP_MB, warm_up_jvms
 from bench.server import ServerError
 from bench.table import table
 from bench.tier import large_members
-from bench.zookeeper import ZooKeeper
+from bench.zookeeper import NOT_MEASURED, ZooKeeper, can_run_zookeeper, server_jars
 
 #: When the leader is killed, as a share of `--seconds`.
 KILL_AT = 0.25
@@ -127,7 +126,6 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--rounds", type=int, default=5, help="failovers of each cluster (default 5)")
     add("--seconds", type=float, default=20.0, help="seconds of a round; the kill is after a quarter (default 20)")
     add("--jvm-warm-up", type=float, default=20.0, help="seconds of load before each round of ZooKeeper (default 20)")
-    add("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
     add("--port", type=int, default=21890, help="first port to use, of up to 18 in a row (default 21890)")
     add("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
     add("--json", type=Path, default=CACHE / "failover.json", help="file for every figure")
@@ -138,10 +136,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(arguments)
     for directory in options.directory, options.json.parent:
         directory.mkdir(parents=True, exist_ok=True)
-    if (jars := find_jars(options.zookeeper_jars)) is None:
-        say("ZooKeeper is not measured: give --zookeeper-jars DIR, or run `python -m bench.fetch_zookeeper` first.")
+    if not can_run_zookeeper():
+        say(NOT_MEASURED)
     report = {"machine": machine()}
     try:
+        jars = server_jars() if can_run_zookeeper() else None
         with scratch_servers(make_cells, jars, options, ZOOKEEPER_HEAP_MB) as (cells, _):
             for cell in cells:
                 cell.start()

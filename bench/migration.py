@@ -20,8 +20,8 @@ from pathlib import Path
 
 from bench.cell import MEMBERS, Cluster, ZnodedMember, ZooKeeperMember
 from bench.driver import CACHE, BackgroundLoad, DriverError, Result, load
-from bench.fetch_zookeeper import find_jars
 from bench.server import LOOPBACK, ServerError, four_letter_word
+from bench.zookeeper import server_jars
 from znoded.admin.responses.migration import CUTOVER
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.migrate.client import MigrationClient
@@ -117,17 +117,13 @@ def measure(jars: Path, directory: Path, port: int, seconds: float) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.migration", description=__doc__)
-    parser.add_argument("--zookeeper-jars", help="a folder with ZooKeeper 3.9.5; see python -m bench.fetch_zookeeper")
     parser.add_argument("--seconds", type=float, default=10.0, help="of each load (default: 10)")
     parser.add_argument("--port", type=int, default=12_000, help="the first of 18 free ports (default: 12000)")
     options = parser.parse_args()
-    jars = find_jars(options.zookeeper_jars)
-    if jars is None:
-        sys.exit("no jars of ZooKeeper: name them with --zookeeper-jars, or run python -m bench.fetch_zookeeper")
     CACHE.mkdir(parents=True, exist_ok=True)
     try:
         with tempfile.TemporaryDirectory(dir=CACHE) as directory:
-            are_met = measure(jars, Path(directory), options.port, options.seconds)
+            are_met = measure(server_jars(), Path(directory), options.port, options.seconds)
     except (DriverError, ServerError) as error:
         sys.exit(str(error))
     print("both goals are met" if are_met else "a goal is missed")

@@ -1,4 +1,4 @@
-"""Measures znoded and, where it can be found, ZooKeeper 3.9.5 beside it, and prints how they compare.
+"""Measures znoded and, if Java and Maven are installed, ZooKeeper 3.9.5 beside it, and prints how they compare.
 
     python -m bench              every closed-loop and open-loop workload, five rounds of each server in turn
     python -m bench --cell       the same for a cell of three members beside an ensemble of three servers
@@ -44,7 +44,6 @@ from bench.driver import (
     void_reason,
 )
 from bench.etcd import EtcdMember, etcd_version
-from bench.fetch_zookeeper import fetch, find_jars
 from bench.lock import handovers
 from bench.memory import measure_memory, memory_table
 from bench.open_loop import CELL_OPEN_LOOPS, OPEN_LOOPS, SETTINGS, OpenLoop, open_loop_table
@@ -64,7 +63,7 @@ from bench.workloads import (
     needs_cell,
 )
 from bench.znoded import Znoded
-from bench.zookeeper import HEAP_MB, ZooKeeper
+from bench.zookeeper import HEAP_MB, NOT_MEASURED, ZooKeeper, can_run_zookeeper, server_jars
 from znoded.testing.certificates import make_certificates
 
 Progress = Callable[[str], None]
@@ -82,10 +81,11 @@ MIN_RUN_S = 0.1
 
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(arguments)
-    jars = None if options.etcd else find_jars(options.zookeeper_jars) or (fetch() if options.fetch else None)
+    with_zookeeper = not options.etcd and can_run_zookeeper()
     options.directory.mkdir(parents=True, exist_ok=True)
-    report: dict[str, Any] = {"machine": machine(), "servers": ["znoded", *(["ZooKeeper"] if jars else [])]}
+    report: dict[str, Any] = {"machine": machine(), "servers": ["znoded", *(["ZooKeeper"] if with_zookeeper else [])]}
     try:
+        jars = server_jars() if with_zookeeper else None
         if options.memory:
             with scratch_servers(make_servers, jars, options) as (servers, _):
                 znodes, sessions = options.znodes or MEMORY_ZNODES, options.sessions or MEMORY_SESSIONS
@@ -98,8 +98,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except (DriverError, ServerError) as error:
         print(error, file=sys.stderr)
         return exit_status(error)
-    if jars is None and not options.etcd:
-        say("ZooKeeper was not measured: there is no folder with its jars. Give --zookeeper-jars DIR, or --fetch.")
+    if not with_zookeeper and not options.etcd:
+        say(NOT_MEASURED)
     options.json.parent.mkdir(parents=True, exist_ok=True)
     options.json.write_text(json.dumps(report, indent=1) + "\n")
     voids = [
@@ -120,8 +120,6 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     what.add_argument("--traffic", action="store_true", help="measure ACLs, lists, multis, large values and mutual TLS")
     what.add_argument("--distant", action="store_true", help="measure linearizable reads between distant members")
     what.add_argument("--etcd", action="store_true", help="measure a cell of three beside the `etcd` on the PATH")
-    parser.add_argument("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
-    parser.add_argument("--fetch", action="store_true", help="fetch the jars (about 450 MB, once) when there are none")
     parser.add_argument(
         "--only",
         action="append",

@@ -30,11 +30,11 @@ from typing import Any
 
 from bench.cell import MEMBERS, Cluster, zookeeper_cell
 from bench.driver import CACHE, EXIT_VOID, FAULTS, BackgroundSteady, DriverError, Result, VoidRun, load, steady
-from bench.fetch_zookeeper import find_jars
 from bench.run import machine, say
 from bench.server import Server, ServerError
 from bench.table import table
 from bench.tier import Proxy, cpu_shares, large_members
+from bench.zookeeper import can_run_zookeeper, server_jars
 from znoded.testing.local_cluster import LocalCluster
 
 PHASES = ("idle", "load", "events", "kill")
@@ -84,7 +84,7 @@ class Deployment:
         self._running = running
         self._members = [] if run.zookeeper else large_members(self._directory, self._free_ports)
         if run.zookeeper:
-            self._cell = zookeeper_cell(options.zookeeper_jars, self._directory, self._free_ports, ZOOKEEPER_HEAP_MB)
+            self._cell = zookeeper_cell(server_jars(), self._directory, self._free_ports, ZOOKEEPER_HEAP_MB)
         else:
             self._cell = Cluster(self._members)
         running.callback(self._cell.stop)
@@ -286,18 +286,14 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--rewatch-delay", type=float, default=2.0, help="seconds from an event to the read, at least (default 2)")
     add("--seconds", type=float, default=20.0, help="measured seconds of a phase; thrice that with kills (default 20)")
     add("--jvm-warm-up", type=float, default=20.0, help="seconds of load that ZooKeeper gets first (default 20)")
-    add("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
     add("--port", type=int, default=21890, help="first port to use, of up to 26 in a row (default 21890)")
     add("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
     add("--json", type=Path, default=CACHE / "scale.json", help="file for every figure")
     options = parser.parse_args(arguments)
-    options.zookeeper_jars = find_jars(options.zookeeper_jars)
     if options.sessions is None and (options.proxies or options.zookeeper):
         parser.error("--proxies and --zookeeper describe one cluster: add --sessions")
     if options.zookeeper and options.proxies:
         parser.error("ZooKeeper has no proxies: leave out --proxies")
-    if options.zookeeper and options.zookeeper_jars is None:
-        parser.error("there is no folder with ZooKeeper's jars: give --zookeeper-jars DIR")
     return options
 
 
@@ -307,7 +303,7 @@ def chosen_runs(options: argparse.Namespace) -> list[Run]:
         replace(run, phases=phases)
         for run in runs
         if (phases := [phase for phase in run.phases if phase in (options.only or PHASES)])
-        and (options.zookeeper_jars or not run.zookeeper)
+        and (not run.zookeeper or options.zookeeper or can_run_zookeeper())
     ]
 
 

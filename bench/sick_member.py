@@ -20,7 +20,6 @@ from itertools import count, groupby
 from pathlib import Path
 
 from bench.driver import CACHE, DriverError, driver_cell, load
-from bench.fetch_zookeeper import find_jars
 from bench.paced_client import PATH, REQUESTS, PacedClient, p99_ms
 from bench.run import say
 from bench.server import Server, ServerError
@@ -34,6 +33,7 @@ from bench.sick_cluster import (
 )
 from bench.table import table
 from bench.tier import cpu_shares
+from bench.zookeeper import NOT_MEASURED, can_run_zookeeper, server_jars
 from tests.faults.drill.disk import PAUSED_S
 
 SICK_CASES = [
@@ -53,7 +53,6 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("--only", nargs="+", choices=SICK_CASES + OTHER_CASES, default=SICK_CASES, metavar="CASE", help="%(choices)s")
     add("--server", choices=("znoded", "zookeeper"), help="measure only this one")
-    add("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
     add("--seconds", type=float, default=7, help="measured while healthy, and again while sick (default 7)")
     add("--settle", type=float, default=15, help="seconds after the onset that do not count (default 15)")
     add("--rate", type=float, default=5, help="operations a second of each of the 16 clients (default 5)")
@@ -62,11 +61,7 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--signals", action="store_true", help="take the CPU away by SIGSTOP, even if a cgroup can be made")
     add("--port", type=int, default=27_600, help="the first of 21 ports (default 27600)")
     add("--directory", type=Path, default=CACHE, help="where the servers keep their data")
-    options = parser.parse_args(arguments)
-    options.zookeeper_jars = find_jars(options.zookeeper_jars)
-    if options.server == "zookeeper" and options.zookeeper_jars is None:
-        parser.error("there is no folder with ZooKeeper's jars: give --zookeeper-jars DIR")
-    return options
+    return parser.parse_args(arguments)
 
 
 def sickness(case: str, servers: SickCluster, member: Server, by_signals: bool) -> AbstractContextManager[None]:
@@ -209,7 +204,7 @@ def zookeeper_rows(options: argparse.Namespace) -> Iterator[dict[str, str]]:
     """Measure the cases on shared ensembles, since a JVM takes long to warm up."""
     cases = [case for case in ("all-slow", *SICK_CASES) if case in options.only]
     for relayed, group in groupby(cases, lambda case: case.startswith("delay")):
-        with running(options.zookeeper_jars, relayed, options) as servers:
+        with running(server_jars(), relayed, options) as servers:
             warm_leaders = set()
             for case in group:
                 servers.cluster.wait_until_it_serves()
@@ -229,10 +224,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         if options.server != "zookeeper":
             rows.extend(znoded_rows(options))
-        if options.server != "znoded" and options.zookeeper_jars:
+        if options.server == "zookeeper" or (options.server is None and can_run_zookeeper()):
             rows.extend(zookeeper_rows(options))
         elif options.server is None:
-            say("ZooKeeper was not measured: there is no folder with its jars. Give --zookeeper-jars DIR.")
+            say(NOT_MEASURED)
     except* (DriverError, ServerError) as errors:
         say(str(errors.exceptions[0]))
         status = 1

@@ -20,22 +20,7 @@ BUNDLED = (
     "org.xerial.snappy:snappy-java:1.1.10.5",
 )
 OTHER_LOGGERS = ("ch.qos.logback:*", "org.slf4j:slf4j-log4j12")
-# What the server needs of a folder that also holds a whole Spark distribution.
-CLASS_PATH_PATTERNS = (
-    "zookeeper-*.jar",
-    "netty-*.jar",
-    "slf4j-api-*.jar",
-    "log4j-api-*.jar",
-    "log4j-core-*.jar",
-    "log4j-slf4j2-impl-*.jar",
-    "snappy-java-*.jar",
-    "metrics-core-*.jar",
-    "commons-io-*.jar",
-    "commons-cli-*.jar",
-    "jline-2*.jar",
-    "jackson-*.jar",
-    "audience-annotations-*.jar",
-)
+NOT_MEASURED = "ZooKeeper is not measured: install Java and Maven (Debian: default-jre-headless maven)"
 #: What `zkServer.sh` gives.
 HEAP_MB = 1000
 CONFIGURATION = """\
@@ -84,9 +69,9 @@ class ZooKeeper(Server):
         return [
             java(),
             f"-Xmx{self._heap_mb}m",
-            "-Dlog4j2.level=WARN",
+            "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
             "-cp",
-            class_path(self.jars),
+            f"{self.jars}/*",
             "org.apache.zookeeper.server.quorum.QuorumPeerMain",
             str(config_path),
         ]
@@ -105,17 +90,14 @@ def server_jars(version: str = VERSION) -> Path:
     return maven.jars(f"org.apache.zookeeper:zookeeper:{version}", *BUNDLED, without=OTHER_LOGGERS)
 
 
+def can_run_zookeeper() -> bool:
+    """Returns whether Java and Maven are installed."""
+    return all(map(shutil.which, ("java", "mvn")))
+
+
 def java() -> str:
     """The path of the Java launcher."""
     found = shutil.which("java")
     if found is None:
         raise ServerError("no `java` on the PATH: install a Java 17 runtime (Debian: openjdk-17-jre-headless)")
     return found
-
-
-def class_path(jars: Path) -> str:
-    """The class path of a ZooKeeper server or `zkCli`, from a folder of jars."""
-    found = [str(path) for pattern in CLASS_PATH_PATTERNS for path in sorted(Path(jars).glob(pattern))]
-    if not any("/zookeeper-jute-" in path for path in found):
-        raise ServerError(f"{jars} holds no zookeeper-*.jar and zookeeper-jute-*.jar")
-    return ":".join(found)

@@ -34,7 +34,6 @@ def test_members_of_a_znoded_cell_know_each_other(tmp_path: Path) -> None:
 
 
 def test_servers_of_an_ensemble_know_each_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bench.zookeeper.class_path", lambda _jars: "")
     monkeypatch.setattr("bench.zookeeper.java", lambda: "java")
     cell = zookeeper_cell(tmp_path, tmp_path, count(FIRST_PORT))
     lines = set()
@@ -69,7 +68,7 @@ def test_workloads_of_one_server_and_of_cells_have_names_of_their_own() -> None:
 def test_a_cell_is_measured(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bench.run.find_jars", lambda _given: None)
+    monkeypatch.setattr("bench.run.can_run_zookeeper", lambda: False)
     results = tmp_path / "results.json"
     timing = ["--rounds", "1", "--seconds", "1", "--warm-up", "0"]
     files = ["--directory", str(tmp_path / "data"), "--json", str(results)]

@@ -19,7 +19,7 @@ def benchmark(directory: Path, *arguments: str) -> int:
 
 @pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 def test_each_round_kills_a_leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(failover, "find_jars", lambda _given: None)
+    monkeypatch.setattr(failover, "can_run_zookeeper", lambda: False)
     monkeypatch.setattr(failover, "SESSIONS_PER_PROCESS", 30)
     assert benchmark(tmp_path, "--sessions", "60", "--rounds", "2", "--seconds", "2") in (0, EXIT_VOID)
     first, second = json.loads((tmp_path / "results.json").read_text())["runs"]["znoded"]

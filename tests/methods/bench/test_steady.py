@@ -181,7 +181,7 @@ def test_idle_sessions_ping(port: int) -> None:
 def test_the_benchmark_runs_an_open_loop_workload(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bench.run.find_jars", lambda _given: None)
+    monkeypatch.setattr("bench.run.can_run_zookeeper", lambda: False)
     results = tmp_path / "results.json"
     files = ["--directory", str(tmp_path / "data"), "--json", str(results), "--port", "25980"]
     assert main(["--only", "hot-key", "--sessions", "7", "--rounds", "1", "--seconds", "0.5", *files]) == 0

@@ -71,7 +71,7 @@ def test_keys_that_are_filled_after_a_login_need_it(port, client):
 def test_three_members_are_measured_over_mutual_tls(tmp_path, capsys, monkeypatch):
     if not tls_driver_builds():
         pytest.skip("there are no OpenSSL headers (libssl-dev)")
-    monkeypatch.setattr("bench.run.find_jars", lambda _given: None)
+    monkeypatch.setattr("bench.run.can_run_zookeeper", lambda: False)
     results = tmp_path / "results.json"
     files = ["--directory", str(tmp_path / "data"), "--json", str(results), "--port", "25990"]
     timing = ["--rounds", "1", "--seconds", "1", "--warm-up", "0"]

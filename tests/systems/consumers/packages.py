@@ -10,11 +10,12 @@ import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
-from bench import fetch_zookeeper
+from bench import maven
 from tests.support.server_process import ROOT
 
 CACHE = ROOT / ".cache" / "consumers"
 SOLR = "apache-solr=10.0.0"
+SPARK = "org.apache.spark:spark-core_2.13:4.3.0"
 ZUUL = "zuul==14.3.0"
 TOOZ = "tooz==9.1.0"
 
@@ -39,7 +40,7 @@ def solr() -> Path:
 
 
 def spark_jars() -> Path:
-    return _cached(fetch_zookeeper.PACKAGE, fetch_zookeeper.fetch)
+    return maven.jars(SPARK)
 
 
 def debian(*wanted: str) -> Path:
