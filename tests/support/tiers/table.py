@@ -15,9 +15,10 @@ PART_CPU_SECONDS = 3600
 
 
 def scopes(test: str) -> list[str]:
-    """Return the rows that would apply to a test's id, narrowest first: case, function, class, file and folders."""
-    function = test.partition("[")[0]
-    return [test, function, *reversed([function[: each.start()] for each in re.finditer("/|::", function)])]
+    """Return the rows that fit a test's id, narrowest first: case, variant, function, class, file and folders."""
+    function, _, case = test.partition("[")
+    variant = f"{function}[{case.partition('-')[0]}-*]"
+    return [test, variant, function, *reversed([function[: each.start()] for each in re.finditer("/|::", function)])]
 
 
 class Tiers:

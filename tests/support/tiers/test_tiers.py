@@ -79,7 +79,7 @@ def test_each_row_and_each_killer_is_collected_by_pytest():
 
 EXAMPLE = {
     TEST: {"tests": ["tests/a/test_b.py::test_c[x/y::z]"]},
-    CI: {"tests": ["tests/a/test_b.py::test_c"]},
+    CI: {"tests": ["tests/a/test_b.py::test_c", "tests/a/test_b.py::test_d[new-*]"]},
     "part": {"tests": ["tests/a"]},
 }
 
@@ -92,6 +92,8 @@ EXAMPLE = {
         ("tests/a/test_b.py::test_c[x/y::z]", False, TEST),
         ("tests/a/test_b.py::test_c[x]", False, CI),
         ("tests/a/test_b.py::test_cd", True, "part"),
+        ("tests/a/test_b.py::test_d[new-x-y]", True, CI),
+        ("tests/a/test_b.py::test_d[old-new-y]", True, "part"),
         ("tests/a/test_kills.py::test_c[1]", False, CI),
         ("tests/a/test_kills.py::test_c[2]", False, "part"),
     ],

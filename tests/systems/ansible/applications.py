@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 from tests.systems.ansible.machines import Machine
 from tests.systems.ansible.manual import Operator
 from tests.systems.interop.conftest import Parts
-from tests.systems.interop.java_programs import class_path, compile_java
+from tests.systems.interop.java_programs import compile_java, curator_class_path
 
 SOURCES = Path(__file__).parent / "clients"
 NAMES = ("kazoo", "curator")
@@ -27,7 +27,7 @@ class Applications:
     def __init__(self, machine: Machine, operator: Operator) -> None:
         self._machine, self._operator = machine, operator
         self._copy_files()
-        java = compile_java(Parts(), class_path(Parts(), "debian", curator=True), SOURCES, machine.home)
+        java = compile_java(Parts(), curator_class_path(Parts()), SOURCES, machine.home)
         commands = {
             "kazoo": shlex.join([sys.executable, str(SOURCES / "kazoo_holder.py")]),
             "curator": shlex.join([*java, "CuratorHolder"]).replace(str(machine.home), "."),

@@ -1,49 +1,54 @@
-"""Compiling and running the Java programs, with Debian's libraries or with newer jars."""
+"""Compiles and runs the Java programs, with libraries from Maven."""
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
+from bench import maven, zookeeper
 from tests.systems.interop.conftest import Parts
 from tests.systems.interop.programs import build
 
-JARS_VARIABLE = "ZNODED_ZOOKEEPER_JARS"
-DEBIAN_JARS = Path("/usr/share/java")
 SHARED_SOURCES = Path(__file__).parent / "java"
 EXAMPLES = Path(__file__).parents[3] / "examples/java"
 #: The programs are too short to gain from the optimizing compiler or a concurrent collector.
 QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 
-# Debian's ZooKeeper 3.8 and Curator 5.4, and what they need that zookeeper.jar's manifest does not name.
-DEBIAN_PARTS = (
-    ("zookeeper.jar", "libzookeeper-java"),
-    ("zookeeper-jute.jar", "libzookeeper-java"),
-    ("slf4j-api.jar", "libslf4j-java"),
-    ("slf4j-nop.jar", "libslf4j-java"),
-    ("netty-resolver.jar", "libnetty-java"),
-    ("netty-codec.jar", "libnetty-java"),
+#: The oldest and the newest Curator that the manual claims, each with its ZooKeeper client.
+VARIANTS = {"oldest": ("5.0.0", "3.6.0"), "newest": ("5.9.0", zookeeper.VERSION)}
+#: The releases whose client and shell have all features that the checks use.
+CLIENT_VERSIONS = (zookeeper.VERSION, "3.10.0")
+#: What the shell needs, and what the client of 3.10 needs for TLS.
+OPTIONAL_FOR_CLIENTS = (
+    "commons-cli:commons-cli:1.5.0",
+    "io.netty:netty-handler:4.1.138.Final",
+    "io.netty:netty-transport-native-epoll:4.1.138.Final",
 )
-DEBIAN_CURATOR_PARTS = (
-    ("curator-recipes.jar", "libcurator-recipes-java"),
-    ("curator-framework.jar", "libcurator-framework-java"),
-    ("curator-client.jar", "libcurator-client-java"),
-    ("guava.jar", "libguava-java"),
-)
-
-# Each variant of the libraries is a test of its own; the newer jars take part where the variable says where they are.
-VARIANTS = ["debian", "jars"] if os.environ.get(JARS_VARIABLE) else ["debian"]
+SILENT_LOGGER = ("org.slf4j:slf4j-api:2.0.13", "org.slf4j:slf4j-nop:2.0.13")
 
 
-def class_path(parts: Parts, variant: str, *, curator: bool = False) -> str:
-    """The class path of a variant of the libraries. A missing part is told to `parts`."""
-    if variant == "jars":
-        folder = Path(os.environ[JARS_VARIABLE])
-        for wanted in ("zookeeper-*.jar", "curator-recipes-*.jar") if curator else ("zookeeper-*.jar",):
-            parts.file(f"{folder}/{wanted}", f"the jars of ZooKeeper and Curator into {JARS_VARIABLE}={folder}")
-        return f"{folder}/*"
-    wanted_parts = DEBIAN_PARTS + (DEBIAN_CURATOR_PARTS if curator else ())
-    return ":".join(str(parts.file(f"{DEBIAN_JARS}/{jar}", package)) for jar, package in wanted_parts)
+def maven_class_path(parts: Parts, *coordinates: str) -> str:
+    """Return the class path of these libraries and their dependencies. They log nothing."""
+    parts.program("mvn", "maven")
+    return f"{maven.jars(*coordinates, *SILENT_LOGGER, without=(*zookeeper.OTHER_LOGGERS, 'log4j:log4j'))}/*"
+
+
+def curator_class_path(parts: Parts, variant: str = "newest") -> str:
+    """Return the class path of Curator and ZooKeeper's client."""
+    curator, client = VARIANTS[variant]
+    return maven_class_path(
+        parts, f"org.apache.curator:curator-recipes:{curator}", f"org.apache.zookeeper:zookeeper:{client}"
+    )
+
+
+def client_class_path(parts: Parts, version: str) -> str:
+    """Return the class path of ZooKeeper's client and shell."""
+    return maven_class_path(parts, f"org.apache.zookeeper:zookeeper:{version}", *OPTIONAL_FOR_CLIENTS)
+
+
+def zookeeper_class_path(parts: Parts) -> str:
+    """Return the class path of ZooKeeper's server and shell."""
+    parts.program("mvn", "maven")
+    return f"{zookeeper.server_jars()}/*"
 
 
 def compile_java(parts: Parts, libraries: str, sources: Path, directory: Path) -> list[str]:

@@ -13,7 +13,7 @@ import pytest
 from tests.support.bundles import INSTALL_MEMBERS, RENEW, Operator
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import VARIANTS, class_path, compile_java
+from tests.systems.interop.java_programs import VARIANTS, compile_java, curator_class_path
 
 JAVA = """import java.nio.file.*; import org.apache.curator.framework.*; import org.apache.curator.retry.*;
 class Page { public static void main(String[] arguments) throws Exception { %s client.close(); System.exit(0); } }"""
@@ -48,7 +48,7 @@ def test_kazoo(operator):
 @pytest.mark.parametrize("variant", VARIANTS)
 def test_curator(operator, parts, variant, tmp_path):
     (tmp_path / "Page.java").write_text(JAVA % operator.block("CuratorFramework"))
-    java = compile_java(parts, class_path(parts, variant, curator=True), tmp_path, tmp_path)
+    java = compile_java(parts, curator_class_path(parts, variant), tmp_path, tmp_path)
     operator.run(shlex.join([*java, "Page"]), "prod")
     operator.run("znoded rm /from-curator --profile admin.toml", "prod")
 

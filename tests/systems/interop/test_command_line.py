@@ -16,7 +16,7 @@ from tests.cli.znodes.subtree_commands import SubtreeCommands
 from tests.cli.znodes.tree_commands import TreeCommands, WatchCommands
 from tests.cli.znodes.user_programs import UserPrograms
 from tests.support.server_process import free_port
-from tests.systems.interop.java_programs import class_path
+from tests.systems.interop.java_programs import zookeeper_class_path
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +28,7 @@ def zookeeper(parts, tmp_path_factory):
     )
     java = parts.program("java", "default-jre-headless")
     options = "-Xmx128m", "-Dzookeeper.extendedTypesEnabled=true", "-Dznode.container.checkIntervalMs=86400000"
-    command = [java, *options, "-cp", class_path(parts, "debian"), "org.apache.zookeeper.server.ZooKeeperServerMain"]
+    command = [java, *options, "-cp", zookeeper_class_path(parts), "org.apache.zookeeper.server.ZooKeeperServerMain"]
     with subprocess.Popen([*command, directory / "zoo.cfg"], stdin=subprocess.DEVNULL) as process:
         try:
             deadline_s = time.monotonic() + 120

@@ -13,7 +13,7 @@ import pytest
 
 from tests.config.deployments import DEPLOYMENTS, DIGEST_JAAS, LIMITS, lay_out, servers
 from tests.systems.interop.conftest import Parts
-from tests.systems.interop.java_programs import VARIANTS, class_path, compile_java
+from tests.systems.interop.java_programs import compile_java, zookeeper_class_path
 from znoded.config import Config, ConfigError, load_zoo_cfg
 from znoded.config.values import bind_address
 from znoded.config.zoo_cfg import jaas
@@ -66,10 +66,10 @@ JAAS_FILES = [
 PIECES = ["a", "b", "=", ":", " ", "\t", "\f", "\\", "\\", "\n", "\n", "\r", "\r\n", "#", "!", "\\u0041", "\\n", "\xe9"]
 
 
-@pytest.fixture(scope="module", params=VARIANTS)
-def java(request: pytest.FixtureRequest, parts: Parts, tmp_path_factory: pytest.TempPathFactory) -> Parser:
+@pytest.fixture(scope="module")
+def java(parts: Parts, tmp_path_factory: pytest.TempPathFactory) -> Parser:
     sources = Path(__file__).parent / "config_parser"
-    command = compile_java(parts, class_path(parts, request.param), sources, tmp_path_factory.mktemp("classes"))
+    command = compile_java(parts, zookeeper_class_path(parts), sources, tmp_path_factory.mktemp("classes"))
 
     def parse(paths: list[str]) -> list[dict[str, str] | None]:
         done = subprocess.run(

@@ -15,7 +15,7 @@ import pytest
 
 from tests.support.server_process import ROOT, TWISTD, free_port
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import class_path
+from tests.systems.interop.java_programs import zookeeper_class_path
 
 REALM = "EXAMPLE.TEST"
 DEADLINE_S = 90
@@ -189,7 +189,7 @@ def test_the_java_client_and_kazoo_log_in(realm, cluster, parts):
     jaas.write_text(JAAS.format(section="Client", keytab=realm.home / "billing.keytab", principal="billing/app1"))
     java = [parts.program("java", "default-jre-headless"), "-Xmx256m", "-XX:TieredStopAtLevel=1"]
     java += [f"-Djava.security.auth.login.config={jaas}", f"-Djava.security.krb5.conf={realm.home}/krb5.conf"]
-    java += [f"-Dzookeeper.server.principal=zookeeper/localhost@{REALM}", "-cp", class_path(parts, "debian")]
+    java += [f"-Dzookeeper.server.principal=zookeeper/localhost@{REALM}", "-cp", zookeeper_class_path(parts)]
     shell = [*java, "org.apache.zookeeper.ZooKeeperMain", "-server", f"127.0.0.1:{cluster[0][0]}"]
     script = "create /a from-java sasl:billing:cdrwa,sasl:alice:r\nget /a\nwhoami\nquit\n"
     said = realm.run(shell, input=script).stdout

@@ -16,7 +16,7 @@ from kazoo.client import KazooClient
 from tests.contract.docs.shell_blocks import ShellBlocks
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import InThread, wait_until
-from tests.systems.interop.java_programs import class_path, compile_java
+from tests.systems.interop.java_programs import compile_java, curator_class_path
 from znoded.command import main
 from znoded.config import parse
 from znoded.config.toml_writing import to_toml
@@ -101,7 +101,7 @@ def test_an_open_cluster_gets_mutual_tls_and_clients_keep_their_sessions(tmp_pat
     members = [Member(tmp_path / str(number), number, ports) for number in HOSTS]
     plain_status, tls_status = (re.sub(r"zk1\S+", hosts, each).split() for each in re.findall(r"`znoded (.*?)`", PAGE))
     Path("Page.java").write_text(JAVA)
-    java = compile_java(parts, class_path(parts, "debian", curator=True), tmp_path, tmp_path)
+    java = compile_java(parts, curator_class_path(parts), tmp_path, tmp_path)
     names = {name: host for number, host in HOSTS.items() for name in (f"zk{number}.example", f"10.0.0.{number}")}
     ShellBlocks("operate/mutual-tls.md").run("znoded certs", names | {"2181": ports["client"]})
     retry = {"max_tries": -1, "max_delay": 0.2}

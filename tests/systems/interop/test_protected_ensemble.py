@@ -14,7 +14,7 @@ from cryptography.x509 import load_pem_x509_certificates
 from kazoo.client import KazooClient
 
 from tests.support.server_process import ServerProcess, free_port
-from tests.systems.interop.java_programs import VARIANTS, class_path
+from tests.systems.interop.java_programs import zookeeper_class_path
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.net.tls.key_stores import load_keys, load_trusted
 from znoded.testing.certificates import make_certificates
@@ -76,7 +76,7 @@ def quorum_port(parts, stores, tmp_path_factory):
     command = [
         parts.program("java", "default-jdk-headless"),
         *("-Xmx128m", "-XX:TieredStopAtLevel=1", f"-Djava.security.auth.login.config={directory}/jaas.conf"),
-        *("-cp", class_path(parts, VARIANTS[-1]), "org.apache.zookeeper.server.quorum.QuorumPeerMain"),
+        *("-cp", zookeeper_class_path(parts), "org.apache.zookeeper.server.quorum.QuorumPeerMain"),
         configure(directory, stores, port, "jks"),
     ]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:

@@ -15,7 +15,7 @@ from tests.support.pki import PASSWORD, Pki
 from tests.support.server_process import ROOT, TWISTD, free_port
 from tests.support.waiting import wait_for_text
 from tests.systems.interop.conftest import Parts
-from tests.systems.interop.java_programs import VARIANTS, class_path, compile_java
+from tests.systems.interop.java_programs import VARIANTS, compile_java, curator_class_path
 from tests.systems.interop.programs import build, check_names, run_checks
 
 SOURCES = Path(__file__).parent / "secured"
@@ -107,7 +107,7 @@ def expect_in_log(home: Path, text: str) -> None:
 def test_the_java_client_uses_the_cluster_and_bad_credentials_are_refused(
     tmp_path: Path, parts: Parts, variant: str
 ) -> None:
-    libraries = class_path(parts, variant)
+    libraries = curator_class_path(parts, variant)
     make_stores(tmp_path, parts.program("keytool", "default-jre-headless"))
     homes = {number: tmp_path / f"member{number}" for number in (1, 2, 3)}
     plain, secure = ({number: free_port() for number in homes} for _ in range(2))

@@ -11,7 +11,7 @@ from tests.cli.running import Znoded
 from tests.recipes.proxy import Proxy
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import class_path, compile_java
+from tests.systems.interop.java_programs import compile_java, curator_class_path
 from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
 
@@ -44,7 +44,7 @@ def received_zxid(member, backup):
 
 
 def test_received_events_are_not_repeated_and_swallowed_ones_are_not_lost(parts, tmp_path):
-    java = compile_java(parts, class_path(parts, "debian"), Path(__file__).parent / "listener", tmp_path)
+    java = compile_java(parts, curator_class_path(parts), Path(__file__).parent / "listener", tmp_path)
     with contextlib.ExitStack() as stack:
         cell = stack.enter_context(CellProcesses(tmp_path, lambda _number: ""))
         writer = KazooClient(cell[2].address, timeout=40)

@@ -9,11 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.systems.interop.conftest import Parts
-from tests.systems.interop.java_programs import JARS_VARIABLE, QUICK_JVM, VARIANTS, class_path
+from tests.systems.interop.java_programs import CLIENT_VERSIONS, QUICK_JVM, client_class_path
 from tests.systems.interop.member import SUPER_PASSWORD, member
 
 SCRIPT_TIMEOUT_S = 120
-DEBIAN_SCRIPT_FOLDER = "/usr/share/zookeeper/bin"
 MAIN_CLASS = "org.apache.zookeeper.ZooKeeperMain"
 
 # Each step's name, its command, and a regular expression for something that only this command can have printed.
@@ -56,20 +55,12 @@ STEPS = [
 ]
 
 
-def shell_command(parts: Parts, variant: str) -> list[str]:
-    """Debian's zkCli.sh, or the same program out of the newer jars."""
-    if variant == "debian":
-        return [parts.program("zkCli.sh", "zookeeper", also_in=[DEBIAN_SCRIPT_FOLDER])]
-    jars = class_path(parts, variant)
-    parts.file(f"{jars[:-2]}/jline-*.jar", f"jline into the folder of {JARS_VARIABLE}")
-    return [parts.program("java", "default-jre-headless"), *QUICK_JVM, "-cp", jars, MAIN_CLASS]
-
-
-@pytest.fixture(scope="module", params=VARIANTS)
+@pytest.fixture(scope="module", params=CLIENT_VERSIONS)
 def output(request: pytest.FixtureRequest, parts: Parts, tmp_path_factory: pytest.TempPathFactory) -> str:
     """All that the shell prints when it is given every step's command, one after another."""
     directory: Path = tmp_path_factory.mktemp("zkcli")
-    command = shell_command(parts, request.param)
+    command = [parts.program("java", "default-jre-headless"), *QUICK_JVM]
+    command += ["-cp", client_class_path(parts, request.param), MAIN_CLASS]
     script = "".join(f"{lines}\n" for _, lines, _ in STEPS) + "quit\n"
     with member(directory) as server:
         done = subprocess.run(

@@ -17,7 +17,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from tests.systems.interop.conftest import Parts
-from tests.systems.interop.java_programs import VARIANTS, class_path, compile_java
+from tests.systems.interop.java_programs import VARIANTS, compile_java, curator_class_path
 from tests.systems.interop.member import CONFIGURATION, SUPER_PASSWORD, cell, member, proxies
 from tests.systems.interop.programs import Conversation, Report, check_names, run_checks
 from znoded.recipes import FencedLock
@@ -41,7 +41,7 @@ TRIES_WHILE_LEADERS_ARE_KILLED = 2
 @pytest.fixture(scope="module", params=VARIANTS)
 def java(request: pytest.FixtureRequest, parts: Parts, tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     """The command that runs a class of our Curator programs, with each variant of the libraries."""
-    libraries = class_path(parts, request.param, curator=True)
+    libraries = curator_class_path(parts, request.param)
     return compile_java(parts, libraries, HERE, tmp_path_factory.mktemp("curator-classes"))
 
 

@@ -7,14 +7,14 @@ from tests.cli.running import Znoded
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import class_path, compile_java
+from tests.systems.interop.java_programs import compile_java, curator_class_path
 from tests.systems.interop.programs import Conversation
 from znoded.cli.cluster.address_checks import probe_addresses, published_at_hosts
 from znoded.cli.connection.zk_client import Connection
 
 
 def test_curator_keeps_its_lock_after_the_mend(parts, tmp_path, tmp_path_factory):
-    libraries = class_path(parts, "debian", curator=True)
+    libraries = curator_class_path(parts)
     java = compile_java(parts, libraries, Path(__file__).parent, tmp_path_factory.mktemp("classes"))
     with CellProcesses(tmp_path, lambda _: "") as members:
         first, peers, closed = members[0], members.peer_addresses, f"127.0.0.1:{free_port()}"

@@ -10,15 +10,13 @@ from kazoo.client import KazooClient
 from tests.fencing.conftest import database, database_of  # noqa: F401
 from tests.support.server_process import ROOT
 from tests.systems.interop.java_examples.holder import Holder
-from tests.systems.interop.java_programs import DEBIAN_JARS, EXAMPLES, VARIANTS, class_path, compile_files
+from tests.systems.interop.java_programs import EXAMPLES, VARIANTS, compile_files, curator_class_path, maven_class_path
 
-FURTHER_JARS = {
-    "postgresql.jar": "libpostgresql-jdbc-java",
-    "mariadb-java-client.jar": "libmariadb-java",
-    "junit-jupiter-api.jar": "junit5",
-    "junit-platform-commons.jar": "junit5",
-    "opentest4j.jar": "junit5",
-}
+LIBRARIES = (
+    "org.postgresql:postgresql:42.7.8",
+    "org.mariadb.jdbc:mariadb-java-client:3.5.6",
+    "org.junit.jupiter:junit-jupiter-api:5.13.4",
+)
 PAGE_PROGRAM = """
 import java.sql.*;
 import org.apache.curator.framework.*;
@@ -46,8 +44,7 @@ def java(request, parts, tmp_path_factory):
     *blocks, test = re.findall(r"```java\n(.*?)```", (ROOT / "docs/develop/java.md").read_text(), re.DOTALL)
     assert test in (EXAMPLES / "FailoverTest.java").read_text()
     (directory / "Page.java").write_text(PAGE_PROGRAM.replace("BLOCKS", "".join(blocks)))
-    jars = [str(parts.file(f"{DEBIAN_JARS}/{jar}", package)) for jar, package in FURTHER_JARS.items()]
-    libraries = ":".join([class_path(parts, request.param, curator=True), *jars])
+    libraries = f"{curator_class_path(parts, request.param)}:{maven_class_path(parts, *LIBRARIES)}"
     sources = [*EXAMPLES.glob("*.java"), *Path(__file__).parent.glob("*.java"), directory / "Page.java"]
     return compile_files(parts, libraries, sources, directory, "--release=8")
 

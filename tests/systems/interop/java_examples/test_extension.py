@@ -9,7 +9,7 @@ import sysconfig
 import pytest
 
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import DEBIAN_JARS, EXAMPLES, QUICK_JVM
+from tests.systems.interop.java_programs import EXAMPLES, QUICK_JVM
 from tests.systems.interop.programs import PROGRAM_TIMEOUT_S, Conversation
 
 
@@ -27,7 +27,7 @@ def listens(address):
 
 
 def test_the_readme_runs_the_failover_test_which_leaves_no_data(parts, tmp_path):
-    parts.file(f"{DEBIAN_JARS}/junit-platform-console.jar", "junit5")
+    parts.file("/usr/share/java/junit-platform-console.jar", "junit5")
     script = re.search(r"apt-get .*?\n(.*)```", (EXAMPLES / "README.md").read_text(), re.DOTALL)[1]
     done = subprocess.run(
         ["sh", "-ec", script], cwd=EXAMPLES, capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S

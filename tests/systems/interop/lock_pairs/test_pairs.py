@@ -19,7 +19,7 @@ from kazoo.client import KazooClient
 from tests.contract.upgrade.conftest import COMMITS, check_out, python_of, toml
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import EXAMPLES, VARIANTS, class_path, compile_files
+from tests.systems.interop.java_programs import EXAMPLES, VARIANTS, compile_files, curator_class_path
 from tests.systems.interop.programs import Conversation
 from znoded.recipes import FencedLock
 
@@ -51,7 +51,7 @@ def command_of(request, parts, tmp_path_factory):
             check_out(COMMITS[release], directory, "examples/java")
         examples = directory / "examples/java" if release else EXAMPLES
         sources = [examples / "FencedMutex.java", examples / "Lease.java", HERE / "Contender.java"]
-        return compile_files(parts, class_path(parts, request.param, curator=True), sources, directory)
+        return compile_files(parts, curator_class_path(parts, request.param), sources, directory)
 
     @cache
     def go():

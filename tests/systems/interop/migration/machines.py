@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.support.ports import free_ports
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import class_path, compile_java
+from tests.systems.interop.java_programs import compile_java, curator_class_path
 from tests.systems.interop.migration.ensemble import SETTINGS, SMALL_JVM, Ensemble
 from tests.systems.interop.migration.workload import Workload
 from tests.systems.interop.programs import Conversation
@@ -252,7 +252,7 @@ def running_site(parts, directory, setup):
         client = site.workload.participants[0].client
         client.retry(client.ensure_path, "/step")
         if not ensemble.is_3_4:
-            java = compile_java(parts, class_path(parts, "debian", curator=True), Path(__file__).parent, directory)
+            java = compile_java(parts, curator_class_path(parts), Path(__file__).parent, directory)
             flags = [*SMALL_JVM, f"-DsessionTimeoutMs={SESSION_TIMEOUT_S * 1000}", *setup.curator_flags]
             site.curator = stack.enter_context(Conversation([*java, *flags, "MigrationProgram", ensemble.addresses]))
             site.curator.wait_for("^ready$")

@@ -21,7 +21,7 @@ import pytest
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import class_path, compile_java
+from tests.systems.interop.java_programs import compile_java, curator_class_path
 from tests.systems.interop.migration.ensemble import DEADLINE_S, SMALL_JVM, Ensemble
 from tests.systems.interop.migration.workload import Workload
 from tests.systems.interop.programs import Conversation
@@ -144,7 +144,7 @@ def operator(parts, tmp_path):
             workload.join(ensemble.addresses)
         workload.participants[0].client.create("/step")
         if not ensemble.is_3_4:
-            java = compile_java(parts, class_path(parts, "debian", curator=True), Path(__file__).parent, tmp_path)
+            java = compile_java(parts, curator_class_path(parts), Path(__file__).parent, tmp_path)
             program = [*java, *SMALL_JVM, "MigrationProgram", f"{ensemble.addresses},{cell.addresses}"]
             curator = stack.enter_context(Conversation(program))
             curator.wait_for("^ready$")
