@@ -8,10 +8,12 @@ from tests.support.waiting import wait_until
 TIMEOUT_S = 900
 
 
-def fetch(port, path, body=None, content_type="text/plain"):
+def fetch(port, path, body=None, content_type="text/plain", method=None):
     """The response's text. Raises OSError, with the text of an error response."""
     data = None if body is None else body.encode()
-    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, {"Content-Type": content_type})
+    request = urllib.request.Request(
+        f"http://127.0.0.1:{port}{path}", data, {"Content-Type": content_type}, method=method
+    )
     try:
         with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
             return response.read().decode()
