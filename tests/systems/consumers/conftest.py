@@ -2,47 +2,41 @@
 
 import os
 import subprocess
-from contextlib import ExitStack
 
 import pytest
 
-from tests.systems.consumers.zookeeper import ZooKeeper
+from tests.systems.consumers.service import Service
 from tests.systems.interop.conftest import Parts
-from tests.systems.interop.migration.machines import Setup, running_machines
-from znoded.testing import Cluster
+from tests.systems.interop.migration.machines import ZNODED, Setup, running_machines
 from znoded.testing.reaper import spawn
 
-#: The defaults of a real cluster, in place of the test servers' short ones.
-DEFAULT_TIMING = {"tick_ms": 2000, "cluster": {"heartbeat_ms": 100, "election_ms": 1000}}
-
-
-def check_logs(cluster):
-    assert not [member for member in cluster if "Traceback" in member.log()]
+PROGRAMS = {"zookeeper": None, "znoded": [*ZNODED, "serve", "--zoo-cfg"]}
 
 
 @pytest.fixture
 def znoded_cluster(znoded_cluster):
     yield znoded_cluster
-    check_logs(znoded_cluster)
-
-
-@pytest.fixture(params=["zookeeper", "znoded"])
-def service(request, tmp_path):
-    """Three servers: ZooKeeper's as the control, and then znoded's."""
-    with ExitStack() as stack:
-        if request.param == "zookeeper":
-            yield ZooKeeper(stack.enter_context(running_machines(Parts(), tmp_path, Setup())))
-        else:
-            yield (cluster := stack.enter_context(Cluster(config=DEFAULT_TIMING)))
-            for member in cluster:
-                (tmp_path / f"znoded-{member.number}.log").write_text(member.log())
-            check_logs(cluster)
+    assert not [member for member in znoded_cluster if "Traceback" in member.log()]
 
 
 @pytest.fixture
-def site(tmp_path):
+def setup():
+    """The settings of `service` and `site`. A check overrides it to protect the servers."""
+    return Setup(unsupervised=0)
+
+
+@pytest.fixture(params=PROGRAMS)
+def service(request, setup, tmp_path):
+    """Three servers on the same zoo.cfg: ZooKeeper as the control, and then znoded. Each logs to its file `output`."""
+    with running_machines(Parts(), tmp_path, setup, PROGRAMS[request.param]) as site:
+        yield Service(site)
+    assert not [log for log in tmp_path.glob("*/output") if "Traceback" in log.read_text()]
+
+
+@pytest.fixture
+def site(setup, tmp_path):
     """Three machines with ZooKeeper, for `znoded migrate run`."""
-    with running_machines(Parts(), tmp_path, Setup(unsupervised=0)) as site:
+    with running_machines(Parts(), tmp_path, setup) as site:
         yield site
         site.check_logs()
 

@@ -224,15 +224,15 @@ class Site:
 
 
 @contextmanager
-def running_machines(parts, directory, setup):
-    """A site whose ZooKeeper serves, still without a workload."""
+def running_machines(parts, directory, setup, program=None):
+    """A site whose ZooKeeper serves, still without a workload. A `program` runs on its zoo.cfg in its place."""
     with ExitStack() as stack:
         ensemble = stack.enter_context(Ensemble(parts, directory, setup.size, setup.server_flags))
         first_port = free_ports(port_count(setup.size))[0]
         site = Site(setup, ensemble)
         for place, server in enumerate(ensemble.servers):
             setup.write_files(server, ensemble.servers)
-            machine = Machine(server, ensemble.command, first_port, is_supervised=place >= setup.unsupervised)
+            machine = Machine(server, program or ensemble.command, first_port, place >= setup.unsupervised)
             site.machines.append(machine)
             stack.callback(machine.close)
             machine.start_zookeeper()

@@ -1,9 +1,9 @@
-"""The control: a ZooKeeper ensemble with the methods of `znoded.testing.Cluster` that the checks use."""
+"""Servers on a zoo.cfg, with the methods of `znoded.testing.Cluster` that the checks use."""
 
 from tests.support.waiting import wait_until
 
 
-class ZooKeeper:
+class Service:
     def __init__(self, site):
         self._site = site
         self.hosts = site.ensemble.addresses
