@@ -25,6 +25,7 @@ SDIST_NEEDS = (
     "charts/znoded/Chart.yaml",
     "constraints.txt",
     "docs/operate/upgrades.md",
+    "java/pom.xml",
     "tests/conftest.py",
 )
 #: What running znoded or its tools in a checkout leaves there.

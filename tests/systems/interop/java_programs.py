@@ -9,7 +9,8 @@ from tests.systems.interop.conftest import Parts
 from tests.systems.interop.programs import build
 
 SHARED_SOURCES = Path(__file__).parent / "java"
-EXAMPLES = Path(__file__).parents[3] / "examples/java"
+MODULE = Path(__file__).parents[3] / "java"
+MODULE_SOURCES = MODULE / "src/main/java/znoded"
 #: The programs are too short to gain from the optimizing compiler or a concurrent collector.
 QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 

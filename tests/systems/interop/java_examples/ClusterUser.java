@@ -1,3 +1,5 @@
+import znoded.ZnodedCluster;
+
 /** Starts a ZnodedCluster, prints its hosts, and kills a leader for each byte of input. */
 final class ClusterUser {
     public static void main(String[] arguments) throws Exception {

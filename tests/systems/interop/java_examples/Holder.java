@@ -14,6 +14,10 @@ import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryForever;
+import znoded.FencedLeader;
+import znoded.FencedMutex;
+import znoded.FencingGuard;
+import znoded.Lease;
 
 /** Runs a command of URL-encoded words from each line, and prints `= RESULT` or `= EXCEPTION SQLSTATE MESSAGE`. */
 final class Holder {

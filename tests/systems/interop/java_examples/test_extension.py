@@ -5,12 +5,21 @@ import re
 import socket
 import subprocess
 import sysconfig
+from pathlib import Path
 
 import pytest
 
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import EXAMPLES, QUICK_JVM
+from tests.systems.interop.java_examples.module import JUNIT
+from tests.systems.interop.java_programs import QUICK_JVM, compile_files, maven_class_path
 from tests.systems.interop.programs import PROGRAM_TIMEOUT_S, Conversation
+
+
+@pytest.fixture(scope="module")
+def java(jar, parts, tmp_path_factory):
+    """The command that runs ClusterUser, with JUnit and no other library."""
+    sources = [Path(__file__).with_name("ClusterUser.java")]
+    return compile_files(parts, f"{jar}:{maven_class_path(parts, JUNIT)}", sources, tmp_path_factory.mktemp("user"))
 
 
 @pytest.fixture(autouse=True)
@@ -24,16 +33,6 @@ def listens(address):
     host, port = address.split(":")
     with socket.socket() as probe:
         return probe.connect_ex((host, int(port))) == 0
-
-
-def test_the_readme_runs_the_failover_test_which_leaves_no_data(parts, tmp_path):
-    parts.file("/usr/share/java/junit-platform-console.jar", "junit5")
-    script = re.search(r"apt-get .*?\n(.*)```", (EXAMPLES / "README.md").read_text(), re.DOTALL)[1]
-    done = subprocess.run(
-        ["sh", "-ec", script], cwd=EXAMPLES, capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S
-    )
-    assert " 1 tests successful" in done.stdout, done.stdout + done.stderr
-    assert not list(tmp_path.glob("znoded-*"))
 
 
 def test_two_leaders_are_killed_and_the_last_member_ends_with_a_killed_jvm(java):

@@ -1,9 +1,14 @@
-"""The JDBC guard on one table with Python's, and the code of docs/develop/java.md."""
+"""The JDBC guard on one table with Python's, and the code of docs/develop/java.md.
+
+CI's tests of java/ are all in this file, so that one worker runs them and builds the module once.
+"""
 
 import signal
 import sys
+import zipfile
 from contextlib import closing
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +16,8 @@ import pytest
 from tests.fencing.databases import NAMES, execute, only
 from tests.fencing.histories import assert_verdicts, every_setting
 from tests.systems.interop.java_examples.holder import LONG_MS, SHORT_MS, jdbc_url
+from tests.systems.interop.java_examples.module import property_of
+from tests.systems.interop.java_programs import MODULE_SOURCES, QUICK_JVM, compile_files
 from tests.systems.interop.programs import Conversation
 from znoded.fencing import FencingGuard, StaleToken
 from znoded.recipes import FencedLock
@@ -69,8 +76,24 @@ def replace_table(python, columns, engine="InnoDB"):
     execute(python, f"CREATE TABLE fencing_tokens ({columns}) ENGINE={engine}")
 
 
+def test_the_jar_comes_with_sources_and_javadoc(jar):
+    for kind, name in ("sources", "znoded/FencingGuard.java"), ("javadoc", "znoded/FencingGuard.html"):
+        assert zipfile.Path(jar.with_stem(f"{jar.stem}-{kind}"), name).exists()
+
+
+def test_the_guard_needs_no_library(parts, tmp_path):
+    compile_files(parts, str(tmp_path), [MODULE_SOURCES / "FencingGuard.java"], tmp_path)
+    assert (tmp_path / "znoded/FencingGuard.class").exists()
+
+
+def test_the_pages_failover_test_passes_and_leaves_no_data(users_report):
+    assert [users_report.get(count) for count in ("tests", "failures", "errors", "skipped")] == ["1", "0", "0", "0"]
+    assert not list(Path(property_of(users_report, "java.io.tmpdir")).glob("znoded-*"))
+
+
 @BOTH
-def test_the_page_runs(java, database, znoded_server):
+def test_the_page_runs(users_report, database, znoded_server):
+    java = ["java", *QUICK_JVM, "-cp", property_of(users_report, "surefire.test.class.path")]
     with closing(database.connect_plain()) as python:
         execute(python, "DROP TABLE fencing_tokens")
         execute(python, "ALTER TABLE account ADD id INT DEFAULT 1")

@@ -4,6 +4,7 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.recipes.locks.InterProcessReadWriteLock;
 import org.apache.curator.retry.RetryForever;
+import znoded.FencedMutex;
 
 /** One Java contender: KIND HOSTS. See test_pairs.py for the conversation. */
 final class Contender {

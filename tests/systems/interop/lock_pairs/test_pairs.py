@@ -19,7 +19,7 @@ from kazoo.client import KazooClient
 from tests.contract.upgrade.conftest import COMMITS, check_out, python_of, toml
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from tests.systems.interop.java_programs import EXAMPLES, VARIANTS, compile_files, curator_class_path
+from tests.systems.interop.java_programs import MODULE_SOURCES, compile_files, curator_class_path
 from tests.systems.interop.programs import Conversation
 from znoded.recipes import FencedLock
 
@@ -40,18 +40,21 @@ RUN_PYTHON = (
 INTRUSION_S = 0.3
 
 
-@pytest.fixture(scope="module", params=VARIANTS)
-def command_of(request, parts, tmp_path_factory):
+@pytest.fixture(scope="module")
+def command_of(parts, tmp_path_factory):
     """Returns the command of a contender, without the server's addresses."""
 
     @cache
     def java(release):
         directory = tmp_path_factory.mktemp("java")
-        if release:
+        sources = [MODULE_SOURCES / "FencedMutex.java", MODULE_SOURCES / "Lease.java"]
+        if release:  # its users copied the files, and added their package
             check_out(COMMITS[release], directory, "examples/java")
-        examples = directory / "examples/java" if release else EXAMPLES
-        sources = [examples / "FencedMutex.java", examples / "Lease.java", HERE / "Contender.java"]
-        return compile_files(parts, curator_class_path(parts, request.param), sources, directory)
+            sources = [directory / "examples/java" / source.name for source in sources]
+            for source in sources:
+                source.write_text(f"package znoded;\n{source.read_text()}")
+        sources.append(HERE / "Contender.java")
+        return compile_files(parts, curator_class_path(parts), sources, directory)
 
     @cache
     def go():

@@ -1,3 +1,5 @@
+package znoded;
+
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
@@ -61,11 +63,12 @@ public final class FencedMutex extends InterProcessMutex {
     private volatile InterProcessMutex waiting;
     private volatile Consumer<InterProcessMutex> makeRevocable = mutex -> { };
 
+    /** Makes a mutex that shows Curator's default data to others, which is the client's address. */
     public FencedMutex(CuratorFramework client, String path) {
         this(client, path, null);
     }
 
-    /** Makes a mutex that shows `identifier` to others, as in `znoded locks`. */
+    /** Makes a mutex that shows {@code identifier} to others, as in {@code znoded locks}. */
     public FencedMutex(CuratorFramework client, String path, String identifier) {
         super(client, path);
         this.client = client;
@@ -136,7 +139,11 @@ public final class FencedMutex extends InterProcessMutex {
         return lease().token();
     }
 
-    /** Returns the lease of the calling thread, which it may pass to others. A nested acquire keeps it. */
+    /**
+     * Returns the lease of the calling thread, which it may pass to others. A nested acquire keeps it.
+     *
+     * @throws IllegalMonitorStateException if this thread has not acquired the mutex
+     */
     public Lease lease() {
         if (!isOwnedByCurrentThread()) {
             throw new IllegalMonitorStateException("this thread has not acquired " + driver.path);

@@ -1,3 +1,5 @@
+package znoded;
+
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.SECONDS;
 
@@ -24,7 +26,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 /**
  * A JUnit 5 extension that gives each test a new cluster on free loopback ports.
  *
- * <p>It runs the `znoded` on the PATH, or the one in the system property `znoded.program`.
+ * <p>It runs the {@code znoded} on the PATH, or the one in the system property {@code znoded.program}.
  */
 public final class ZnodedCluster implements BeforeEachCallback, AfterEachCallback {
     private static final long TIMEOUT_S = 120;
@@ -42,12 +44,16 @@ public final class ZnodedCluster implements BeforeEachCallback, AfterEachCallbac
     private Process process;
     private String hosts;
 
+    /** Makes a cluster of three members. */
     public ZnodedCluster() {
         this(3);
     }
 
-    /** Makes a cluster with further options of `znoded serve`, such as "--config=test.toml". */
+    /** Makes a cluster with further options of {@code znoded serve}, such as "--config=test.toml". */
     public ZnodedCluster(int members, String... options) {
+        if (members < 1) {
+            throw new IllegalArgumentException("a cluster needs at least one member, not " + members);
+        }
         this.members = members;
         this.options = Arrays.asList(options);
     }

@@ -1,3 +1,5 @@
+package znoded;
+
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import static java.util.stream.Collectors.toList;
@@ -19,7 +21,8 @@ public final class Lease {
     public static final class LostException extends Exception {
         private static final long serialVersionUID = 1;
 
-        LostException(String message) {
+        /** Makes one, as for a test of the code that handles it. */
+        public LostException(String message) {
             super(message);
         }
     }

@@ -1,3 +1,5 @@
+package znoded;
+
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.sql.Connection;
@@ -23,17 +25,20 @@ public final class FencingGuard {
     public static final class StaleTokenException extends SQLNonTransientException {
         private static final long serialVersionUID = 1;
 
-        StaleTokenException(String object, long token, long highest) {
+        /** Makes one, as for a test of the code that handles it. */
+        public StaleTokenException(String object, long token, long highest) {
             super("token " + token + " for '" + object + "' is stale: token " + highest + " was already seen");
         }
     }
 
     private final String table;
 
+    /** Makes a guard on the table {@code fencing_tokens}. */
     public FencingGuard() {
         this("fencing_tokens");
     }
 
+    /** Makes a guard on this table. Its name is a plain one, with or without a schema. */
     public FencingGuard(String table) {
         if (!table.matches("[A-Za-z_]\\w*(\\.[A-Za-z_]\\w*)?")) {
             throw new IllegalArgumentException("table must be a plain name, with or without a schema, not " + table);
@@ -188,7 +193,7 @@ public final class FencingGuard {
             try {
                 readSettings();
                 run("SAVEPOINT fencing_savepoint");
-                run("RELEASE SAVEPOINT fencing_savepoint"); // fails after a `SET autocommit = 1` that the driver missed
+                run("RELEASE SAVEPOINT fencing_savepoint"); // fails after a {@code SET autocommit = 1} that the driver missed
                 return advanceRow(literal(object), token);
             } catch (SQLException error) {
                 if (error.getErrorCode() == NO_SUCH_SAVEPOINT) {

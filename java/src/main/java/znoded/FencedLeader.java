@@ -1,3 +1,5 @@
+package znoded;
+
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.imps.CuratorFrameworkState;
 import org.slf4j.Logger;
@@ -7,7 +9,7 @@ import org.slf4j.LoggerFactory;
 public final class FencedLeader implements AutoCloseable {
     /** The leader's work. */
     public interface Task {
-        /** Leads until it returns or throws. Call `lease.token()` before each piece of work. */
+        /** Leads until it returns or throws. Call {@code lease.token()} before each piece of work. */
         void lead(Lease lease) throws Exception;
     }
 
@@ -21,6 +23,7 @@ public final class FencedLeader implements AutoCloseable {
     private final Thread thread;
     private volatile boolean isClosed;
 
+    /** Makes a candidate that shows {@code identifier} to others. It joins the election at {@link #start}. */
     public FencedLeader(CuratorFramework client, String path, String identifier, Task task) {
         this.client = client;
         this.mutex = new FencedMutex(client, path, identifier);

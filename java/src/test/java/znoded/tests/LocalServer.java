@@ -1,0 +1,45 @@
+package znoded.tests;
+
+import java.io.File;
+import java.net.InetSocketAddress;
+import java.util.ArrayList;
+import java.util.List;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.retry.RetryForever;
+import org.apache.zookeeper.server.ServerCnxnFactory;
+import org.apache.zookeeper.server.ZooKeeperServer;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.io.TempDir;
+
+/** Gives each test a ZooKeeper server in this JVM, so that the build needs no znoded. */
+abstract class LocalServer {
+    private static final int TICK_MS = 3_000;
+
+    private final List<CuratorFramework> clients = new ArrayList<>();
+    private ZooKeeperServer server;
+    private ServerCnxnFactory listener;
+
+    @BeforeEach
+    void startServer(@TempDir File directory) throws Exception {
+        server = new ZooKeeperServer(directory, directory, TICK_MS);
+        listener = ServerCnxnFactory.createFactory(new InetSocketAddress("127.0.0.1", 0), 0);
+        listener.startup(server);
+    }
+
+    @AfterEach
+    void stopServer() throws Exception {
+        clients.forEach(CuratorFramework::close);
+        listener.shutdown();
+        server.getTxnLogFactory().close();
+    }
+
+    CuratorFramework connect(String chroot) {
+        String hosts = "127.0.0.1:" + listener.getLocalPort() + chroot;
+        CuratorFramework client = CuratorFrameworkFactory.newClient(hosts, new RetryForever(100));
+        clients.add(client);
+        client.start();
+        return client;
+    }
+}
