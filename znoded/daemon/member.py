@@ -244,7 +244,7 @@ def member_features(
     readiness = workers.readiness(member)
     rollout = RolloutReadiness(config.member, readiness, lambda: replica.has_leader, partial(survey, config), reactor)
     handlers = [*front_end_handlers(server, operators.collector, readiness), rollout]
-    in_place = _in_place(member, operators)
+    in_place = _in_place(member, operators, server.migration)
     return [
         *first,
         in_place,
@@ -275,14 +275,13 @@ def _migration(member: FrontEnd[Replica], listener: MigrationListener) -> Featur
     return Feature(control.start, control.stop, routes=[Migration(control)], metrics=[control.metrics])
 
 
-def _in_place(member: FrontEnd[Replica], operators: OperatorListeners) -> Feature:
+def _in_place(member: FrontEnd[Replica], operators: OperatorListeners, listener: MigrationListener) -> Feature:
     config, reactor = member.config, member.reactor
     boards = BoardAccess(member.tree, member.availability, member.backend, reactor)
     stop = partial(reactor.callLater, 0, reactor.stop)
     if config.migrate is None or not config.migrate.in_place:
         return Feature(routes=[InPlace(boards, None, stop)])
-    drop_clients = partial(member.admission.abort, lambda _connection: True)
-    handover = Handover(config.data_dir, [member.listeners, operators], drop_clients, Files())
+    handover = Handover(config.data_dir, [member.listeners, operators], listener.send_clients_back, Files())
     return Feature(handover.start, routes=[InPlace(boards, handover, stop)])
 
 

@@ -203,7 +203,7 @@ def test_a_retreat_shows_the_old_addresses_and_makes_clients_reconnect():
     client = cluster.client()
     cluster.step(cluster.control.retreat(waive={Check.PORTS_OPEN}))
     assert b":2888:3888:participant;old1:2181\n" in cluster.tree.nodes[CONFIG]
-    cluster.run(int(RETREAT_S * 1000))
+    cluster.run(int(RETREAT_S * 1000) + 100)
     assert (client.is_closed, cluster.status().step) == (True, "retreat")
     cluster.step(cluster.control.follow())
     assert b"old1" not in cluster.tree.nodes[CONFIG]

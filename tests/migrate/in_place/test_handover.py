@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import CannotListenError
 
 from tests.admin.harness import SUPER, Admin
@@ -35,7 +35,9 @@ class Member(Migrating):
         self.listeners, self.done, self.files = [Port(), Port()], [], Files()
         self.synced = []
         self.files.sync_directory = self.synced.append
-        handover = data_dir and Handover(str(data_dir), self.listeners, lambda: self.done.append("drop"), self.files)
+        handover = data_dir and Handover(
+            str(data_dir), self.listeners, lambda: succeed(self.done.append("drop")), self.files
+        )
         if handover:
             self.step(handover.start())
         self.boards = BoardAccess(self.tree, self.member.availability, self.replica, self.clock)
@@ -124,7 +126,9 @@ def test_a_handover_that_fails_leaves_all_ports_as_they_were(member, tmp_path):
 
 def test_clients_are_dropped_only_when_no_port_would_take_them_again(member, quick_path):
     open_counts = []
-    handover = Handover(str(quick_path), member.listeners, lambda: open_counts.append(member.open_count), member.files)
+    handover = Handover(
+        str(quick_path), member.listeners, lambda: succeed(open_counts.append(member.open_count)), member.files
+    )
     for step in (handover.start, handover.take_ports, handover.release_ports):
         member.step(step())
     assert open_counts == [0]

@@ -13,10 +13,11 @@ from twisted.python.failure import Failure
 from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
 from tests.migrate.scripted import ENSEMBLE, LEADER, Migrating
-from tests.server.harness import Transport, set_data
+from tests.server.harness import Transport, create, set_data
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.jute.ops import Op
 from znoded.jute.txns import decode_txn
+from znoded.migrate.live.listener import SEND_BACK_MS
 from znoded.migrate.live.packets import Kind, encode_packet
 from znoded.tree.commands import encode_command
 
@@ -222,3 +223,23 @@ def test_a_write_that_is_applied_just_after_the_link_has_ended_is_not_sent(cell)
     client.send(set_data(1, b"/a"))
     cell.link.connectionLost()
     assert (cell.requests(), client.replies()) == ([], [])
+
+
+def test_a_client_is_sent_back_to_zookeeper_only_when_its_write_is_answered(cell):
+    writer, idle = cell.client(), cell.client()
+    writer.send(create(1, b"/lock"))
+    cell.parts.migration.send_clients_back()
+    cell.run(1_000)
+    assert (writer.is_closed, idle.is_closed) == (False, True)
+    cell.answer(files.create(b"/lock"))
+    cell.run()
+    assert (writer.replies(), writer.is_closed, writer.transport.aborted) == ([(1, 0)], True, False)
+
+
+def test_a_client_whose_write_is_never_answered_is_sent_back_too_and_a_later_one_stays(cell):
+    writer = cell.client()
+    writer.send(create(1, b"/lock"))
+    done = cell.parts.migration.send_clients_back()
+    later = cell.connect()
+    cell.run(SEND_BACK_MS + 100)
+    assert (done.called, writer.transport.aborted, later.is_closed) == (True, True, False)

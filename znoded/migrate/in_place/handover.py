@@ -87,11 +87,15 @@ class Handover:
     """Opens and closes the ports that the member takes over from ZooKeeper, and records on disk who owns them."""
 
     def __init__(
-        self, data_dir: str, ports: Sequence[SharedPorts], drop_clients: Callable[[], None], files: Files
+        self,
+        data_dir: str,
+        ports: Sequence[SharedPorts],
+        send_clients_back: Callable[[], Awaitable[object]],
+        files: Files,
     ) -> None:
         self.has_ports = False
         self._path = os.path.join(data_dir, PORTS_TAKEN)
-        self._ports, self._drop_clients, self._files = ports, drop_clients, files
+        self._ports, self._send_clients_back, self._files = ports, send_clients_back, files
         self._lock = DeferredLock()
 
     async def start(self) -> None:
@@ -121,7 +125,7 @@ class Handover:
             self.has_ports = True
 
     async def release_ports(self) -> None:
-        """Close the client ports, also for later starts, and drop all clients. Raises StepRefused on a disk error."""
+        """Close the client ports, also for later starts, and all connections. Raises StepRefused on a disk error."""
         async with self._lock:
             if not self.has_ports:
                 return
@@ -131,7 +135,7 @@ class Handover:
             except OSError as error:
                 raise StepRefused(f"the member cannot remove {self._path}: {error.strerror}") from error
             await self._withhold()
-            self._drop_clients()
+            await self._send_clients_back()
             self.has_ports = False
 
     async def _withhold(self) -> None:

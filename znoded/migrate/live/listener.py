@@ -6,26 +6,28 @@ import secrets
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from znoded.net.reactor.interface import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW
+from znoded.server.drain import Drain
 from znoded.server.hooks import TreeObserver
 from znoded.server.state import ServerState
 from znoded.tree.migration.commands import barrier
 from znoded.tree.migration.state import Phase
 
 if TYPE_CHECKING:
-    from twisted.internet.interfaces import IReactorTime
-
     from znoded.jute.txns import Change, Txn
 
 log = Logger()
 
 #: How long Curator gets to read ZooKeeper's addresses after `migrate retreat`, before its connection is closed.
 RETREAT_S = 2.0
+#: How long a client that is sent back to ZooKeeper may wait for its replies.
+SEND_BACK_MS = 5_000
 _PHASE_LINES = {
     None: "migration finished: new sessions get secret passwords",
     Phase.FOLLOWING: "migration: ZooKeeper orders the writes",
@@ -50,7 +52,7 @@ class MigrationListener(TreeObserver):
     It also lets the code that serves clients wait for ZooKeeper's commits, by implementing `server.hooks.Migration`.
     """
 
-    def __init__(self, state: ServerState, availability: Availability, backend: Backend, reactor: IReactorTime) -> None:
+    def __init__(self, state: ServerState, availability: Availability, backend: Backend, reactor: Reactor) -> None:
         self._state = state
         self._availability = availability
         self._backend = backend
@@ -151,4 +153,15 @@ class MigrationListener(TreeObserver):
     def _make_clients_reconnect(self) -> None:
         migration = self._state.tree.migration
         if migration is not None and migration.own_config is not None:
-            self._state.admission.abort(lambda connection: connection.state is not NEW)
+            self.send_clients_back()
+
+    def send_clients_back(self) -> Deferred[None]:
+        """Close each client's connection once its requests are answered, or after `SEND_BACK_MS`.
+
+        A ZooKeeper server answers a resumed session's reads before that session's earlier writes are committed. A lock
+        that lost the reply to its create would not find its znode, create another, and wait for the first forever.
+        """
+        admission = self._state.admission
+        clients = dict.fromkeys(connection for connection in admission if not connection.is_own)
+        drain = Drain(self._reactor, clients, duration_ms=1, grace_ms=SEND_BACK_MS)
+        return drain.done.addCallback(lambda _how: admission.abort(clients.__contains__))

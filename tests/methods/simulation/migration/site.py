@@ -72,8 +72,8 @@ class InPlaceMachine(MigratingMachine):
             super().start()
 
     def _run(self, process: Process) -> None:
-        drop_clients = lambda: self.member.admission.abort(lambda _connection: True)  # noqa: E731
-        self.handover = Handover(str(self.path), [], drop_clients, self.disk.files)
+        send_back = lambda: self.parts.migration.send_clients_back()  # noqa: E731
+        self.handover = Handover(str(self.path), [], send_back, self.disk.files)
         Deferred.fromCoroutine(self.handover.start())
         super()._run(process)
         self.boards = BoardAccess(self.member.tree, self.member.availability, self.replica, self._reactor)
