@@ -195,11 +195,16 @@ def test_commands_are_listed(site: Admin) -> None:
 @pytest.mark.parametrize("name", ["mntr", "monitor"])
 def test_a_command_has_the_metrics_under_both_of_its_names(site: Admin, name: str) -> None:
     content = get_json(site, f"commands/{name}")
-    assert content["command"] == name
+    assert content["command"] == "monitor"
     assert content["error"] is None
     assert content["packets_sent"] == 7
     assert content["avg_latency"] == 0.5
     assert content["server_state"] == "standalone"
+
+
+def test_a_command_that_is_not_run_has_the_name_that_was_asked_for(site: Admin, server: Server) -> None:
+    server.serving = False
+    assert [get_json(site, f"commands/{name}")["command"] for name in ("srvr", "envi")] == ["srvr", "environment"]
 
 
 def test_a_command_made_of_keys_and_values_has_them_as_fields(site: Admin) -> None:

@@ -194,7 +194,7 @@ def test_conf(words: Words) -> None:
     assert ask(words, b"conf") == (
         "clientPort=2181\nsecureClientPort=-1\ndataDir=/data/state\ndataDirSize=4096\ndataLogDir=/data/log\n"
         "dataLogSize=67109358\ntickTime=2000\nmaxClientCnxns=0\nminSessionTimeout=4000\nmaxSessionTimeout=40000\n"
-        "clientPortListenBacklog=-1\nserverId=1\n"
+        "clientPortListenBacklog=-1\nserverId=0\n"
     )
 
 

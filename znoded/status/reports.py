@@ -7,6 +7,7 @@ from znoded.status.server_status import READ_ONLY, ServerStatus
 
 NOT_SERVING = "This ZooKeeper instance is not currently serving requests"
 NO_SERVER_ID = -1
+STANDALONE_SERVER_ID = 0
 
 Values = dict[str, int | str]
 
@@ -41,7 +42,7 @@ def server_summary(server: ServerStatus) -> Values:
 
 def configuration(server: ServerStatus) -> Values:
     """Return the keys and values that `conf` prints before the membership."""
-    config = server.config
+    config, ensemble = server.config, server.backend.ensemble()
     state_path, log_path = server.backend.directories
     state_bytes, log_bytes = server.backend.directory_bytes()
     values: Values = {
@@ -56,11 +57,10 @@ def configuration(server: ServerStatus) -> Values:
         "minSessionTimeout": config.session_timeout_min_ms,
         "maxSessionTimeout": config.session_timeout_max_ms,
         "clientPortListenBacklog": -1,
-        "serverId": NO_SERVER_ID if server.backend.is_proxy else config.member,
+        "serverId": STANDALONE_SERVER_ID if ensemble is None else config.member,
     }
     if server.backend.is_proxy:
-        values |= {"peerType": 1, "proxy": "true"}
-    ensemble = server.backend.ensemble()
+        values |= {"serverId": NO_SERVER_ID, "peerType": 1, "proxy": "true"}
     if ensemble is not None and ensemble.own is not None:
         # initLimit and syncLimit both map to the election timeout: how long a member waits for a silent leader.
         election_ticks = -(-config.cluster.election_ms // config.tick_ms)

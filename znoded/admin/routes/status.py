@@ -13,6 +13,7 @@ from znoded.common.word_traits import LIST_QUERIES
 from znoded.net.http.errors import not_found
 from znoded.status.commands import BY_NAME
 from znoded.status.four_letter_words import Words
+from znoded.status.reports import NOT_SERVING
 
 #: A check that soon fires with the reason why the process cannot serve clients, or with "" if it can.
 ReadinessCheck = Callable[[], Deferred[str]]
@@ -63,7 +64,10 @@ class Status:
             raise not_found(message, command=name)
         await refresh_word(self._words, command.word.encode())
         is_list = command.traits.worker_query in LIST_QUERIES
-        return json_reply({"command": name, **command.run(self._words)}, indent=None if is_list else 2)
+        answer = command.run(self._words)
+        # ZooKeeper answers with the primary name, unless it refuses to run the command.
+        shown = name if answer["error"] == NOT_SERVING else command.names[0]
+        return json_reply({"command": shown, **answer}, indent=None if is_list else 2)
 
 
 def refresh_word(words: Words, word: bytes) -> Deferred[None]:
