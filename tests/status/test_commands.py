@@ -1,6 +1,6 @@
 """ZooKeeper's admin commands.
 
-tests/systems/interop/test_monitoring.py compares their shape with a running ZooKeeper.
+tests/systems/interop/test_monitoring.py compares them with a running ZooKeeper.
 """
 
 from __future__ import annotations
