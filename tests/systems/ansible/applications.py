@@ -27,7 +27,9 @@ class Applications:
     def __init__(self, machine: Machine, operator: Operator) -> None:
         self._machine, self._operator = machine, operator
         self._copy_files()
-        java = compile_java(Parts(), curator_class_path(Parts()), SOURCES, machine.home)
+        jars = machine.home / "jars"  # the machine cannot see the cache
+        shutil.copytree(Path(curator_class_path(Parts())).parent, jars, dirs_exist_ok=True)
+        java = compile_java(Parts(), f"{jars}/*", SOURCES, machine.home)
         commands = {
             "kazoo": shlex.join([sys.executable, str(SOURCES / "kazoo_holder.py")]),
             "curator": shlex.join([*java, "CuratorHolder"]).replace(str(machine.home), "."),
