@@ -8,6 +8,9 @@ from tests.systems.interop.java_examples.holder import LONG_MS, SHORT_MS
 from znoded.jute.ops import Op
 from znoded.recipes import FencedElection, FencedLock, FencedReadLock
 
+#: ZooKeeper's client 3.6.0 often resumes a session that Curator gave up, also on a ZooKeeper server.
+CURATOR_CAN_GIVE_UP = pytest.mark.parametrize("variant", ["newest"], indirect=True)
+
 
 def only_contender(client):
     name, _, _ = sorted(client.get_children("/lock"))
@@ -146,6 +149,7 @@ def test_a_holder_that_is_cut_off_in_silence_gets_no_token(holder, znoded_server
         assert holder.ask("token").startswith("LostException")
 
 
+@CURATOR_CAN_GIVE_UP
 def test_the_znode_of_a_session_that_curator_gave_up_gives_no_token(holder, znoded_server):
     holder.do("connect", znoded_server.hosts, SHORT_MS)
     assert holder.ask("acquire").isdigit()
@@ -156,6 +160,7 @@ def test_the_znode_of_a_session_that_curator_gave_up_gives_no_token(holder, znod
     assert "its session has ended" in holder.ask("token")
 
 
+@CURATOR_CAN_GIVE_UP
 def test_a_waiter_queues_again_after_curator_gave_its_session_up(holder, client, znoded_server):
     holder.do("connect", znoded_server.hosts, SHORT_MS)
     blocker = client.create("/lock/lock-", sequence=True, makepath=True)

@@ -3,6 +3,7 @@ package znoded.tests;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
@@ -35,8 +36,8 @@ class FencingGuardTest {
     }
 
     private <T> T fake(Class<T> type) {
-        return type.cast(Proxy.newProxyInstance(
-                getClass().getClassLoader(), new Class<?>[] {type}, (self, method, all) -> results.get(method.getName())));
+        InvocationHandler handler = (self, method, arguments) -> results.get(method.getName());
+        return type.cast(Proxy.newProxyInstance(getClass().getClassLoader(), new Class<?>[] {type}, handler));
     }
 
     @Test
