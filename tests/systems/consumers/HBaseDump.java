@@ -1,4 +1,4 @@
-// Prints what the master's page zk.jsp and the shell's zk_dump show. HBase's jars hold neither the web pages nor the shell.
+// Prints what the page zk.jsp and the command zk_dump show. The jars hold neither the web pages nor the shell.
 import org.apache.hadoop.hbase.HBaseConfiguration;
 import org.apache.hadoop.hbase.zookeeper.ZKDump;
 import org.apache.hadoop.hbase.zookeeper.ZKWatcher;

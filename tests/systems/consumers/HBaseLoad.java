@@ -52,7 +52,8 @@ public class HBaseLoad {
     // The peer only reads the WALs. Its queues and positions are znodes, which the region servers write all the time.
     static void createReplicatedTable(Admin admin) throws IOException {
         String endpoint = VerifyWALEntriesReplicationEndpoint.class.getName();
-        admin.addReplicationPeer("peer", ReplicationPeerConfig.newBuilder().setReplicationEndpointImpl(endpoint).build());
+        var peer = ReplicationPeerConfig.newBuilder().setReplicationEndpointImpl(endpoint).build();
+        admin.addReplicationPeer("peer", peer);
         var family = ColumnFamilyDescriptorBuilder.newBuilder(COLUMN).setScope(1).build();
         var descriptor = TableDescriptorBuilder.newBuilder(TABLE).setColumnFamily(family).build();
         admin.createTable(descriptor, key(1), key(REGIONS - 1), REGIONS);

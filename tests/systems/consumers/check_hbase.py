@@ -28,7 +28,7 @@ def test_killed_servers_are_replaced(service, start, tmp_path):
         # A new leader gives every session its full timeout, so none expires while leaders are killed.
         service.kill_leader()
         service.start()
-        hbase.wait_for(lambda: hbase.port_in("/hbase/master") != master, "the backup master to take over")
+        hbase.wait_for(lambda: hbase.sessions() == sessions, "both sessions to expire, and a new active master")
         with leader_killed(service, every_s=3) as killed:
             hbase.wait_for(lambda: killed and region_server not in hbase.replication_queues(), "the queue to move")
             load.goes_on("the takeover")
