@@ -40,6 +40,7 @@ nav:
       - develop/usage-policy.md
   - Migrate:
       - migrate/one-command.md
+      - migrate/kafka-hbase-hadoop.md
       - migrate/live.md
       - migrate/offline.md
   - Operate:
