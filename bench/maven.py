@@ -1,7 +1,4 @@
-"""Fetches jars from Maven Central by their coordinates, once, into the user's cache directory.
-
-python -m bench.maven GROUP:ARTIFACT:VERSION[:CLASSIFIER] ...        print the folder that holds them
-"""
+"""Fetches jars from Maven Central by their coordinates, once, into the user's cache directory."""
 
 from __future__ import annotations
 
@@ -10,7 +7,6 @@ import hashlib
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -63,7 +59,3 @@ def _fetch(pom: str, folder: Path) -> None:
         if run.returncode:
             raise ServerError(f"Maven could not fetch {folder.name}:\n{run.stdout}{run.stderr}")
         Path(scratch, "jars").rename(folder)
-
-
-if __name__ == "__main__":
-    print(jars(*sys.argv[1:]))

@@ -138,6 +138,7 @@ def test_kafka_migrates_to_kraft(service, start, setup, tmp_path):
         load.finish()
 
 
+@pytest.mark.parametrize("setup", [Open, Sasl, MutualTls], indirect=True)
 def test_zookeeper_is_replaced_under_kafka_and_comes_back(site, start, setup, tmp_path):
     with Kafka(start, tmp_path, site.ensemble.addresses, setup) as kafka:
         site.workload = kafka.start_load()

@@ -92,6 +92,7 @@ class MutualTls(Open):
             "secureClientPortAddress=127.0.0.1",
             "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
             "authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider",
+            "ssl.enabledProtocols=TLSv1.2,TLSv1.3",  # Kafka asks for 1.2
             f"ssl.keyStore.location={self._key}",
             f"ssl.trustStore.location={self._ca}",
         ]
