@@ -34,7 +34,7 @@ from bench.run import machine, say
 from bench.server import Server, ServerError
 from bench.table import table
 from bench.tier import Proxy, cpu_shares, large_members
-from bench.zookeeper import can_run_zookeeper, server_jars
+from bench.zookeeper import NOT_MEASURED, can_run_zookeeper, server_jars
 from znoded.testing.local_cluster import LocalCluster
 
 PHASES = ("idle", "load", "events", "kill")
@@ -313,6 +313,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         directory.mkdir(parents=True, exist_ok=True)
     report: dict[str, Any] = {"machine": machine(), "runs": []}
     errors, voids = [], []
+    if not can_run_zookeeper():
+        say(NOT_MEASURED)
     for run in chosen_runs(options):
         try:
             report["runs"].append(measure(run, options))

@@ -272,7 +272,14 @@ def _startup_features(process: Process, member: Member) -> list[Feature]:
 
 def _migration(member: FrontEnd[Replica], listener: MigrationListener) -> Feature:
     control = make_control(member.state, member.availability, member.backend, listener, member.reactor)
-    return Feature(control.start, control.stop, routes=[Migration(control)], metrics=[control.metrics])
+
+    async def stop() -> None:
+        if member.availability.follows:  # the clients may resume at ZooKeeper
+            await member.listeners.close()
+            await listener.send_clients_back()
+        control.stop()
+
+    return Feature(control.start, stop, routes=[Migration(control)], metrics=[control.metrics])
 
 
 def _in_place(member: FrontEnd[Replica], operators: OperatorListeners, listener: MigrationListener) -> Feature:

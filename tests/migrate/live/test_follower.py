@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 from twisted.internet.defer import Deferred, fail
@@ -15,9 +16,10 @@ from tests.migrate import zookeeper_files as files
 from tests.migrate.scripted import ENSEMBLE, LEADER, Migrating
 from tests.server.harness import Transport, create, set_data
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
+from znoded.daemon.member import _migration
 from znoded.jute.ops import Op
 from znoded.jute.txns import decode_txn
-from znoded.migrate.live.listener import SEND_BACK_MS
+from znoded.migrate.live.listener import RETREAT_S, SEND_BACK_MS
 from znoded.migrate.live.packets import Kind, encode_packet
 from znoded.tree.commands import encode_command
 
@@ -225,10 +227,22 @@ def test_a_write_that_is_applied_just_after_the_link_has_ended_is_not_sent(cell)
     assert (cell.requests(), client.replies()) == ([], [])
 
 
-def test_a_client_is_sent_back_to_zookeeper_only_when_its_write_is_answered(cell):
+def retreat(cell):
+    cell.parts.migration.retreated()
+    cell.run(int(RETREAT_S * 1000))
+
+
+def stop_member(cell):
+    with patch("znoded.daemon.member.make_control", return_value=cell.control):
+        Deferred.fromCoroutine(_migration(cell.member, cell.parts.migration).stop())
+
+
+@pytest.mark.parametrize("send_back", [retreat, stop_member])
+def test_a_client_is_sent_back_to_zookeeper_only_when_its_write_is_answered(cell, send_back):
     writer, idle = cell.client(), cell.client()
     writer.send(create(1, b"/lock"))
-    cell.parts.migration.send_clients_back()
+    cell.migration.own_config = b""  # as a retreat leaves it
+    send_back(cell)
     cell.run(1_000)
     assert (writer.is_closed, idle.is_closed) == (False, True)
     cell.answer(files.create(b"/lock"))
