@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
-from znoded.server.connection import NEW
+from znoded.server.connection import NEW, ClientConnection
 from znoded.server.drain import Drain
 from znoded.server.hooks import TreeObserver
 from znoded.server.state import ServerState
@@ -153,15 +153,15 @@ class MigrationListener(TreeObserver):
     def _make_clients_reconnect(self) -> None:
         migration = self._state.tree.migration
         if migration is not None and migration.own_config is not None:
-            self.send_clients_back()
+            self.send_clients_back(lambda connection: connection.state is not NEW)
 
-    def send_clients_back(self) -> Deferred[None]:
+    def send_clients_back(self, matches: Callable[[ClientConnection], bool] = lambda _: True) -> Deferred[None]:
         """Close each client's connection once its requests are answered, or after `SEND_BACK_MS`.
 
         A ZooKeeper server answers a resumed session's reads before that session's earlier writes are committed. A lock
         that lost the reply to its create would not find its znode, create another, and wait for the first forever.
         """
         admission = self._state.admission
-        clients = dict.fromkeys(connection for connection in admission if not connection.is_own)
+        clients = dict.fromkeys(each for each in admission if not each.is_own and matches(each))
         drain = Drain(self._reactor, clients, duration_ms=1, grace_ms=SEND_BACK_MS)
         return drain.done.addCallback(lambda _how: admission.abort(clients.__contains__))
