@@ -75,7 +75,7 @@ class FollowerHarness(ServerHarness):
         assembled = assemble_member(parse({**CELL, **keys}), self.clock, replica)
         self.parts, self.member = assembled.server, assembled.server.front_end
         self.replica = self.member.backend  # type: ignore[assignment]
-        self.now_ms = 1_000_000
+        self.now_ms = self.member.state.monotonic_ms()  # the pipeline reads the real clock
         self.member.state.monotonic_ms = lambda: self.now_ms  # type: ignore[method-assign]
         assembled.start()
 
