@@ -13,6 +13,7 @@ from znoded.testing.ports import free_port
 
 KILL_EVERY_S = 5
 KRAFT_CONTROLLER = 3000
+RETENTION_MS = 123_456_789
 
 
 @pytest.fixture
@@ -25,9 +26,12 @@ def test_records_and_metadata_outlast_failovers(service, start, setup, tmp_path)
     with Kafka(start, tmp_path, service.hosts, setup) as kafka:
         load, sessions = kafka.start_load(), kafka.sessions()
         check_tools_and_acls(kafka, setup)
-        with leader_killed(service, KILL_EVERY_S):
-            reassign(kafka, tmp_path)
-            change_settings(kafka)
+        with leader_killed(service, KILL_EVERY_S) as leaders:
+            turn = 0
+            while len(leaders) < 3:
+                turn += 1
+                reassign(kafka, tmp_path, f"moved{turn}")
+                change_settings(kafka, RETENTION_MS + turn)
         assert kafka.sessions() == sessions
 
         killed = replace_controller(kafka, service, signal.SIGKILL)
@@ -78,23 +82,24 @@ def check_tools_and_acls(kafka, setup):
         kafka.znodes.get("/config/users/app")
 
 
-def reassign(kafka, directory):
-    kafka.topics("--create", "--if-not-exists", "--topic", "moved", "--replica-assignment", "1:2")
+def reassign(kafka, directory, topic):
+    kafka.topics("--create", "--if-not-exists", "--topic", topic, "--replica-assignment", "1:2")
     plan = directory / "plan.json"
-    plan.write_text(json.dumps({"partitions": [{"topic": "moved", "partition": 0, "replicas": [3, 2]}]}))
+    plan.write_text(json.dumps({"partitions": [{"topic": topic, "partition": 0, "replicas": [3, 2]}]}))
     command = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "--reassignment-json-file", plan
     kafka.admin(*command, "--execute", "--throttle", 10**6)
-    kafka.wait_until(lambda: "moved-0 is completed" in kafka.admin(*command, "--verify"), "the reassignment")
-    assert set(kafka.read("/brokers/topics/moved/partitions/0/state")["isr"]) == {2, 3}
+    kafka.wait_until(lambda: f"{topic}-0 is completed" in kafka.admin(*command, "--verify"), "the reassignment")
+    assert set(kafka.read(f"/brokers/topics/{topic}/partitions/0/state")["isr"]) == {2, 3}
 
 
-def change_settings(kafka):
+def change_settings(kafka, retention_ms):
     """Each broker learns of the change by a watch, and describes its own settings."""
     command = "kafka.admin.ConfigCommand", "--entity-type", "brokers"
-    kafka.admin(*command, "--entity-default", "--alter", "--add-config", "log.retention.ms=123456789")
+    setting = f"log.retention.ms={retention_ms}"
+    kafka.admin(*command, "--entity-default", "--alter", "--add-config", setting)
     for number in BROKERS:
         describe = *command, "--entity-name", number, "--describe", "--all"
-        kafka.wait_until(lambda own=describe: " log.retention.ms=123456789 " in kafka.admin(*own), "the setting")
+        kafka.wait_until(lambda own=describe: f" {setting} " in kafka.admin(*own), "the setting")
 
 
 def test_kafka_migrates_to_kraft(service, start, setup, tmp_path):
@@ -145,9 +150,9 @@ def test_zookeeper_is_replaced_under_kafka_and_comes_back(site, start, setup, tm
         before = kafka.sessions(), kafka.controller(), kafka.read("/controller_epoch")
         site.run_everywhere()
         site.check_zookeeper_is_fenced()
-        change_settings(kafka)
+        change_settings(kafka, RETENTION_MS)
         site.run_everywhere("--undo")
         site.check_zookeeper_is_back()
-        reassign(kafka, tmp_path)
+        reassign(kafka, tmp_path, "moved")
         assert (kafka.sessions(), kafka.controller(), kafka.read("/controller_epoch")) == before
         site.workload.finish()

@@ -13,11 +13,14 @@ SLOW_ELECTIONS = {"cluster": {"heartbeat_ms": 200, "election_ms": 5_000}}
 
 @contextmanager
 def leader_killed(cluster, every_s, spared=None):
-    """Yields the list of the members killed so far. Each is restarted at once; `spared` gives up the leadership."""
+    """Kills at once and then every `every_s`, and yields the list of the killed members, each of which is restarted.
+
+    `spared` gives up the leadership instead.
+    """
     killed, done = [], threading.Event()
 
     def kill():
-        while not done.wait(every_s):
+        while not (killed and done.wait(every_s)):
             wait_until(lambda: cluster.leader() is not spared or _step_down(cluster, spared), ignoring=OSError)
             killed.append(cluster.kill_leader())
             cluster.start()
@@ -28,7 +31,6 @@ def leader_killed(cluster, every_s, spared=None):
     finally:
         done.set()
         killer.result()
-    assert killed
     print(f"the leader was killed {len(killed)} times")
 
 
