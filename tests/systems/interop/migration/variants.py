@@ -52,7 +52,8 @@ class Secured(Setup):
         curator += [f"ssl.{store}" for store in self._stores]
         kazoo = {"use_ssl": True, "ca": str(made.ca_certificate), "certfile": str(self._key), "keyfile": str(self._key)}
         kazoo["sasl_options"] = {"mechanism": "DIGEST-MD5", "username": "app", "password": "secret"}
-        super().__init__(3, [jaas], [jaas, *(f"-Dzookeeper.{flag}" for flag in curator)], kazoo)
+        curator_flags = [jaas, *(f"-Dzookeeper.{flag}" for flag in curator)]
+        super().__init__(server_flags=[jaas], curator_flags=curator_flags, kazoo_options=kazoo)
 
     def settings(self, server, servers):
         (server.directory / "java.env").write_text(f'SERVER_JVMFLAGS="{self.server_flags[0]}"\n')
