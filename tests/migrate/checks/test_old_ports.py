@@ -1,10 +1,12 @@
 """Which of ZooKeeper's addresses a member probes, what it makes of them, and who raises the alarm."""
 
+import gc
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from twisted.internet.defer import succeed
+from twisted.internet.defer import CancelledError, Deferred, ensureDeferred, succeed
+from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.support.inline_reactor import result_of
@@ -13,7 +15,7 @@ from znoded.config import Config
 from znoded.config.old_ensemble import OldEnsemble, OldServer, SharedPort
 from znoded.config.schema import MigrateConfig
 from znoded.migrate.checks.old_ports import OldPorts, PortScan
-from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE, Finding, PortState
+from znoded.migrate.checks.probe import PROBE_S, UNIDENTIFIED, UNREACHABLE, Finding, PortState, Prober
 from znoded.migrate.live.old_servers import encode_servers
 from znoded.tree.migration.state import Migration, Phase
 
@@ -99,3 +101,15 @@ def test_an_unidentified_port_is_an_alarm_after_six_probes_in_a_row():
         result_of(ports.watch())
         alarms.append(len(ports.alarming))
     assert alarms == [0] * 11 + [1, 1]
+
+
+@pytest.mark.parametrize("ask", [OldPorts.scan, OldPorts.has_leader, lambda ports: ports.clients_at(ports.addresses)])
+def test_a_probe_whose_caller_goes_away_is_cancelled_and_logs_nothing(ask):
+    clock, errors = Clock(), []
+    prober = Prober(clock, lambda _address, _protocol: Deferred(), resolve=lambda _host: succeed(IPS["zk2"]))
+    gc.collect()
+    with capturedLogs() as events:
+        ensureDeferred(ask(ports_of(prober))).addErrback(lambda failure: errors.append(failure.type)).cancel()
+        clock.advance(PROBE_S)
+        gc.collect()
+    assert (errors, events, clock.getDelayedCalls()) == ([CancelledError], [], [])

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
-from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
@@ -34,6 +33,7 @@ from znoded.migrate.live.follower import NONCE_BYTES, Connect, Follower, Offload
 from znoded.migrate.live.link import Link
 from znoded.migrate.live.resync import Dump, Resync, copy_of, tree_of
 from znoded.migrate.live.rounds import Rounds
+from znoded.net.reactor.gather import gather
 from znoded.net.reactor.interface import Reactor
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
@@ -222,7 +222,7 @@ class Comparison:
         raise NotCompared(problem)
 
     async def _with_every_server(self) -> Outcome:
-        outcomes = await gatherResults([Deferred.fromCoroutine(self._with_server(each)) for each in self._servers()])
+        outcomes = await gather(self._with_server(each) for each in self._servers())
         problems = [problem for each in outcomes for problem in each.problems]
         return Outcome(problems=problems, notes=[note for each in outcomes for note in each.notes])
 

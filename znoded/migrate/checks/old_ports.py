@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 
 from znoded.config.old_ensemble import OldServer, SharedPort
 from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE, PortState, Prober
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.old_servers import decode_servers, merge_servers
+from znoded.net.reactor.gather import gather
 from znoded.server.state import ServerState
 from znoded.tree.migration.state import Phase
 
@@ -75,8 +75,8 @@ class OldPorts:
 
     async def scan(self) -> PortScan:
         addresses, shared = self.addresses, self._follower.ensemble.shared_ports if self._follower else ()
-        resolving = gatherResults([Deferred.fromCoroutine(self._certain_addresses(each)) for each in shared])
-        findings = await gatherResults([Deferred.fromCoroutine(self._prober.identify(each)) for each in addresses])
+        resolving = gather(self._certain_addresses(each) for each in shared)
+        findings = await gather(self._prober.identify(each) for each in addresses)
         found = dict(zip(addresses, findings, strict=True))
         return PortScan(
             open_ports={address: each.text for address, each in found.items() if each.text},
@@ -93,7 +93,7 @@ class OldPorts:
         """
         hosts: Iterable[str] = shared.hosts
         if shared.interface and shared.interface not in hosts:
-            own, *others = await gatherResults([self._prober.ips_of(host) for host in (shared.interface, *hosts)])
+            own, *others = await gather(self._prober.ips_of(host) for host in (shared.interface, *hosts))
             if not any(set(own) & set(ips) for ips in others):
                 hosts = [shared.interface]
         return [f"{host}:{shared.port}" for host in hosts]
@@ -101,12 +101,12 @@ class OldPorts:
     async def has_leader(self) -> bool:
         """Return whether ZooKeeper has a leader, judging by the quorum ports: only a leader's is open."""
         peers = [server.peer for server in self.servers if not server.is_observer]
-        return any(await gatherResults([Deferred.fromCoroutine(self._prober.accepts(peer)) for peer in peers]))
+        return any(await gather(self._prober.accepts(peer) for peer in peers))
 
     async def clients_at(self, addresses: Iterable[str]) -> dict[int, tuple[str, str]]:
         """Send `cons` to each address, and return session id -> (client address, server address)."""
         servers = list(addresses)
-        found = await gatherResults([Deferred.fromCoroutine(self._prober.clients_at(each)) for each in servers])
+        found = await gather(self._prober.clients_at(each) for each in servers)
         by_server = zip(servers, found, strict=True)
         return {session: (client, server) for server, clients in by_server for session, client in clients.items()}
 

@@ -9,7 +9,7 @@ from enum import IntEnum, auto
 from typing import Any, NamedTuple
 
 from OpenSSL import SSL
-from twisted.internet.defer import Deferred, gatherResults, succeed
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import ConnectionDone, ConnectionRefusedError
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
 from twisted.internet.protocol import Factory, Protocol
@@ -20,6 +20,7 @@ from zope.interface import implementer
 from znoded.common.addresses import Address
 from znoded.common.feature_level import parse_release
 from znoded.migrate.live.follower import Connect
+from znoded.net.reactor.gather import gather
 from znoded.net.reactor.interface import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, probe_request
 from znoded.tree.sessions import as_long
@@ -166,9 +167,9 @@ class Prober:
         deadline_s = self._reactor.seconds() + PROBE_S
         host, port = Address.parse(address)
         ips = (await self.ips_of(host))[:_MAX_IPS]
-        probes = [Deferred.fromCoroutine(self._identify_ip(str(Address(ip, port)), deadline_s)) for ip in ips]
+        probes = [self._identify_ip(str(Address(ip, port)), deadline_s) for ip in ips]
         unresolved = Finding(PortState.UNREACHABLE, f"{UNREACHABLE} (its name cannot be resolved)")
-        return max(await gatherResults(probes), default=unresolved)
+        return max(await gather(probes), default=unresolved)
 
     async def clients_at(self, address: str) -> dict[int, str]:
         """Return session id -> client address from a server's `cons` output. Empty unless it answers without TLS."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
-from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
@@ -33,6 +33,7 @@ from znoded.migrate.live.old_servers import config_text, retreat_targets
 from znoded.migrate.live.resync import copy_of
 from znoded.migrate.live.rounds import Rounds
 from znoded.migrate.live.status import Status, problems_of, status_of, without_hidden_paths
+from znoded.net.reactor.gather import gather
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.periodic import Periodic
 from znoded.server.availability import Availability
@@ -182,7 +183,7 @@ class Control:
     async def _probe_ports(self, serving: Mapping[str, bool]) -> None:
         if self._prober is not None:
             probes = (probe_behaviour(self._prober, *each, self._state.config) for each in serving.items())
-            self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, probes)), strict=True))
+            self._behaviours.update(zip(serving, await gather(probes), strict=True))
 
     def mask_paths(self, viewer: Viewer | None, response: Mapping[str, object]) -> dict[str, object]:
         """Return a status or verify response, hiding the znode paths that lie below a znode `viewer` may not read."""
