@@ -47,7 +47,7 @@ class Secured(Setup):
         self._context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         self._context.load_cert_chain(self._key)
         jaas = f"-Djava.security.auth.login.config={directory}/jaas.conf"
-        curator = ["client.secure=true", "ssl.enabledProtocols=TLSv1.2,TLSv1.3"]
+        curator = ["client.secure=true", "ssl.enabledProtocols=TLSv1.2,TLSv1.3", "fips-mode=false"]
         curator += ["clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty"]
         curator += [f"ssl.{store}" for store in self._stores]
         kazoo = {"use_ssl": True, "ca": str(made.ca_certificate), "certfile": str(self._key), "keyfile": str(self._key)}
