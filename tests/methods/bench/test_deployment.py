@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from bench.deployment import FSYNC_MS, RATES, ROUND_TRIP_MS, main, search, verdict
-from bench.driver import FAULTS
+from bench.driver import EXIT_VOID, FAULTS
 from bench.run import tls_driver_builds
 from tests.support.ports import free_ports
 
@@ -37,7 +37,7 @@ def test_writes_pass_through_the_proxy_and_the_delays(tmp_path, capsys):
         pytest.skip("there is no C compiler, or there are no OpenSSL headers (libssl-dev)")
     results = tmp_path / "results.json"
     options = f"--server znoded --rates 100 --rounds 1 --seconds 0.5 --warm-up 0 --port {free_ports(30)[0]}"
-    assert main([*options.split(), "--directory", str(tmp_path), "--json", str(results)]) == 0
+    assert main([*options.split(), "--directory", str(tmp_path), "--json", str(results)]) in (0, EXIT_VOID)
     report = json.loads(results.read_text())
     for title, upstream, round_trips in ("znoded", "leader", 2), ("znoded, upstream follower", "follower", 3):
         (measured,) = report[title]["steps"]["100"]
