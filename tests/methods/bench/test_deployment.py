@@ -37,10 +37,12 @@ def test_writes_pass_through_the_proxy_and_the_delays(tmp_path, capsys):
         pytest.skip("there is no C compiler, or there are no OpenSSL headers (libssl-dev)")
     results = tmp_path / "results.json"
     options = f"--server znoded --rates 100 --rounds 1 --seconds 0.5 --warm-up 0 --port {free_ports(30)[0]}"
-    assert main([*options.split(), "--directory", str(tmp_path), "--json", str(results)]) in (0, EXIT_VOID)
-    report = json.loads(results.read_text())
+    status = main([*options.split(), "--directory", str(tmp_path), "--json", str(results)])
+    report, is_void = json.loads(results.read_text()), False
     for title, upstream, round_trips in ("znoded", "leader", 2), ("znoded, upstream follower", "follower", 3):
         (measured,) = report[title]["steps"]["100"]
         assert measured["write_p50_ms"] >= round_trips * ROUND_TRIP_MS + FSYNC_MS
         assert report[title]["upstream"] == upstream
+        is_void |= bool(measured["void"])  # the driver was late, as on a busy machine
+    assert status == (EXIT_VOID if is_void else 0)
     assert "| znoded, writes a second " in capsys.readouterr().out

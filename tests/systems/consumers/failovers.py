@@ -31,6 +31,7 @@ def leader_killed(cluster, every_s, spared=None):
     finally:
         done.set()
         killer.result()
+    assert killed
     print(f"the leader was killed {len(killed)} times")
 
 

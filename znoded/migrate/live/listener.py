@@ -156,7 +156,7 @@ class MigrationListener(TreeObserver):
             self.send_clients_back(lambda connection: connection.state is not NEW)
 
     def send_clients_back(self, matches: Callable[[ClientConnection], bool] = lambda _: True) -> Deferred[None]:
-        """Close each client's connection once its requests are answered, or after `SEND_BACK_MS`.
+        """Close each client connection that `matches` once its requests are answered, or after `SEND_BACK_MS`.
 
         A ZooKeeper server answers a resumed session's reads before that session's earlier writes are committed. A lock
         that lost the reply to its create would not find its znode, create another, and wait for the first forever.
