@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-import ast
+import gc
 import io
 import os
 import signal
 import sys
+from contextlib import ExitStack
 from functools import partial
-from pkgutil import get_data, resolve_name
+from importlib import import_module
+from typing import TYPE_CHECKING
 
 import click
-from click.shell_completion import CompletionItem
 
 from znoded import __version__
-from znoded.cli.completion import register_shells
 from znoded.cli.help_sections import use_help_sections
 from znoded.cli.signals import no_lost_interrupts
 from znoded.cli.suggestions import with_suggestion
+from znoded.cli.summaries import SUMMARIES
 from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, require_posix
 from znoded.process.journal import with_priority
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
 
 #: The subcommands, in `--help` order. Each is imported only when it runs, which keeps startup fast.
 COMMANDS_BY_TASK = {
@@ -97,19 +101,17 @@ def _load(name: str) -> click.Command:
         any_arguments = {"ignore_unknown_options": True, "allow_extra_args": True}
         refuse = partial(require_posix, f"znoded {name}")
         return click.Command(name, any_arguments, refuse, help="Needs Linux or macOS.")
-    command: click.Command = resolve_name(SUBCOMMANDS[name])
+    module, function = SUBCOMMANDS[name].split(":")
+    command: click.Command = getattr(import_module(module), function)
     use_help_sections(command)
     return command
 
 
 def _summary(name: str) -> str:
-    """Return the first sentence of a subcommand's help. It parses the source, which is much faster than an import."""
+    """Return the first sentence of a subcommand's help, without importing it."""
     if name in SERVER_COMMANDS and not IS_POSIX:
         return _load(name).get_short_help_str()
-    module, function = SUBCOMMANDS[name].removeprefix("znoded.").split(":")
-    source = ast.parse(get_data("znoded", module.replace(".", "/") + ".py") or b"")
-    definition = next(each for each in source.body if isinstance(each, ast.FunctionDef) and each.name == function)
-    return click.Command(name, help=ast.get_docstring(definition)).get_short_help_str(sys.maxsize)
+    return SUMMARIES[name]
 
 
 class _Subcommands(click.Group):
@@ -130,6 +132,8 @@ class _Subcommands(click.Group):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:  # type: ignore[type-arg,unused-ignore]
         """Return shell completions for subcommands and options, without importing the subcommands as click would."""
+        from click.shell_completion import CompletionItem
+
         names = [name for name in self.list_commands(ctx) if name.startswith(incomplete)]
         options = click.Command.shell_complete(self, ctx, incomplete)
         return [*(CompletionItem(name, help=_summary(name)) for name in names), *options]
@@ -138,8 +142,16 @@ class _Subcommands(click.Group):
 @click.group(cls=_Subcommands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120})
 @click.version_option(__version__, message="znoded %(version)s")
 @click.option("--profile", metavar="NAME", help="The cluster to talk to; also after the command.")
-def _znoded(profile: str | None) -> None:
+@click.pass_obj
+def _znoded(startup: ExitStack, profile: str | None) -> None:
     """Run and operate a znoded cluster. To start a server: znoded serve"""
+    startup.close()  # click has imported the subcommand, and runs it next
+
+
+def _resume_collection() -> None:
+    """Enable the garbage collector for new objects. It would scan the imported ones in vain, also at the exit."""
+    gc.freeze()
+    gc.enable()
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -154,10 +166,16 @@ def main(arguments: list[str] | None = None) -> int:
         sys.stdout.reconfigure(errors="backslashreplace")
     if arguments is None and sys.argv[1:2] == ["lock"] and signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C must stop the calling script, even during the imports
-    register_shells()
+    if "_ZNODED_COMPLETE" in os.environ:
+        from znoded.cli.completion import register_shells
+
+        register_shells()
     try:
-        with no_lost_interrupts():
-            status = _znoded.main(arguments, prog_name="znoded", standalone_mode=False)
+        with no_lost_interrupts(), ExitStack() as startup:
+            if arguments is None and gc.isenabled():  # with arguments, the process is another program's
+                gc.disable()
+                startup.callback(_resume_collection)
+            status = _znoded.main(arguments, prog_name="znoded", standalone_mode=False, obj=startup)
         sys.stdout.flush()
     except click.UsageError as error:
         with_suggestion(error).show()

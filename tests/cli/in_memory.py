@@ -364,7 +364,7 @@ class Network:
             "kazoo.client.ConnectionHandler": lambda *arguments, **options: Session(self, *arguments, **options),
             "tempfile.tempdir": str(self.directory),
             "znoded.cli.connection.admin_discovery.in_background": at_once,
-            "znoded.cli.connection.admin_listener.wait": lambda streams, _timeout: streams,
+            "znoded.cli.connection.admin_listener._becomes_readable": lambda _stream, _timeout_s: True,
             "znoded.cli.connection.discovery.in_background": at_once,
             "znoded.cli.connection.repeats.time": self.clock,
             "znoded.cli.connection.session_factory.CLOSE_TIMEOUT_S": 3600,

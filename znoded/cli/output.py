@@ -7,10 +7,8 @@ In a pipe, the names of znodes are exact, so that the next command takes them. N
 from __future__ import annotations
 
 import base64
-import difflib
 import json
 import os
-import shutil
 import sys
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -126,7 +124,7 @@ def print_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> No
 
 def print_wrapped(text: str, colour: str = "") -> None:
     """Print text with control characters escaped, word-wrapped if the output is a terminal."""
-    width = shutil.get_terminal_size().columns
+    width = _terminal_columns()
     for line in textwrap.wrap(text, width, subsequent_indent="  ", break_on_hyphens=False) if is_terminal() else [text]:
         print_line(printable(line), colour)
 
@@ -140,16 +138,19 @@ def print_fitted(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> N
     widths = [max(len(_cell(each)[0]) + 2 for each in column) for column in zip(headings, *table, strict=True)]
     parts = [[0]]
     for column in range(1, len(headings)):
-        if (
-            len(parts[-1]) > 1
-            and sum(widths[each] for each in (*parts[-1], column)) - 2 > shutil.get_terminal_size().columns
-        ):
+        if len(parts[-1]) > 1 and sum(widths[each] for each in (*parts[-1], column)) - 2 > _terminal_columns():
             parts.append([0])
         parts[-1].append(column)
     for part in parts:
         if part is not parts[0]:
             print()
         print_table([headings[each] for each in part], ([row[each] for each in part] for row in table))
+
+
+def _terminal_columns() -> int:
+    import shutil  # it loads three compression libraries
+
+    return shutil.get_terminal_size().columns
 
 
 def _cell(value: object) -> tuple[str, str]:
@@ -192,6 +193,8 @@ def preview(value: bytes | None) -> str:
 
 def print_diff(old: bytes, new: bytes) -> None:
     """Print a unified diff of two znode values. Binary values are shown in hexadecimal."""
+    import difflib
+
     for line in islice(difflib.unified_diff(_lines(old), _lines(new), lineterm=""), 2, None):
         print_line(printable(line.expandtabs()), {"+": "green", "-": "red"}.get(line[0], ""))
 

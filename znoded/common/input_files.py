@@ -11,7 +11,6 @@ import re
 import select
 import stat
 import sys
-import tomllib
 import unicodedata
 
 MAX_TEXT_BYTES = 1 << 20
@@ -82,6 +81,8 @@ def _decode(content: bytes, errors: str = "strict") -> str:
 
 def read_tables(path: str) -> dict[str, object]:
     """Read and parse a TOML file. Raises ValueError if it is unreadable or invalid."""
+    import tomllib  # it takes 3 ms, and most commands read no TOML
+
     text = ""
     try:
         text = read_text(path)

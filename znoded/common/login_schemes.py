@@ -27,7 +27,8 @@ _X509_KEYWORD = (
 _X509_OID = rb"(?:OID\.)?(?:[01]\.[1-3]?[0-9]|2\.[0-9]++)(?:\.[0-9]++)*"
 _X509_VALUE = rb"\"[^\"]*\"|#(?:[0-9A-F]{2})+|(?!#)(?:[^,+\"\\<>;]++|\\.)*"
 _X509_ATTRIBUTE = rb"\s*+(?:%s|%s)\s*+=\s*+(?:%s)" % (_X509_KEYWORD, _X509_OID, _X509_VALUE)
-_X509_NAME = re.compile(rb"%s(?:[,;+]%s)*" % (_X509_ATTRIBUTE, _X509_ATTRIBUTE), re.DOTALL | re.IGNORECASE)
+#: Compiled on first use, since every command imports this module.
+_X509_NAME = rb"(?si)%s(?:[,;+]%s)*" % (_X509_ATTRIBUTE, _X509_ATTRIBUTE)
 
 
 class Match(Enum):
@@ -85,7 +86,7 @@ def _is_principal(acl_id: bytes) -> bool:
 
 
 def _is_x509_name(acl_id: bytes) -> bool:
-    return not acl_id or _X509_NAME.fullmatch(acl_id) is not None
+    return not acl_id or re.fullmatch(_X509_NAME, acl_id) is not None
 
 
 def parse_network(acl_id: bytes) -> tuple[int, int, int] | None:

@@ -65,7 +65,7 @@ def test_a_failure_names_the_option_that_mends_it(memory_server):
 def test_a_long_wait_ends_early_only_if_the_server_hangs(memory_server, monkeypatch, error, waited_s):
     clock = memory_server.network.clock
     monkeypatch.setattr(admin_listener, "time", clock)
-    monkeypatch.setattr(admin_listener, "wait", lambda _streams, timeout_s: clock.sleep(timeout_s))
+    monkeypatch.setattr(admin_listener, "_becomes_readable", lambda _stream, timeout_s: clock.sleep(timeout_s))
     memory_server.before("/cluster/id", error, skip=3)
     began_ms = clock.now_ms
     with pytest.raises(AdminError):

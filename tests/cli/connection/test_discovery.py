@@ -19,12 +19,11 @@ from znoded.admin.responses.clients import LOAD
 from znoded.admin.responses.cluster import ALARMS, CLEAR_ALARMS
 from znoded.admin.responses.discovery import CLUSTER_ID, LISTENERS, WHOAMI
 from znoded.admin.responses.endpoint import Endpoint
-from znoded.cli.connection import admin_listener, discovery, zk_client
+from znoded.cli.connection import admin_access, admin_listener, discovery, zk_client
 from znoded.cli.connection.admin_client import AdminError, admin_client
-from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import connection_of
 from znoded.cli.connection.servers import Server
-from znoded.cli.connection.zk_client import Connection
+from znoded.cli.connection.zk_client import Connection, NamedBy
 from znoded.common.addresses import Address
 from znoded.testing import Cluster
 from znoded.tree.reads import ROLES_PAGE_TENANTS
@@ -109,7 +108,7 @@ DOWN = ["D . t", "D t .", "d . T", "d T .", ". D t", ". d T", ". . d", ". . D"]
 def run_with(production, trial, tmp_path, monkeypatch):
     """Returns a function that runs a command with the addresses of a row of `CHOICES`."""
     monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", trial.address)
-    monkeypatch.setattr(zk_client, "DEFAULT_URL", trial.admin_url)
+    monkeypatch.setattr(admin_access, "DEFAULT_URL", trial.admin_url)
     down = f"127.0.0.1:{free_port()}"
     addresses = {"P": production.address, "p": production.admin_url, "T": trial.address, "t": trial.admin_url}
 
@@ -166,7 +165,7 @@ def test_a_silent_variable_that_the_profile_overrides_is_named(run_with):
 def test_the_default_listener_must_be_of_the_default_host(production, trial, monkeypatch):
     monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", trial.address)
     with Tap(production.admin_port) as listener:
-        monkeypatch.setattr(zk_client, "DEFAULT_URL", listener.address)
+        monkeypatch.setattr(admin_access, "DEFAULT_URL", listener.address)
         assert Znoded().ok("get", "/name", "--at", "now", *LOGIN) == "trial"
         assert b"Authorization" not in listener.sent
         assert Znoded().ok("get", "/name", "--at", "now", "--data-dir", production.data_dir) == "production"
@@ -287,9 +286,9 @@ def test_zookeeper_is_another_cluster_unless_it_is_being_migrated():
 
 def test_a_login_that_needs_tls_goes_only_to_a_listener_that_has_it_or_was_given():
     def judged(connection, url, option=""):
-        found = connection._listener_factory.listener(url, option)
+        found = connection._admin_access._factory.listener(url, option)
         connection.cluster.add(url, Server("01"))  # a known listener is not asked
-        connection._admin_discovery._drawbacks(found, Server("01"))
+        connection._admin_access._discovery._drawbacks(found, Server("01"))
         return found
 
     listener = partial(judged, Connection(auth=LOGIN[1], tls=True))
@@ -307,7 +306,9 @@ def test_a_listener_without_an_id_is_used_only_if_the_user_names_it_and_no_id(op
     def judge(option, pinned_id):
         connection = Connection(admin_urls="zk1.example", named_by=NamedBy.ADMIN, cluster_id=pinned_id)
         connection.cluster.add("http://zk1.example", Server())  # a known listener is not asked
-        connection._admin_discovery._drawbacks(connection._listener_factory.listener("zk1.example", option), Server())
+        connection._admin_access._discovery._drawbacks(
+            connection._admin_access._factory.listener("zk1.example", option), Server()
+        )
 
     judge("--admin", "")
     with pytest.raises(AdminError, match="cannot be shown"):

@@ -15,7 +15,7 @@ from tests.cli.running import Znoded
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded import command
-from znoded.cli.connection import zk_client
+from znoded.cli.connection import admin_access, zk_client
 from znoded.cli.connection.options import connection_of
 
 #: They work on this machine's files and processes. `pre-stop` and `migrate run` talk only to its own member.
@@ -147,7 +147,7 @@ def test_a_command_talks_to_the_named_cluster_alone(cluster, second, way, name, 
     with connection.open() as client, Tap(second.port) as port, Tap(second.admin_port) as listener:
         monkeypatch.setenv("VISUAL", "true")
         monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", port.address)
-        monkeypatch.setattr(zk_client, "DEFAULT_URL", listener.address)
+        monkeypatch.setattr(admin_access, "DEFAULT_URL", listener.address)
         client.create(f"/zookeeper/tenants/{tenant}", b'{"max_znodes": 77}')
         client.Lock(f"/{tenant}/held").acquire()
         values = {"name": tenant, "root": f"/{tenant}", "revision": client.last_zxid, "port": cluster.port}

@@ -227,7 +227,7 @@ def test_it_compares_on_a_server_without_recursive_watches(scene, script):
 def test_overtaken_values_are_not_sought_at_the_default_admin_port(scene, script, monkeypatch):
     other, scene.znoded = scene.server.network.start(), Znoded()
     monkeypatch.setattr("znoded.cli.connection.zk_client.DEFAULT_HOSTS", scene.server.address)
-    monkeypatch.setattr("znoded.cli.connection.zk_client.DEFAULT_URL", other.admin_url)
+    monkeypatch.setattr("znoded.cli.connection.admin_access.DEFAULT_URL", other.admin_url)
     assert "=first" in script.events("/chroot -r", "/=first /=second")
     assert {path for path, _ in other.requests} <= {"/cluster/id"}
 

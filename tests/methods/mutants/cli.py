@@ -7,7 +7,12 @@ from tests.methods.mutants.mutant import Mutant
 MUTANTS = [
     Mutant("password-goes-to-another-cluster", "connection/choice.py", "if lends_login and not", "if False and not"),
     Mutant("overridden-addresses-may-differ", "connection/zk_client.py", "cluster.expect(name, server)", "pass"),
-    Mutant("session-ignores-the-admin-url", "connection/zk_client.py", "self.cluster.expect(url, server)", "pass"),
+    Mutant(
+        "session-ignores-the-admin-url",
+        "connection/admin_access.py",
+        "self._connection.cluster.expect(url, server)",
+        "pass",
+    ),
     Mutant("login-follows-any-new-cluster", "connection/zk_client.py", "shown and not any(shown)", "False"),
     Mutant(
         "admin-url-ignores-the-hosts",

@@ -14,7 +14,7 @@ import click
 from znoded.admin.responses.cluster import CELLS, CLUSTER, CONF, ENVI, MEMBERS, MONITOR, PROXIES, SRVR, ClusterStatus
 from znoded.cli.cluster.address_checks import Published
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.admin_listener import unsupported_listener
+from znoded.cli.connection.admin_errors import unsupported_listener
 from znoded.cli.connection.diagnosis import NOT_SERVING, diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED, cause_in
 from znoded.cli.connection.servers import Server

@@ -14,7 +14,7 @@ from znoded.cli.cluster.address_checks import Published, adjust_server_lines
 from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_not_serving
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
-from znoded.cli.connection.admin_listener import unsupported_listener
+from znoded.cli.connection.admin_errors import unsupported_listener
 from znoded.cli.connection.options import admin_options, connection_flags, connection_of, given_flags
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.stale_files import with_remedy

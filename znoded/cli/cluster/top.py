@@ -20,7 +20,7 @@ from rich.live import Live
 from rich.text import Text
 
 from znoded.admin.responses.clients import LOAD, LoadCounts, LoadReport, PathLoad
-from znoded.cli.connection.admin_listener import TIMEOUT_S
+from znoded.cli.connection.defaults import TIMEOUT_S
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, print_table, printable, warn

@@ -9,9 +9,10 @@ from http.client import HTTPResponse
 from typing import TypeVar
 
 from znoded.admin.responses.endpoint import Endpoint
-from znoded.cli.connection.admin_listener import REFUSALS, REPEATABLE_POSTS, TIMEOUT_S, Listener
-from znoded.cli.connection.admin_listener import AdminError as AdminError
+from znoded.cli.connection.admin_errors import AdminError as AdminError
+from znoded.cli.connection.admin_listener import REFUSALS, REPEATABLE_POSTS, Listener
 from znoded.cli.connection.credentials import authorization_of
+from znoded.cli.connection.defaults import TIMEOUT_S
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 
 T = TypeVar("T")

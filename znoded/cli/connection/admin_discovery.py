@@ -7,30 +7,22 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
-from enum import Enum, auto
 from functools import partial
 from urllib.parse import urlsplit
 
 import click
 
 from znoded.admin.responses.discovery import LISTENERS
-from znoded.cli.connection.admin_listener import AdminError, Listener
+from znoded.cli.connection.admin_errors import AdminError
+from znoded.cli.connection.admin_listener import Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
 from znoded.cli.connection.listener_factory import ListenerFactory
 from znoded.cli.connection.servers import OtherCluster, Server, parse_server
+from znoded.cli.connection.zk_client import NamedBy as NamedBy
 from znoded.cli.output import warn
 from znoded.common.addresses import Address, is_loopback
 from znoded.process.threads import in_background
-
-
-class NamedBy(Enum):
-    """Whether hosts, admin URLs, both or neither are given by the source that chooses the cluster."""
-
-    HOSTS = auto()
-    ADMIN = auto()
-    BOTH = auto()
-    DEFAULTS = auto()
 
 
 class AdminDiscovery:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import selectors
 import socket
 import ssl
 import time
@@ -10,7 +11,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from http import HTTPStatus
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from multiprocessing.connection import wait
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -18,38 +18,21 @@ import click
 
 from znoded.admin.responses.discovery import CLUSTER_ID
 from znoded.admin.responses.endpoint import Endpoint
+from znoded.cli.connection.admin_errors import AdminError, unsupported_listener
 from znoded.cli.connection.credentials import NEGOTIATE
+from znoded.cli.connection.defaults import DEFAULT_URL, TIMEOUT_S
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server, parse_server
 from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.connection.tls_settings import TlsSettings
-from znoded.cli.output import printable
 from znoded.common.addresses import Address
 
 T = TypeVar("T")
 
-DEFAULT_URL = "http://127.0.0.1:8080"
 MAX_RESPONSE_BYTES = 1 << 24
-TIMEOUT_S = 10.0
 #: POST routes that, like a GET, are safe to retry when no response arrives.
 REPEATABLE_POSTS = ("/znode/counters", "/rebalance/count", "/tenant-move/")
 REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
-
-
-class AdminError(click.ClickException):
-    """An admin request failed. `status` is the HTTP status, or 0 without a response. `code` is the API's error code."""
-
-    def __init__(self, message: str, status: int = 0, code: str = "", reason: str = "") -> None:
-        super().__init__(printable(message, "\n"))
-        self.status = status
-        self.code = code
-        #: The server's own message, without the URL and the status.
-        self.reason = printable(reason, "\n")
-
-
-def unsupported_listener(url: str) -> AdminError:
-    """Return the error for an HTTP server that lacks a route or a key which every supported server has."""
-    return AdminError(f"{url} is not the admin listener of znoded 0.9 or later")
 
 
 class Listener:
@@ -150,7 +133,7 @@ class Listener:
         if timeout_s <= 2 * self._timeout_s:
             return
         deadline_s = time.monotonic() + timeout_s
-        while not wait([stream], self._timeout_s / 4):
+        while not _becomes_readable(stream, self._timeout_s / 4):
             if time.monotonic() > deadline_s:
                 raise TimeoutError("timed out")
             try:
@@ -198,3 +181,9 @@ class Listener:
         return (
             f"; {option} names the URL of a member's admin listener" + ", with https:// if it uses TLS" * may_need_tls
         )
+
+
+def _becomes_readable(stream: socket.socket, timeout_s: float) -> bool:
+    with selectors.DefaultSelector() as selector:
+        selector.register(stream, selectors.EVENT_READ)
+        return bool(selector.select(timeout_s))

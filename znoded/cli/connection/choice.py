@@ -12,9 +12,8 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
-from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.servers import OtherCluster
-from znoded.cli.connection.zk_client import Connection, OtherAddresses
+from znoded.cli.connection.zk_client import Connection, NamedBy, OtherAddresses
 from znoded.cli.output import warn
 
 #: Options by their field in `Connection`.

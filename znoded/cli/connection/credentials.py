@@ -7,8 +7,7 @@ import importlib.util
 import os
 import re
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 
@@ -20,8 +19,7 @@ from znoded.common.login_schemes import DIGEST, SASL
 NEGOTIATE = "Negotiate"
 
 
-@dataclass(frozen=True)
-class Logins:
+class Logins(NamedTuple):
     """The logins of a ZooKeeper session, as `--auth` and `--add-auth` give them."""
 
     auths: tuple[str, ...]

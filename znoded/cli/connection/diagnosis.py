@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
-from concurrent.futures import ThreadPoolExecutor
+from concurrent import futures
 from contextlib import suppress
 
 from znoded.cli.connection.kazoo_handler import CLOSED, ConnectErrors, cause_in
@@ -37,7 +37,7 @@ def _explain_all(seen: dict[Address, str], context: ssl.SSLContext | None) -> st
         return diagnosis(address, seen[address], context) if seen[address] in (CLOSED, "no answer") else seen[address]
 
     hosts: dict[str, list[str]] = {}
-    with ThreadPoolExecutor(len(seen)) as pool:
+    with futures.ThreadPoolExecutor(len(seen)) as pool:
         for address, text in zip(seen, pool.map(cause, seen), strict=True):
             hosts.setdefault(text, []).append(str(address))
     texts = sorted(hosts, key=lambda text: not text.startswith(NOT_SERVING))  # the likeliest cause first

@@ -13,13 +13,10 @@ from typing import Any
 
 import click
 
-from znoded.cli.completion import safe_to_offer
-from znoded.cli.connection.admin_discovery import NamedBy
-from znoded.cli.connection.admin_listener import DEFAULT_URL
 from znoded.cli.connection.choice import choose, named_by
-from znoded.cli.connection.profile import INSTALLED, is_installed_default, profile_names, read_profile
+from znoded.cli.connection.defaults import DEFAULT_HOSTS, DEFAULT_URL, INSTALLED
 from znoded.cli.connection.stale_files import with_remedy
-from znoded.cli.connection.zk_client import DEFAULT_HOSTS, Command, Connection, checked_path
+from znoded.cli.connection.zk_client import Command, Connection, NamedBy, checked_path
 from znoded.cli.help_sections import ConnectionOption
 from znoded.cli.output import stacked
 from znoded.cli.seconds import Seconds
@@ -109,12 +106,20 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
         variables["tls"] = click.BOOL(variables["tls"], click.Option(["--tls"]))
     name = flags.get("profile", variables.pop("profile", None))
     is_unnamed = name is None and named_by({**variables, **flags}) is NamedBy.DEFAULTS
-    if is_unnamed and is_installed_default(*Connection().addresses):
+    if is_unnamed and os.path.exists(INSTALLED) and _is_installed_default():
         return replace(choose(flags, _profile(INSTALLED), variables), is_implied=True)
     return choose(flags, {} if name is None else _profile(name), variables, is_own_choice)
 
 
+def _is_installed_default() -> bool:
+    from znoded.cli.connection.profile import is_installed_default
+
+    return is_installed_default(*Connection().addresses)
+
+
 def _profile(name: str) -> dict[str, Any]:
+    from znoded.cli.connection.profile import read_profile  # a command without a profile needs no TOML parser
+
     options = {
         key: click.Option([flag, field], **settings)
         for (key, (_, settings)), (field, flag) in zip(_OPTIONS.items(), FLAGS.items(), strict=True)
@@ -147,10 +152,15 @@ def admin_options(command: Command) -> Command:
 
 
 def _complete_profile(typed: str) -> list[str]:
+    from znoded.cli.completion import safe_to_offer
+    from znoded.cli.connection.profile import profile_names
+
     return safe_to_offer(name for name in profile_names() if name.startswith(typed))
 
 
 def _complete_path(context: click.Context, _parameter: click.Parameter, typed: str) -> list[str]:
+    from znoded.cli.completion import safe_to_offer
+
     parent, _, start = typed.rpartition("/")
     try:
         with redirect_stderr(io.StringIO()):  # a warning would garble the line being typed

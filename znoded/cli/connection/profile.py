@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import os
 import socket
 from collections.abc import Mapping
@@ -12,7 +11,8 @@ from typing import Any
 
 import click
 
-from znoded.cli.connection.admin_listener import DEFAULT_URL, AdminError, Listener
+from znoded.cli.connection.admin_errors import AdminError
+from znoded.cli.connection.defaults import DEFAULT_URL
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.output import printable
 from znoded.common.addresses import Address, host_of
@@ -53,6 +53,8 @@ def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, An
             keys = _server_profile(keys, path.resolve().parent)
         for key, value in keys.items():
             if (option := options.get(key.replace("-", "_"))) is None:
+                import difflib
+
                 close = " or ".join(difflib.get_close_matches(key.lower(), options, 1))
                 advice = f"did you mean {close}?" if close else f"the keys are {', '.join(options)}"
                 raise ValueError(f"unknown key {key[:80]!r}; {advice}")
@@ -96,7 +98,8 @@ def is_installed_default(default: Address) -> bool:
     with suppress(ValueError, LookupError, TypeError, OSError):
         config: Any = read_tables(INSTALLED)
         _server_profile(config, Path(INSTALLED).parent)
-        from znoded.config.values import bind_addresses  # slow, so only where a server is installed
+        from znoded.cli.connection.admin_listener import Listener  # slow, so only where a server is installed
+        from znoded.config.values import bind_addresses
 
         if any(place.port == default.port for place in bind_addresses(config["client"]["listen"])):
             return False

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import json
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from types import MappingProxyType
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from znoded.admin.responses.discovery import LISTENERS
 from znoded.cli.output import printable
 from znoded.common.addresses import Address, is_ip_address
 from znoded.common.feature_level import parse_release
 from znoded.common.word_client import response_chunks
-from znoded.status.rows import ServerEntry
+
+if TYPE_CHECKING:
+    from znoded.status.rows import ServerEntry
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
@@ -28,8 +31,7 @@ class OtherCluster(click.ClickException):
         super().__init__(printable(f"different clusters: {second} is not of the cluster of {first}"))
 
 
-@dataclass(frozen=True)
-class Server:
+class Server(NamedTuple):
     """The identity and addresses that a member, a proxy or a ZooKeeper server reports.
 
     `cluster_id` is empty for ZooKeeper, and for a server that has not joined a cluster yet.
@@ -46,7 +48,7 @@ class Server:
     #: The server's host names: the name that was dialled, if any, and the names in its `server.N` line.
     names: tuple[str, ...] = ()
     #: The interface and the port, by `client`, `client_tls`, and for the admin listener `http` or `https`.
-    listeners: dict[str, Address] = field(default_factory=dict)
+    listeners: Mapping[str, Address] = MappingProxyType({})
     admin_path: str = ""
     members: tuple[Server, ...] = ()
     #: The reason that the server gives for not serving, if any.
@@ -85,7 +87,7 @@ class Server:
 def parse_server(text: bytes, host: str) -> Server | None:
     """Parse a server's JSON description of itself. Return None for any other text."""
     with suppress(ValueError, TypeError, KeyError, AttributeError, RecursionError):
-        return _from_entry(LISTENERS.decode(text), host)
+        return _from_entry(json.loads(text), host)
     return None
 
 

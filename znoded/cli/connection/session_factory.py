@@ -22,7 +22,6 @@ from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NOT_SERVING, co
 from znoded.cli.connection.discovery import Discovery
 from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, RequestFailed, errors_for, failure
 from znoded.cli.connection.kazoo_handler import CLOSED, ConnectErrors, Handler, Reconnects
-from znoded.cli.connection.move_notices import explain_move
 from znoded.cli.output import printable, warn
 from znoded.cli.retries import Retrier
 from znoded.common.addresses import Address
@@ -182,6 +181,8 @@ class SessionFactory:
             causes = connect_causes(addresses, problems, self._tls())
             if NOT_SERVING in causes or not client.connected:
                 return RequestFailed(failed.path, failed.error, causes, is_in_doubt=True)
+        from znoded.cli.connection.move_notices import explain_move
+
         return explain_move(client, failed, self._chroot, self._timeout_s)
 
 

@@ -5,40 +5,38 @@ from __future__ import annotations
 import ssl
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from concurrent.futures import wait
 from contextlib import contextmanager, suppress
 from copy import copy
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
-from typing import Any, NamedTuple, TypeVar
+from enum import Enum, auto
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import click
 from kazoo.hosts import collect_hosts
 
-from znoded.admin.responses.clients import SESSIONS
-from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy, identity_of
-from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listener
+from znoded.cli.connection.admin_errors import AdminError
 from znoded.cli.connection.credentials import Logins, token_owner
-from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, failure_causes
-from znoded.cli.connection.discovery import Discovery, successful_results
-from znoded.cli.connection.kazoo_handler import FIRST_CONNECT_TIMEOUT_S, dialled_by
-from znoded.cli.connection.listener_factory import ListenerFactory
-from znoded.cli.connection.servers import OtherCluster
+from znoded.cli.connection.defaults import DEFAULT_HOSTS, TIMEOUT_S
+from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
+from znoded.cli.connection.discovery import Discovery
+from znoded.cli.connection.kazoo_handler import FIRST_CONNECT_TIMEOUT_S
 from znoded.cli.connection.session_factory import SessionFactory
 from znoded.cli.connection.tls_settings import Store, TlsSettings
-from znoded.cli.output import printable, session_text
+from znoded.cli.output import printable
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.addresses import Address
 from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.common.word_client import send_word
-from znoded.process.threads import in_background
 from znoded.tree.paths import check_path
+
+if TYPE_CHECKING:
+    from znoded.cli.connection.admin_access import AdminAccess
+    from znoded.cli.connection.admin_client import AdminClient
 
 T = TypeVar("T")
 Command = Callable[..., int | None]
 
-DEFAULT_HOSTS = "127.0.0.1:2181"
 WORD_TIMEOUT_S = 3.0
 #: Requests in flight at once.
 WINDOW = 128
@@ -53,6 +51,15 @@ def checked_path(text: str) -> str:
     return path
 
 
+class NamedBy(Enum):
+    """Whether hosts, admin URLs, both or neither are given by the source that chooses the cluster."""
+
+    HOSTS = auto()
+    ADMIN = auto()
+    BOTH = auto()
+    DEFAULTS = auto()
+
+
 class OtherAddresses(NamedTuple):
     """Addresses from a source of lower precedence, which must be of the chosen cluster too."""
 
@@ -65,7 +72,7 @@ class OtherAddresses(NamedTuple):
     on_unknown: Callable[[], None]
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False, repr=False)
 class Connection:
     """A command's connection options, as choice.py merges them, and the parts that reach the servers.
 
@@ -218,7 +225,7 @@ class Connection:
     @cached_property
     def admin(self) -> AdminClient:
         """The client of the cluster's admin listeners. It connects when it is first used."""
-        return AdminClient(self._admin_listeners, self.timeout_s)
+        return self._admin_access.client
 
     def admin_if_found(self) -> AdminClient | None:
         """Return the admin client, or None if no admin listener answers within a short timeout. Raises OtherCluster."""
@@ -228,71 +235,15 @@ class Connection:
             return None
         return self.admin
 
-    def _admin_listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
-        yield from self._admin_discovery.listeners(timeout_s, failures)
-        if self.cluster.servers:
-            none = "" if failures else "no server at --hosts names an admin listener of znoded: "
-            failures.append(AdminError(f"{none}give {self.admin_option} URL"))
-        elif self.named_by is not NamedBy.ADMIN:
-            causes = failure_causes(self.cluster.failures(), self.tls_context)
-            failures.insert(0, AdminError(f"cannot connect to {causes}"))
-
-    @cached_property
-    def _given_listeners(self) -> list[Listener]:
-        urls = DEFAULT_URL if self.named_by is NamedBy.DEFAULTS else self.admin_urls
-        factory = self._listener_factory
-        return [] if urls is None else [factory.listener(at.strip(), self.admin_option) for at in urls.split(",")]
-
-    @cached_property
-    def _has_compared_listeners(self) -> bool:
-        """Raise OtherCluster if an admin listener that the user gave is of another cluster. It may be down.
-
-        This is done once, so that the later sessions of a probe do not wait for a listener.
-        """
-        with suppress(click.BadParameter):  # only a command that uses the listener needs a valid URL and login
-            listeners = self._given_listeners if self.admin_urls else []
-            answers = {each.url: in_background(partial(identity_of, each, self.timeout_s)) for each in listeners}
-            wait(answers.values(), min(self.timeout_s, DIAGNOSIS_TIMEOUT_S))
-            for url, server in successful_results(answers).items():
-                self.cluster.expect(url, server)
-        return True
-
-    @cached_property
-    def _admin_discovery(self) -> AdminDiscovery:
-        return AdminDiscovery(
-            cluster=self.cluster,
-            explicit=self._given_listeners,
-            named_by=self.named_by,
-            token_member=token_owner(self.token_dir).member,
-            factory=self._listener_factory,
-        )
-
-    @cached_property
-    def _listener_factory(self) -> ListenerFactory:
-        ca_option, option = (
-            self.admin_option if each in self.prefixed else "--admin" for each in ("admin_ca", "admin_cert")
-        )
-        return ListenerFactory(
-            auth=self.auth,
-            token_dir=self.token_dir,
-            ca=Store(f"{ca_option}-ca", self.admin_ca, "ZNODED_ADMIN_CA_PASSWORD"),
-            own=Store(f"{option}-cert", self.admin_cert, "ZNODED_ADMIN_KEY_PASSWORD", key=self.admin_key),
-            client_tls=self._tls,
-            timeout_s=self.timeout_s,
-            user_chose_tls=self.uses_tls or "https:" in (self.admin_urls or ""),
-        )
-
     def require_same_cluster(self, client: KazooLike) -> None:
-        """Raise OtherCluster unless `admin` is in the client's cluster.
+        """Raise OtherCluster unless `admin` is in the client's cluster."""
+        self._admin_access.require_same_cluster(client)
 
-        If a host shows no cluster id, as ZooKeeper in a migration, `admin` must know the client's session.
-        """
-        servers = self.cluster.servers.values()
-        if self.admin.cluster_id and servers and all(each.cluster_id for each in servers):
-            return
-        lookup = SESSIONS.with_query(f"id={session_text((client.client_id or [0])[0]) or 0}")
-        if self.admin.json_if_found(lookup, timeout_s=self.timeout_s) is None:
-            raise OtherCluster(str(Address(*dialled_by(client))), self.admin.url)
+    @cached_property
+    def _admin_access(self) -> AdminAccess:
+        from znoded.cli.connection.admin_access import AdminAccess  # HTTP would add a quarter to the start of `get`
+
+        return AdminAccess(self, self._tls)
 
     # ---- the client ports
 
@@ -301,7 +252,8 @@ class Connection:
         cluster = self.cluster
         if self.named_by is not NamedBy.ADMIN:
             cluster.query_hosts(FIRST_CONNECT_TIMEOUT_S)
-            _ = self._has_compared_listeners
+            if self.admin_urls:
+                self._admin_access.compare_given_listeners()
             return self.addresses
         self.admin.find()
         if self.hosts:

@@ -15,7 +15,7 @@ import click
 from znoded.admin.responses.endpoint import Endpoint
 from znoded.admin.responses.moves import FORGET, PIECE, SURVEY
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.admin_listener import TIMEOUT_S
+from znoded.cli.connection.defaults import TIMEOUT_S
 from znoded.cli.connection.options import connection_flags, connection_of, connection_options, given_flags
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.help_sections import ConnectionOption
