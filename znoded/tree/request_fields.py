@@ -67,15 +67,18 @@ def create_fields(record: bytes, at: int) -> CreateFields:
         flags = _OPEN_ACL_FLAGS.get(record[acl_at:end])
         if flags is not None:
             return path, data, OPEN_ACL, flags, None, end
-        (entries,) = _unpack_int(record, acl_at)
-        end = acl_at + 4
-        for _ in range(entries):  # skip each entry's permissions, scheme and id
-            _, size = _unpack_two_ints(record, end)
-            end += 8 + size if size > 0 else 8
-            (size,) = _unpack_int(record, end)
-            end += 4 + size if size > 0 else 4
-        acl = (_cached_acl if end - acl_at <= _CACHED_ACL_BYTES else _acl)(record[acl_at:end])
+        acl, end = _acl_at(record, acl_at)
         return path, data, acl, _unpack_int(record, end)[0], None, end + 4
+    except struct.error:
+        raise _truncated(record) from None
+
+
+def set_acl_fields(record: bytes, at: int) -> tuple[bytes | None, Acls | None, int]:
+    """Decode a setACL request into (path, ACL, version)."""
+    path, _, after_count = path_and_version(record, at)  # the number of entries is where a version would be
+    try:
+        acl, end = _acl_at(record, after_count - 4)
+        return path, acl, _unpack_int(record, end)[0]
     except struct.error:
         raise _truncated(record) from None
 
@@ -120,6 +123,18 @@ def multi_ops(record: bytes, at: int) -> MultiOps:
         if path is None:
             raise JuteError("a null path in a multi")
         ops.append((op, fields))
+
+
+def _acl_at(record: bytes, at: int) -> tuple[Acls | None, int]:
+    """Decode the ACL at offset `at`, and return it with its end offset. Raises struct.error or JuteError."""
+    (entries,) = _unpack_int(record, at)
+    end = at + 4
+    for _ in range(entries):  # skip each entry's permissions, scheme and id
+        _, size = _unpack_two_ints(record, end)
+        end += 8 + size if size > 0 else 8
+        (size,) = _unpack_int(record, end)
+        end += 4 + size if size > 0 else 4
+    return (_cached_acl if end - at <= _CACHED_ACL_BYTES else _acl)(record[at:end]), end
 
 
 def _acl(encoded: bytes) -> Acls | None:
