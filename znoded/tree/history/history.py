@@ -20,7 +20,7 @@ from znoded.jute.primitives import LONG
 from znoded.tree.acl import Acls, Identities, allowed, size_bytes
 from znoded.tree.history.block import CREATED, DELETED, NOBODY, Block, ChangeKind, with_end
 from znoded.tree.history.log import HistoryLog
-from znoded.tree.history.segment import ABSENT, CHANGED, OF_CHILDREN, ReadStored, Touch, Unreadable, first_revision
+from znoded.tree.history.segment import ABSENT, OF_CHILDREN, ReadStored, Touch, Unreadable, first_revision
 from znoded.tree.memory import spare_bytes
 from znoded.tree.paths import parent_of
 from znoded.tree.znode import mzxid_of, pzxid_of, stat_of
@@ -51,8 +51,6 @@ _AFTER_SLASH = b"0"
 MAX_SORTED_CHILDREN = 2_000
 #: Sorting this many children costs one unit of work.
 SORTED_PER_WORK = 10
-#: Used in place of a block key, for a path that exists in the current tree.
-LIVE = b"live"
 
 
 class Compacted(Exception):
@@ -275,18 +273,20 @@ class History:
         nodes: list[PastNode] = []
         work = 0
         reached = start_after
-        candidates = self._candidates(prefix, revision, start_after, sorted_children)
+        live, children = self._tree.nodes, self._tree.children
         try:
-            for path, of_path in groupby(candidates, attrgetter("path")):
-                touches = [touch for touch in of_path if touch.key != LIVE]
-                past = self._resolve(path, revision, touches)
-                if past is not None:
-                    nodes.append(past)
+            for path, touches in self._candidates(prefix, revision, start_after, sorted_children):
+                if not touches:
+                    nodes.append(self.present(path, live[path]))
+                    work += 1 + len(path) // BYTES_PER_WORK
+                else:
+                    if past := self._resolve(path, revision, touches):
+                        nodes.append(past)
+                    copied_bytes = len(past.node) + size_bytes(past.acl or ()) if past else 0
+                    work += TOUCHED_PATH_WORK + len(touches) + (len(path) + copied_bytes) // BYTES_PER_WORK
                 reached = path
-                work += TOUCHED_PATH_WORK + len(touches) if touches else 1
-                copied_bytes = len(past.node) + size_bytes(past.acl or ()) if past and touches else 0
-                work += (len(path) + copied_bytes) // BYTES_PER_WORK
-                work += min(len(self._tree.children.get(path, ())), MAX_SORTED_CHILDREN) // SORTED_PER_WORK
+                if path in children:
+                    work += min(len(children[path]), MAX_SORTED_CHILDREN) // SORTED_PER_WORK
                 if len(nodes) >= limit or work >= SLICE_WORK:
                     return RangeSlice(nodes, reached)
         except _Unsorted as unsorted:
@@ -295,16 +295,31 @@ class History:
 
     def _candidates(
         self, prefix: bytes, revision: int, start_after: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]
-    ) -> Iterator[Touch]:
-        """Yield, in order, the subtree `prefix`'s paths after `start_after` that exist or changed after `revision`."""
+    ) -> Iterator[tuple[bytes, list[Touch]]]:
+        """Yield, in order, the subtree `prefix`'s paths after `start_after` that exist or changed after `revision`.
+
+        Each comes with the places in the history that may have its changes.
+        """
         low = start_after + b"\0" if start_after else b""
         exact = self.log.touches(max(low, prefix), prefix + b"\0", revision)
         below = prefix.rstrip(b"/")
         descendants = self.log.touches(max(low, below + b"/\0"), below + _AFTER_SLASH, revision)
         touches = [chain(*pair) for pair in zip(exact, descendants, strict=True)]
-        return merge(self._live(prefix, low, sorted_children), *touches, key=attrgetter("path"))
+        touched = groupby(merge(*touches, key=attrgetter("path")), attrgetter("path"))
+        ahead = next(touched, None)
+        for path in self._live(prefix, low, sorted_children):
+            is_touched = False
+            while ahead and ahead[0] <= path:
+                is_touched = ahead[0] == path
+                yield ahead[0], list(ahead[1])
+                ahead = next(touched, None)
+            if not is_touched:
+                yield path, []
+        while ahead:
+            yield ahead[0], list(ahead[1])
+            ahead = next(touched, None)
 
-    def _live(self, prefix: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[Touch]:
+    def _live(self, prefix: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[bytes]:
         """Yield the subtree's current paths from `low` on, in byte order, which differs from depth-first order."""
         # A heap with an entry for each visited parent: (its next child, an iterator over its remaining children).
         waiting: list[tuple[bytes, Iterator[bytes]]] = [(prefix, iter(()))] if prefix in self._tree.nodes else []
@@ -316,11 +331,11 @@ class History:
             else:
                 heapreplace(waiting, (following, siblings))
             if path >= low:
-                yield Touch(path, LIVE, CHANGED)
-            children = self._children(path, low, sorted_children)
-            first = next(children, None)
-            if first is not None:
-                heappush(waiting, (first, children))
+                yield path
+            if path in self._tree.children:
+                children = self._children(path, low, sorted_children)
+                if (first := next(children, None)) is not None:
+                    heappush(waiting, (first, children))
 
     def _children(self, path: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[bytes]:
         """Return the sorted children of `path`, except those whose whole subtree sorts before `low`."""

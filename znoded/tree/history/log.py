@@ -516,7 +516,7 @@ class HistoryLog:
         found = [segment.touches(low, high, self.read_stored) for segment in self._stored_after(revision)]
         tail = self._tail_after(revision)
         found += [_touches(block.touched[1:-1].split(SEPARATOR), block.key, low, high) for block in tail]
-        if self._newest:
+        if self._newest and self._newest[-1][0] > revision:
             found.append(_touches(chain(*self._newest_as_block().touched()), NEWEST, low, high))
         return found
 
