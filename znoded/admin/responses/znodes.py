@@ -74,12 +74,26 @@ class DeniedZnode(TypedDict):
     denied: Literal[True]
 
 
+class PackedZnodes(TypedDict):
+    """The znodes of a page as columns, which cost a fraction of an object for each."""
+
+    paths: list[str]
+    #: For each path, its index in `acls`, or None if the caller may not read it.
+    acl_indexes: list[int | None]
+    acls: list[list[AclEntry]]
+    #: The getData replies of the readable znodes, one after the other.
+    nodes_base64: str
+    #: The TTL in ms of the paths that have one, and 0 for containers.
+    kinds: dict[str, int]
+
+
 class SubtreePage(TypedDict):
-    """A page of the descendants of `path`."""
+    """A page of the descendants of `path`. If the request asks for them `packed`, `znodes` is empty."""
 
     path: str
     revision: int
     znodes: list[ReadableZnode | DeniedZnode]
+    packed: NotRequired[PackedZnodes]
     more: bool
 
 

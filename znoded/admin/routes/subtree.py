@@ -8,11 +8,12 @@ import posixpath
 from znoded.admin.listener.route import Call
 from znoded.admin.responses.znodes import DeletedCounters, DeniedZnode, ReadableZnode, SubtreePage
 from znoded.admin.routes.changes import may_see, version_of
-from znoded.admin.routes.znodes import known_identities, znode_fields
+from znoded.admin.routes.znodes import known_identities, packed_znodes, znode_fields
 from znoded.api.reads import Reads, ZnodeReader, history_errors
 from znoded.net.http.errors import bad_request
-from znoded.tree.acl import size_bytes
+from znoded.tree.acl import Identities, size_bytes
 from znoded.tree.history.block import DELETED, Block
+from znoded.tree.history.history import PastNode
 from znoded.tree.paths import check_path
 from znoded.tree.znode import created_count, parsed_stat
 
@@ -39,20 +40,34 @@ class Subtree:
 
     async def _page(self, call: Call, reader: ZnodeReader, root: bytes, limit: int) -> SubtreePage:
         await reader.znode(root)
-        page: list[ReadableZnode | DeniedZnode] = []
-        answer: SubtreePage = {"path": root.decode(), "revision": reader.revision, "znodes": page, "more": False}
-        page_bytes, known = 0, known_identities(call)
+        is_packed, known, identities = call.number("packed", 0, 1), known_identities(call), reader.identities
+        answer: SubtreePage = {"path": root.decode(), "revision": reader.revision, "znodes": [], "more": False}
+        page: list[tuple[PastNode, bool]] = []
+        page_bytes = 0
         async for batch in reader.subtree(root, max(call.text("after"), root), limit + 1):
             for found, is_readable in batch:
                 if len(page) == limit or page_bytes >= PAGE_BYTES:
-                    return {**answer, "more": True}
-                path = found.path.decode(errors="replace")
+                    answer["more"] = True
+                    break
+                page.append((found, is_readable))
+                page_bytes += len(found.path)
                 if is_readable:
-                    page.append({"path": path, **znode_fields(self._tree, found, reader.identities, known)})
-                else:
-                    page.append({"path": path, "denied": True})
-                page_bytes += len(found.path) + (len(found.node) + size_bytes(found.acl or ())) * is_readable
+                    page_bytes += len(found.node) + (size_bytes(found.acl) if found.acl else 0)
+                if not is_packed:
+                    answer["znodes"].append(self._row(found, is_readable, identities, known))
+            if answer["more"]:
+                break
+        if is_packed:
+            answer["packed"] = packed_znodes(self._tree, page, identities, known)
         return answer
+
+    def _row(
+        self, found: PastNode, is_readable: bool, identities: Identities, known: Identities
+    ) -> ReadableZnode | DeniedZnode:
+        path = found.path.decode(errors="replace")
+        if is_readable:
+            return {"path": path, **znode_fields(self._tree, found, identities, known)}
+        return {"path": path, "denied": True}
 
     async def counters(self, call: Call) -> DeletedCounters:
         """Return the counters for sequential children that the znodes at `paths` had when they were deleted.

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Sequence
 
 from znoded.admin.listener.route import Call
-from znoded.admin.responses.znodes import AclEntry, ChildrenPage, StatFields, ZnodeAtRevision, ZnodeFields
+from znoded.admin.responses.znodes import AclEntry, ChildrenPage, PackedZnodes, StatFields, ZnodeAtRevision, ZnodeFields
 from znoded.admin.routes.sessions import session_text
 from znoded.api.reads import PATHS_BYTES, Reads, ZnodeReader
 from znoded.common.login_schemes import scheme_of
@@ -73,13 +74,40 @@ def known_identities(call: Call) -> Identities:
 
 def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> ZnodeFields:
     """Return a znode's value, Stat, ACL, container flag and TTL as JSON. The caller must have checked read access."""
-    is_admin = all(tree.may_see_hashes(found.path, acl, identities) for acl in (found.acl, tree.acls.get(found.path)))
     return {
         **version_fields(found.node),
-        "acl": _acl(found.acl, is_admin, known),
+        "acl": _acl(found.acl, _may_see_hashes(tree, found, identities), known),
         "container": found.kind == CONTAINER,
         "ttl_ms": found.kind or None,
     }
+
+
+def packed_znodes(
+    tree: Tree, page: Sequence[tuple[PastNode, bool]], identities: Identities, known: Identities
+) -> PackedZnodes:
+    """Return znodes as columns. Each comes with whether the caller may read it; if not, only its path is shown."""
+    acls: dict[tuple[Acls | None, bool], int] = {}
+    indexes = [
+        acls.setdefault((each.acl, each.acl is None or _may_see_hashes(tree, each, identities)), len(acls))
+        if is_readable
+        else None
+        for each, is_readable in page
+    ]
+    readable = [each for each, is_readable in page if is_readable]
+    return {
+        "paths": [each.path.decode(errors="replace") for each, _ in page],
+        "acl_indexes": indexes,
+        "acls": [_acl(acl, is_admin, known) for acl, is_admin in acls],
+        "nodes_base64": base64.b64encode(b"".join([each.node for each in readable])).decode(),
+        "kinds": {each.path.decode(errors="replace"): each.kind for each in readable if each.kind is not None},
+    }
+
+
+def _may_see_hashes(tree: Tree, found: PastNode, identities: Identities) -> bool:
+    """Return whether both the znode's ACL at its revision and the present one let the caller see password hashes."""
+    path, present = found.path, tree.acls.get(found.path)
+    may_now = present is found.acl or tree.may_see_hashes(path, present, identities)
+    return may_now and tree.may_see_hashes(path, found.acl, identities)
 
 
 def version_fields(node: bytes) -> ZnodeFields:
