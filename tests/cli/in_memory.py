@@ -7,6 +7,7 @@ Ask for the fixture `memory_server`, or `memory_network` for several servers or 
 import io
 import json
 import socket
+import struct
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import cached_property
@@ -22,6 +23,7 @@ from tests.admin.harness import Admin
 from tests.api.harness import ApiHarness, HttpClient
 from znoded.access.operator import OperatorAccess
 from znoded.admin.listener.route import RunsOn
+from znoded.cli.connection.bursts import Burst
 from znoded.cli.connection.kazoo_handler import Handler
 from znoded.daemon.admin_routes import front_end_handlers
 from znoded.jute.ops import Op
@@ -238,6 +240,8 @@ class Session(ConnectionHandler):
         super().__init__(*arguments, **options)
         self.network, self.is_of_command = network, isinstance(self.handler, Handler)
         self.is_sending = False
+        #: Collects what is written, unless it is None.
+        self.held = None
 
     def start(self):
         self._write_sock = SimpleNamespace(send=len, close=lambda: None)
@@ -285,6 +289,9 @@ class Session(ConnectionHandler):
                 each._read_socket(0)
 
     def exchange(self, request, result):
+        if isinstance(request, Burst):
+            self.exchange_burst(request, result)
+            return
         stream, server, pending = self._socket, self._socket.server, self.client._pending
         kind, body = (request.type, bytes(request.serialize())) if self.is_of_command else (None, b"")
         server.requests += [(kind, body)] * self.is_of_command
@@ -306,8 +313,43 @@ class Session(ConnectionHandler):
         finally:
             self.is_sending = False
 
+    def exchange_burst(self, burst, result):
+        """Exchange the requests of a burst one by one, so that hooks can act between them."""
+        stream, server, pending = self._socket, self._socket.server, self.client._pending
+        self._xid += 1
+        pending.append((burst, result, self._xid))
+        self.is_sending = True
+        try:
+            self.held = bytearray()
+            self._submit(burst, 0, self._xid)
+            frames, self.held = self.held, None
+            for xid, (kind, body) in enumerate(burst.requests, burst.first_xid):
+                server.requests += [(kind, body)] * self.is_of_command
+                try:
+                    run_hooks(server.hooks_before * self.is_of_command, kind, body)
+                    stream.send(frames[: 12 + len(body)])
+                    run_hooks(server.hooks_after * self.is_of_command, kind, body)
+                except ZookeeperError as error:
+                    stream.unread[:] = struct.pack(">iiqi", 16, xid, 0, error.code)
+                del frames[: 12 + len(body)]
+                while pending and len(burst.replies) <= xid - burst.first_xid:
+                    self._read_socket(0)
+                if not pending:
+                    break
+        except (KazooTimeoutError, KeyboardInterrupt) as error:
+            pending.clear()
+            stream.unread.clear()
+            if isinstance(error, KeyboardInterrupt):
+                raise
+            result.set_exception(error)
+        finally:
+            self.is_sending = False
+
     def _write(self, message, _timeout):
-        self._socket.send(message)
+        if self.held is None:
+            self._socket.send(message)
+        else:
+            self.held += message
 
 
 def at_once(work):

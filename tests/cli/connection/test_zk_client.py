@@ -1,6 +1,5 @@
 """Where a command opens its session, with which login, and how long it waits."""
 
-from functools import partial
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -10,7 +9,7 @@ from kazoo.exceptions import AuthFailedError, ConnectionLoss
 
 from tests.cli.running import Znoded
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.repeats import WINDOW_BYTES, repeated, wait_for_reconnect, when_available
+from znoded.cli.connection.repeats import wait_for_reconnect, when_available
 from znoded.cli.connection.zk_client import WINDOW, Connection, pipelined
 from znoded.jute.ops import Op
 
@@ -54,11 +53,9 @@ def test_whoami_works_without_an_admin_listener(memory_server):
 
 
 def test_requests_run_ahead_by_one_window_and_come_back_in_order():
-    items, again = range(WINDOW + 9), partial(repeated, Connection(), None)
-    for series, ahead in (pipelined, WINDOW), (again, WINDOW), (partial(again, size=lambda _: WINDOW_BYTES // 4), 5):
-        send = Mock(return_value=[])
-        seen = [(item, send.call_count) for item, *_ in series(items, send)]
-        assert seen == [(item, min(item + ahead, len(items))) for item in items]
+    items, send = range(WINDOW + 9), Mock()
+    seen = [(item, send.call_count) for item, _ in pipelined(items, send)]
+    assert seen == [(item, min(item + WINDOW, len(items))) for item in items]
 
 
 def test_the_wait_for_a_connection_ends_at_the_timeout_or_when_none_can_come(memory_network):

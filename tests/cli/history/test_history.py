@@ -7,8 +7,10 @@ import pytest
 from tests.cli.history.reverting import forget
 from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history import history
-from znoded.cli.subtree import tree_reader
+from znoded.cli.subtree import past_tree
+from znoded.cli.subtree.present import read_subtree
 
 
 @pytest.fixture
@@ -176,7 +178,7 @@ def test_a_refusal_is_passed_on(scene):
 
 
 def test_the_past_is_read_in_pages(scene, monkeypatch):
-    monkeypatch.setattr(tree_reader, "PAGE_CHILDREN", 2)
+    monkeypatch.setattr(past_tree, "PAGE_CHILDREN", 2)
     scene.fill("/a/q", 5)
     then, server = scene.put({"/a/hidden": ("", "bob"), "/a/z": "1"}), scene.server
     live = scene.run("tree", "/a", "-v")
@@ -185,9 +187,25 @@ def test_the_past_is_read_in_pages(scene, monkeypatch):
     assert scene.run("tree", "/a", "-v", "--at", then) == live
     assert [len(server.sent(f"/znode{each}")) for each in ("", "/subtree", "/children")] == [2, 1, 0]
     scene.run("tree", "/a", "-d1", "--at", then)
-    server.rewrite("/znode/subtree", lambda page: page | {"znodes": page["znodes"][:3]})
+    monkeypatch.setattr("znoded.admin.routes.subtree.PAGE_ZNODES", 3)
     assert scene.run("tree", "/a", "-v", "--at", then) == live
     assert len(server.sent("/znode/subtree")) == 1 + 3
+
+
+def test_packed_pages_have_what_the_rows_of_the_last_release_have(scene, monkeypatch):
+    scene.put({"/a/hidden": ("h", "bob"), "/a/masked": ("m", "all:r bob"), "/a/own": ("o", "ann"), "/a/é": ""})
+    scene.client.create("/a/null", None)
+    scene.client.create("/a/session", b"\xff", ephemeral=True)
+    scene.container("/a/container")
+    connection = Connection(scene.hosts, auth="digest:ann:pw")
+
+    def read():
+        return list(read_subtree(past_tree.PastTree(connection, connection.admin, scene.revision), "/a").values())
+
+    packed, fetch = read(), past_tree.PastTree._fetch
+    monkeypatch.setattr(past_tree.PastTree, "_fetch", lambda *each, packed=0, **others: fetch(*each, **others))
+    assert (read(), len(packed)) == (packed, 8)
+    assert [b"packed=1" in each for each in scene.server.sent("/znode/subtree")] == [True, False]
 
 
 def test_a_revert_reads_pages_alone_and_finds_what_a_walk_finds(scene, monkeypatch):
@@ -200,5 +218,5 @@ def test_a_revert_reads_pages_alone_and_finds_what_a_walk_finds(scene, monkeypat
         ["/a/b/c", "/a/b-c/d", "/a/b."],
         [],
     )
-    monkeypatch.setattr(tree_reader, "MAX_QUERY_CHARACTERS", 0)
+    monkeypatch.setattr(past_tree, "MAX_QUERY_CHARACTERS", 0)
     assert scene.run(*command).out == paged

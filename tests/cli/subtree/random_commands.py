@@ -25,7 +25,7 @@ from tests.cli.znodes.tree_commands import ANN, Chrooted
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.access_rights import stored_acl
 from znoded.cli.subtree.acl_text import entry_text, parse_entries
-from znoded.cli.subtree.tree_reader import PastTree
+from znoded.cli.subtree.past_tree import PastTree
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 from znoded.recipes.connection import send_request

@@ -13,7 +13,6 @@ from tests.cli.znodes.subtree_commands import meanwhile, state, undo, write_file
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from znoded.cli.connection import zk_client
 from znoded.cli.subtree.writer import Writer
-from znoded.cli.znodes import removal
 
 
 @pytest.fixture
@@ -56,14 +55,11 @@ class TestWithHistory(UndoCommands, RandomCommands):
         client.delete("/a/waiting")
         assert state(client, "/a") == was
 
-    @pytest.mark.parametrize(("command", "many"), [("rm -r", 9), ("rm -r", 3), ("find --empty --delete", 9)])
-    def test_an_undo_brings_back_no_job_that_a_worker_took_during_the_command(self, znoded, client, command, many):
+    @pytest.mark.parametrize("command", ["rm -r", "find --empty --delete"])
+    def test_an_undo_brings_back_no_job_that_a_worker_took_during_the_command(self, znoded, client, command):
         for name in "123":
             client.create(f"/q/{name}", makepath=True)
-        with (
-            patch.object(removal, "MANY_CHILDREN", many),
-            meanwhile(Writer, "run", lambda: client.delete("/q/2")),
-        ):
+        with meanwhile(Writer, "run", lambda: client.delete("/q/2")):
             done = znoded(*command.split(), "/q")
         undo(znoded, last_undo(done))
         assert sorted(client.get_children("/q")) == ["1", "3"]

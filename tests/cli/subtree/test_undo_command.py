@@ -18,8 +18,9 @@ from znoded.cli.subtree import history_limit
 from znoded.cli.subtree.footprint import Footprint
 from znoded.cli.subtree.history_limit import HistoryLimit
 from znoded.cli.subtree.plan import compare, plan_writes
-from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode
+from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.undo import Undo, command_line, print_command
+from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writes import Action, Plan, Write
 
 KIB, MIB = 1 << 10, 1 << 20

@@ -139,7 +139,7 @@ class SubtreeCommands(Chrooted):
         assert "/a/me is ephemeral" in znoded.fails("mv", "/a", "/b", *ANN)
         client.delete("/a/me")
         for change in lambda: client.create("/a/late"), lambda: client.set("/a/late", bytes(600_000)):
-            with meanwhile(Writer, "_send", change):
+            with meanwhile(Writer, "_send_all", change):
                 done = znoded("mv", "/a", "/b", *ANN)
             assert (done.status, "by another client" in done.err, "nothing to undo" in done.err) == (1, True, True)
         client.set("/a", bytes(600_000))
@@ -152,13 +152,7 @@ class SubtreeCommands(Chrooted):
         assert znoded.json("mv", "/a", "/b", *ANN)["deleted"] == 5
 
     def test_mv_notices_that_an_unanswered_multi_was_applied(self, znoded, client, original):
-        real = Writer._send
-
-        def lossy(writer, batch):
-            real(writer, batch).get()
-            raise ConnectionLoss
-
-        with patch.object(Writer, "_send", lossy):
+        with patch("znoded.cli.subtree.writer.decode_results", side_effect=ConnectionLoss):
             znoded.ok("mv", "/a", "/b", *ANN)
         assert (state(client, "/b"), client.exists("/a")) == (original, None)
 

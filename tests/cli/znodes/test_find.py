@@ -3,13 +3,12 @@
 import re
 
 import pytest
-from kazoo.exceptions import ConnectionDropped, NoAuthError, QuotaExceededError, UnimplementedError
+from kazoo.exceptions import ConnectionDropped
 
-from tests.cli.in_memory import ALWAYS, WRITES
+from tests.cli.in_memory import WRITES
 from tests.cli.running import Znoded
 from tests.cli.scene import dump
 from znoded.cli.connection.repeats import MAX_REPEATS
-from znoded.cli.znodes import scan
 from znoded.jute.ops import Op
 
 
@@ -94,30 +93,21 @@ def test_a_search_keeps_within_a_low_frame_limit(memory_network):
     assert len(znoded.json("find", "/q", "--empty", "--delete")["deleted"]) == 30
 
 
-@pytest.mark.parametrize("error", [None, QuotaExceededError, NoAuthError, UnimplementedError])
-def test_a_search_passes_vanished_znodes_also_without_multi_reads(scene, error):
+def test_a_search_passes_vanished_znodes(scene):
     scene.put({"/a/gone": "x", "/a/hidden": ("x", "bob"), "/a/in/deep": "x"})
-    scene.server.before(Op.MULTI_READ, error, times=ALWAYS if error else 0)
-    for op in Op.MULTI_READ, Op.GET_DATA:
-        scene.server.before(op, lambda: scene.delete("/a/gone"), containing="gone")
+    scene.server.before(Op.GET_DATA, lambda: scene.delete("/a/gone"), containing="gone")
     assert scene.run("find", "/a", "--value", "x").out == {"paths": ["/a/in/deep"], "read": 3, "denied": ["/a/hidden"]}
-    assert (len(scene.server.sent(Op.MULTI_READ)) == 1) == (error is UnimplementedError)
 
 
-def test_large_values_and_long_paths_are_read_in_small_requests(scene, monkeypatch):
+def test_only_the_values_of_znodes_with_the_right_name_are_read(scene):
     scene.fill("/q", 20, bytes(300))
-    monkeypatch.setattr(scan, "REPLY_BYTES", 500)
     assert scene.run("find", "/q", "--empty").out["read"] == 21
-    assert max(body.count(b"/q/") for body in scene.server.sent(Op.MULTI_READ)) <= 4
-    scene.server.requests.clear()
-    monkeypatch.setattr(scan, "PATHS_BYTES", 100)
-    assert scene.run("find", "/q", "--empty", "--name", "007").out["read"] == 21
-    assert (max(map(len, scene.server.sent(Op.MULTI_READ))) <= 100, len(scene.server.sent(Op.GET_DATA))) == (True, 1)
+    assert scene.run("find", "/q", "--value", "x", "--name", "007").out["read"] == 21
+    assert len(scene.server.sent(Op.GET_DATA)) == 1
 
 
 def test_a_search_by_name_reads_no_values(scene):
     scene.put({"/a": "v", "/b": "v"})
-    scene.server.before(Op.MULTI_READ, UnimplementedError)
     assert (scene.run("find", "--name", "a").out["paths"], scene.server.sent(Op.GET_DATA)) == (["/a"], [])
 
 

@@ -154,7 +154,7 @@ class TestWitnessesOutside:
             ("/wide", lambda: scene.clock.sleep(11), self.UNPROVED),
             ("/zookeeper/moves", NoAuthError, self.UNPROVED),
         ]:
-            scene.server.before(Op.GET_CHILDREN, fault, containing=path)
+            scene.server.before(Op.GET_CHILDREN2, fault, containing=f"{path}\0")
             assert verdict(scene) == expected, path
 
     def test_a_tenant_with_an_unreadable_notice_may_have_moved_at_any_time(self, scene):

@@ -92,8 +92,8 @@ def test_a_dump_replaces_a_file_only_when_it_is_complete(scene, tmp_path):
 
 def test_a_walk_passes_a_znode_that_vanishes_or_is_closed_before_its_listing(scene):
     scene.put(dict.fromkeys(("/closed/x", "/gone/x", "/kept/x"), ""))
-    scene.server.before(Op.GET_CHILDREN, NoAuthError, containing="closed")
-    scene.server.before(Op.GET_CHILDREN, lambda: scene.delete("/gone"), containing="gone")
+    scene.server.before(Op.GET_CHILDREN2, NoAuthError, containing="closed")
+    scene.server.before(Op.GET_CHILDREN2, lambda: scene.delete("/gone"), containing="gone")
     done = scene.znoded("tree")
     assert (done.status, done.out.split(), facts(done.err)) == (1, ["/", "/closed", "/kept", "/kept/x"], ["/closed"])
 

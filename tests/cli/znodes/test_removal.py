@@ -3,18 +3,12 @@
 import re
 
 import pytest
-from kazoo.exceptions import ConnectionDropped, UnimplementedError
+from kazoo.exceptions import ConnectionDropped
 
 from tests.cli.running import Znoded
 from tests.cli.scene import ANN
 from znoded.cli.subtree.footprint import parse_footprint
-from znoded.cli.znodes import removal
 from znoded.jute.ops import Op
-
-
-@pytest.fixture(autouse=True)
-def small_batches(monkeypatch):
-    monkeypatch.setattr(removal, "MANY_CHILDREN", 4)
 
 
 def to_restore(scene):
@@ -72,14 +66,13 @@ def test_many_children_go_in_growing_transactions_after_the_undo_is_printed(scen
     assert (scene.undo().status, scene.state()) == (0, was)
 
 
-def test_leaves_of_a_wide_parent_are_not_read_and_large_values_make_smaller_transactions(scene):
-    scene.server.before(Op.GET_ALL_CHILDREN_NUMBER, UnimplementedError)  # ZooKeeper before 3.6
-    for is_zookeeper, reads in (False, 0), (True, 7):
+def test_large_values_make_smaller_transactions(scene):
+    for is_zookeeper in False, True:
         scene.server.is_zookeeper = is_zookeeper
         scene.fill("/a", 7, bytes(60_000))
         scene.server.requests.clear()
         assert scene.run("rm", "-r", "/a") == (0, {"deleted": 8}, [])
-        assert sum(b"/a/" in body for body in scene.server.sent(Op.EXISTS)) == reads
+        assert scene.server.sent(Op.GET_DATA) == []
         assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == [2, 2, 2]
 
 
@@ -156,11 +149,11 @@ def test_an_unreadable_leaf_of_a_wide_parent_is_named_and_the_undo_skips_it(scen
     assert (scene.undo().status, scene.state()) == (0, was)
 
 
-def test_on_zookeeper_the_children_of_a_wide_parent_are_read_only_if_one_has_children(scene):
+def test_on_zookeeper_a_subtree_is_deleted_without_reading_its_values(scene):
     scene.server.is_zookeeper = True
-    for deeper, reads in ({}, 0), ({"/a/003/x": ""}, 8):
+    for deeper in {}, {"/a/003/x": ""}:
         scene.fill("/a", 7)
         scene.put(deeper)
         scene.server.requests.clear()
         assert (scene.run("rm", "-r", "/a"), scene.state()) == ((0, {"deleted": 8 + len(deeper)}, []), {})
-        assert sum(b"/a/" in body for body in scene.server.sent(Op.EXISTS)) == reads
+        assert scene.server.sent(Op.GET_DATA) == []

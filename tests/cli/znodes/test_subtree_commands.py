@@ -9,10 +9,11 @@ from tests.cli.running import Znoded, connected
 from tests.cli.scene import multi
 from tests.cli.znodes.subtree_commands import SubtreeCommands, state, undo, write_files
 from tests.cli.znodes.tree_commands import ANN
+from znoded.cli.connection import repeats
+from znoded.cli.connection.bursts import Burst
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree import access_rights
-from znoded.cli.subtree.tree_reader import PastTree
-from znoded.cli.znodes import scan
+from znoded.cli.subtree.past_tree import PastTree
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.records import CreateTtlRequest
 from znoded.recipes.connection import send_request
@@ -34,9 +35,10 @@ class TestOnZnoded(SubtreeCommands):
             for number in range(300):
                 transaction.create(f"/{number}")
                 transaction.create(f"/{number}/leaf")
-        server.before(Op.MULTI_READ, ConnectionDropped, skip=9)
-        assert len(znoded.ok("find", "--empty").split()) == 300
-        assert (10 < len(server.sent(Op.MULTI_READ)) < 40, server.sent(Op.GET_DATA)) == (True, [])
+        server.before(Op.GET_CHILDREN2, ConnectionDropped, skip=400)
+        with patch.object(repeats, "Burst", wraps=Burst) as bursts:
+            assert len(znoded.ok("find", "--empty").split()) == 300
+        assert (5 < bursts.call_count < 15, server.sent(Op.GET_DATA)) == (True, [])
 
     def test_a_lock_that_was_just_used_is_not_old(self, server, znoded, client):
         client.create("/busy")
@@ -62,9 +64,9 @@ class TestOnZnoded(SubtreeCommands):
 
     def test_a_server_that_lacks_the_newer_requests(self, znoded, client, original):
         def send(own, op, *rest):
-            return send_request(own, 999 if op in (Op.MULTI_READ, Op.WHO_AM_I) else op, *rest)
+            return send_request(own, 999 if op == Op.WHO_AM_I else op, *rest)
 
-        with patch.object(scan, "send_request", send), patch.object(access_rights, "send_request", send):
+        with patch.object(access_rights, "send_request", send):
             assert znoded("find", "/a").out == "/a\n/a/binary\n"
             znoded.ok("mv", "/a", "/b", *ANN)
         assert state(client, "/b") == original

@@ -11,7 +11,7 @@ from znoded.cli.backup.restore import read_backup, reading_errors, seed_from_dir
 from znoded.cli.backup.source import BackupSource, is_data_directory
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.cli.subtree.tree_reader import Znode
+from znoded.cli.subtree.tree_reader import TreeReader, Znode
 from znoded.jute.primitives import Reader
 from znoded.member.backup.store import BackupError
 from znoded.member.offline_tree import read_copy
@@ -21,7 +21,7 @@ from znoded.tree.znode import parsed_stat
 from znoded.zab_raft.storage.directory import read_meta
 
 
-class BackupTree:
+class BackupTree(TreeReader):
     """A `TreeReader` over a backup or data directory, which is fully verified on loading. Raises ClickException.
 
     `cluster_id` is the id of the backed-up cluster, in hexadecimal; empty if the backup does not record it.

@@ -32,7 +32,8 @@ from znoded.cli.output import Coloured, json_option, print_json, print_line, pri
 from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.subtree.paths import child_path
-from znoded.cli.subtree.tree_reader import LiveTree, Walk
+from znoded.cli.subtree.tree_reader import LiveTree
+from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.common.kazoo_types import KazooLike

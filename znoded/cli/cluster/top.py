@@ -27,7 +27,8 @@ from znoded.cli.output import is_terminal, json_option, print_json, print_line, 
 from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
-from znoded.cli.subtree.tree_reader import PastTree, is_missing, path_hint
+from znoded.cli.subtree.past_tree import PastTree
+from znoded.cli.subtree.tree_reader import is_missing, path_hint
 
 MEASURES = ("reads", "writes", "bytes", "events")
 SORTS = ("all", *MEASURES)

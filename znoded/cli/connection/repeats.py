@@ -3,66 +3,83 @@
 from __future__ import annotations
 
 import time
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from functools import partial
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from kazoo import exceptions
 
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.kazoo_errors import CONNECTION_LOST
+from znoded.cli.connection.bursts import Burst, Reply, Request
+from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, ERRORS
 from znoded.cli.connection.session_factory import STATE_POLL_S
-from znoded.cli.connection.zk_client import WINDOW, Connection
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.retries import Retrier
 from znoded.common.kazoo_types import KazooLike
 
 T = TypeVar("T")
 
-#: The limit on the bytes of values in flight. A server that throttles requests stops reading at about 1 MiB.
-WINDOW_BYTES = 512 * 1024
 #: How many times a request is resent after lost connections.
 MAX_REPEATS = 5
+#: The most reads in flight. A server may hold all their replies in memory, and each may have a megabyte.
+BURST_READS = 128
+#: A burst of reads ends at this size of its requests, which the buffers of any socket hold.
+BURST_BYTES = 32 * 1024
+_LOST_CODES = frozenset(each.code for each in CONNECTION_LOST)
 
 
-def repeated(
-    connection: Connection,
-    client: KazooLike,
-    items: Iterable[T],
-    send: Callable[[T], list[Any]],
-    size: Callable[[T], int] = lambda _: 0,
-) -> Iterator[tuple[T, list[Any], bool]]:
-    """Pipeline the requests for each item. After a lost connection, resend all unconfirmed requests in order.
+def read_replies(connection: Connection, client: KazooLike, requests: Iterable[Request]) -> Iterator[Reply]:
+    """Yield the reply to each read, in order. Those that a lost connection leaves unanswered are sent again.
 
-    Yields each item, its answered requests, and whether it was sent more than once. `size` gives an item's bytes.
+    The next burst is on its way while the caller handles the replies to the last.
     """
-    sent: deque[tuple[T, list[Any], bool]] = deque()
-
-    def oldest() -> tuple[T, list[Any], bool]:
-        retrier = Retrier(count=MAX_REPEATS)
-        while any(map(partial(_is_lost, connection), sent[0][1])) and retrier.pause():
+    replies = list[Reply]()
+    for reads in _bursts(requests):
+        burst = Burst(client, reads, connection.timeout_s)
+        yield from replies
+        replies, retrier = [], Retrier(count=MAX_REPEATS)
+        while error := _collect(burst, replies):
+            if len(reads) - len(replies) < len(burst.requests):
+                retrier.reset()
+            if not (isinstance(error, CONNECTION_LOST) and retrier.pause()):
+                yield from replies
+                raise error
             wait_for_reconnect(connection, client)
-            for _ in range(len(sent)):
-                item = sent.popleft()[0]
-                sent.append((item, send(item), True))
-        return sent.popleft()
+            burst = Burst(client, reads[len(replies) :], connection.timeout_s)
+    yield from replies
 
-    sent_bytes = 0
-    for item in items:
-        sent.append((item, send(item), False))
-        sent_bytes += size(item)
-        while len(sent) >= WINDOW or sent_bytes > WINDOW_BYTES:
-            sent_bytes -= size(sent[0][0])
-            yield oldest()
-    while sent:
-        yield oldest()
+
+def _bursts(requests: Iterable[Request]) -> Iterator[list[Request]]:
+    burst, size_bytes = [], 0
+    for request in requests:
+        burst.append(request)
+        size_bytes += len(request[1])
+        if len(burst) == BURST_READS or size_bytes >= BURST_BYTES:
+            yield burst
+            burst, size_bytes = [], 0
+    if burst:
+        yield burst
+
+
+def _collect(burst: Burst, replies: list[Reply]) -> Exception | None:
+    """Append the replies to a burst, and return the error that cut them short, if any."""
+    try:
+        for reply in burst:
+            if reply[0] in _LOST_CODES:
+                raise exceptions.EXCEPTIONS[reply[0]]()
+            replies.append(reply)
+    except ERRORS as error:
+        return cast(Exception, error)
+    return None
 
 
 def repeated_result(connection: Connection, client: KazooLike, send: Callable[[], Any]) -> Any:
     """Send one request, retrying after lost connections, and return its result."""
-    ((_, (request,), _),) = repeated(connection, client, [None], lambda _: [send()])
+    request, retrier = send(), Retrier(count=MAX_REPEATS)
+    while _is_lost(connection, request) and retrier.pause():
+        wait_for_reconnect(connection, client)
+        request = send()
     return connection.result(request)
 
 

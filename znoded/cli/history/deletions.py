@@ -16,8 +16,9 @@ from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import BeyondHistory, history_reach
+from znoded.cli.subtree.past_tree import PastTree, znode_of
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
-from znoded.cli.subtree.tree_reader import PastTree, Znode, path_hint, znode_of
+from znoded.cli.subtree.tree_reader import Znode, path_hint
 from znoded.cli.suggestions import similar_name
 
 #: The timeout for one page of a subtree's changes, for which the server may have to search its whole history.

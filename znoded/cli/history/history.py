@@ -37,7 +37,8 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.subtree.tree_reader import PastTree, is_missing, stat_fields, znode_of
+from znoded.cli.subtree.past_tree import PastTree, znode_of
+from znoded.cli.subtree.tree_reader import is_missing, stat_fields
 from znoded.common.units import counted
 
 P = TypeVar("P", HistoryPage, SubtreeChangePage)

@@ -29,11 +29,12 @@ from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
 from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, Point, history_reach, point_of
+from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
 from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, compare, with_counters
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
 from znoded.cli.subtree.present import Present, read_paths, read_subtree, require_outside_system
-from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, missing_levels, path_hint
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, missing_levels, path_hint
 from znoded.cli.subtree.undo import Undo, command_line, print_command
 from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any
 
 import click
@@ -20,7 +21,9 @@ from znoded.cli.output import (
     value_fields,
 )
 from znoded.cli.subtree.paths import child_path
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_options, report_denied
+from znoded.cli.subtree.reader_options import reader_options
+from znoded.cli.subtree.tree_reader import TreeReader, Znode, report_denied
+from znoded.cli.subtree.walk import Walk
 from znoded.common.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
 from znoded.recipes.names import Queue
 
@@ -34,8 +37,10 @@ _COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}
 @reader_options
 def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
     """Show the locks and elections of Kazoo, Curator and znoded in a subtree: holder, token, since when, waiters."""
-    walk = Walk(tree, path, system=False)
-    found = [(znode.path, queue) for znode, names in walk if (queue := _queue(tree, znode.path, names))]
+    walk = Walk(tree, path, system=False, label="reading")
+    found, walked = list[tuple[str, list[tuple[Znode, str]]]](), iter(walk)
+    while batch := list(islice(walked, tree.batch_size)):
+        found += _queues(tree, {znode.path: names for znode, names in batch if names})
     if as_json:
         print_json([_fields(lock, queue) for lock, queue in found])
     else:
@@ -44,14 +49,18 @@ def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
     return report_denied(tree, walk.denied)
 
 
-def _queue(tree: TreeReader, lock: str, names: list[str]) -> list[tuple[Znode, str]]:
-    """Return a lock's contenders in order with their states, even unreadable ones. Empty if the znode is not a lock."""
-    if not any(recipe_of(name.encode()) for name in names):
-        return []
-    states = {child_path(lock, each.name): state for each, state in Queue(names).states()}
-    znodes = list(tree.read(states, full=True))
-    is_lock = any(recipe_of(each.path.encode()) for each in znodes if each.stat is None or each.stat.ephemeral_owner)
-    return [(znode, states[znode.path]) for znode in znodes] if is_lock else []
+def _queues(tree: TreeReader, children: dict[str, list[str]]) -> Iterator[tuple[str, list[tuple[Znode, str]]]]:
+    """Yield the parents that are locks, each with its contenders in order and their states, even unreadable ones."""
+    queues = {
+        parent: {child_path(parent, each.name): state for each, state in Queue(names).states()}
+        for parent, names in children.items()
+        if any(recipe_of(name.encode()) for name in names)
+    }
+    found = {znode.path: znode for znode in tree.read((path for each in queues.values() for path in each), full=True)}
+    for lock, states in queues.items():
+        queue = [(found[path], state) for path, state in states.items() if path in found]
+        if any(recipe_of(each.path.encode()) for each, _ in queue if each.stat is None or each.stat.ephemeral_owner):
+            yield lock, queue
 
 
 def _rows(lock: str, queue: list[tuple[Znode, str]], with_waiters: bool) -> Iterator[tuple[object, ...]]:

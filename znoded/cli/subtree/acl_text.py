@@ -6,6 +6,7 @@ import base64
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 import click
@@ -22,6 +23,7 @@ _IN_ACLS = {scheme.text: scheme for scheme in SCHEMES.values() if scheme.is_vali
 _NEXT_ENTRY = re.compile(rf",\s*[\w-]+:|[;\s]({'|'.join(_IN_ACLS)}):")
 
 
+@lru_cache(256)
 def entry_text(entry: Any) -> str:
     """Format a Kazoo ACL entry as `SCHEME:ID:PERMISSIONS`."""
     letters = "".join(letter for letter, bit in _BITS.items() if entry.perms & bit)
@@ -43,6 +45,7 @@ def parse_entries(texts: Iterable[str]) -> list[Any]:
     return [parse_entry(part) for text in lists for part in text.split("\0")]
 
 
+@lru_cache(256)
 def lacks_hash(entry: Any) -> bool:
     """Return whether this is a digest entry with a masked or invalid password hash, which no password can match."""
     if not scheme_of(entry.id.scheme.encode()).has_hash:

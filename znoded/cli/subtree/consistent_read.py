@@ -7,18 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from typing import Any, TypeVar
-
-from kazoo.exceptions import NoAuthError, NoNodeError
+from typing import TypeVar
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.kazoo_errors import errors_for
-from znoded.cli.connection.repeats import repeated
 from znoded.cli.retries import Retrier
 from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
 from znoded.cli.subtree.plan import Refusal
-from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Znode
+from znoded.cli.subtree.tree_reader import GET_ACL, LiveTree, TreeReader, Znode, stat_in
 from znoded.jute.stat import Stat
 
 T = TypeVar("T")
@@ -68,6 +65,7 @@ class _CheckedTree(LiveTree):
         self._stats: dict[str, Stat] = {}
         #: Whether each reply so far proves by its zxids that it is as at `_revision`.
         self._is_proved = True
+        self._listed_pzxids: list[int] = []
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         unread = len(paths := list(paths))
@@ -79,14 +77,14 @@ class _CheckedTree(LiveTree):
             yield znode
         self._is_proved &= not unread
 
-    def _note_acl(self, stat: Any) -> None:
-        self._is_proved &= stat.czxid <= self._revision and not stat.aversion  # a setACL leaves no zxid
-
-    def children(self, path: str) -> list[str]:
-        was_proved, self._is_proved = self._is_proved, False  # it stays so if the request fails
-        names, stat = self.result(lambda: self.client.get_children_async(path, include_data=True))
-        self._is_proved = was_proved and stat.pzxid <= self._revision
-        return sorted(names)
+    def _note_reply(self, op: int, record: bytes) -> None:
+        if not record:
+            self._is_proved = False
+        elif op == GET_ACL:  # a setACL leaves no zxid
+            self._is_proved &= (stat := stat_in(record)).czxid <= self._revision and not stat.aversion
+        else:
+            self._is_proved &= (pzxid := stat_in(record).pzxid) <= self._revision
+            self._listed_pzxids.append(pzxid)
 
     def find_change(self) -> str | None:
         """Return a persistent znode that has changed since it was read, or None if all that was read is one state.
@@ -128,18 +126,12 @@ class _CheckedTree(LiveTree):
         return self.connection.server_path(path) != SYSTEM and not self._is_ignored(path)
 
     def _list(self, parents: list[str]) -> tuple[list[str], list[int]]:
-        """Return the children and the pzxids of `parents`, from pipelined requests."""
-
-        def send(path: str) -> list[Any]:
-            return [self.client.get_children_async(path, include_data=True)]
-
-        paths, pzxids = list[str](), []
-        for path, (request,), _ in repeated(self.connection, self.client, parents, send):
-            with errors_for(path), suppress(NoNodeError, NoAuthError):
-                names, stat = self.connection.result(request)
-                paths += (child_path(path, name) for name in names)
-                pzxids.append(stat.pzxid)
-        return paths, pzxids
+        """Return the children and the pzxids of `parents`."""
+        paths, self._listed_pzxids = list[str](), []
+        for parent, names in zip(parents, self.listings(parents), strict=True):
+            if not isinstance(names, Exception):
+                paths += (child_path(parent, name) for name in names)
+        return paths, self._listed_pzxids
 
 
 def read_unchanged(

@@ -7,6 +7,7 @@ import json
 import os
 import tempfile
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import IO, Any, BinaryIO, NamedTuple
 
 from znoded.cli.output import value_fields
@@ -199,6 +200,11 @@ def _value(fields: dict[str, Any]) -> bytes | None:
 def _acl(texts: Any) -> list[Any]:
     if not isinstance(texts, list) or not texts or not all(isinstance(text, str) for text in texts):
         raise BadDump('"acl" must be a list such as ["world:anyone:cdrwa"]')
+    return _parse_acl(*texts)
+
+
+@lru_cache(256)
+def _parse_acl(*texts: str) -> list[Any]:
     acl = parse_entries(texts)
     if any(map(lacks_hash, acl)):
         raise BadDump("a digest entry has no password hash, so nobody could use it; --no-acl loads without ACLs")

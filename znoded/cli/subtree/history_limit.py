@@ -7,12 +7,9 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any
 
-from kazoo.exceptions import NoAuthError, NoNodeError
-
 from znoded.admin.responses.znodes import REVISION, RevisionLookup
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
-from znoded.cli.connection.repeats import repeated
 from znoded.cli.connection.servers import Server
 from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import stored_acl
@@ -74,10 +71,8 @@ class HistoryLimit:
 def deletion_bytes(tree: LiveTree, znodes: Sequence[Znode]) -> int:
     """Estimate how many bytes deleting `znodes` adds to the history. The ACLs of the first stand for the others."""
     sizes = {znode.path: _record_bytes(tree, znode.path) + znode.stat.data_length for znode in znodes if znode.stat}
-    sample, acls = dict(islice(sizes.items(), BLOCK_CHANGES)), []
-    for _, (request,), _ in repeated(tree.connection, tree.client, sample, lambda at: [tree.client.get_acls_async(at)]):
-        with suppress(NoAuthError, NoNodeError):
-            acls.append(tree.connection.result(request)[0])
+    sample = dict(islice(sizes.items(), BLOCK_CHANGES))
+    acls = [each.acl for each in tree.read_acls(sample) if each.stat]
     return sum(sizes.values()) + _acl_bytes(acls, sum(sample.values())) * len(sizes) // (len(sample) or 1)
 
 

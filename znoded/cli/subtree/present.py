@@ -14,9 +14,11 @@ from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.consistent_read import ALLOW_INCONSISTENT, read_unchanged, shows_more
+from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path
 from znoded.cli.subtree.plan import Refusal
-from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, missing_levels
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Znode, missing_levels
+from znoded.cli.subtree.walk import Walk
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.ops import Perm
 
@@ -28,16 +30,16 @@ NAMES_PER_REQUEST = 40
 
 def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[str, Znode]:
     """Read a subtree with its values and ACLs, showing progress. Return {} if `root` does not exist."""
-    found: dict[str, Znode] = {}
     for top in tree.read([root]):
-        with count_progress("reading", None) as advance:
-            is_paged = depth is None and tree.connection.server_path(root) != "/"  # a page would have /zookeeper
-            if is_paged and isinstance(tree, PastTree) and (below := tree.descendants(top, advance)) is not None:
-                return {znode.path: znode for znode in (top, *below)}
-            for znode, _ in Walk(tree, root, full=True, depth=depth, system=False):
-                found[znode.path] = znode
-                advance(1)
-    return found
+        is_paged = depth is None and tree.connection.server_path(root) != "/"  # a page would have /zookeeper
+        if is_paged and isinstance(tree, PastTree):
+            with count_progress("reading", None) as advance:
+                if (below := tree.descendants(top, advance)) is not None:
+                    return {znode.path: znode for znode in (top, *below)}
+        return {
+            znode.path: znode for znode, _ in Walk(tree, root, full=True, depth=depth, system=False, label="reading")
+        }
+    return {}
 
 
 def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Znode]:

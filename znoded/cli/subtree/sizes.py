@@ -12,7 +12,7 @@ from znoded.cli.connection.admin_listener import MAX_RESPONSE_BYTES
 from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
-from znoded.cli.subtree.tree_reader import ADMIN_REFUSALS
+from znoded.cli.subtree.past_tree import ADMIN_REFUSALS
 from znoded.tree.sizes import SizeReport
 
 

@@ -1,43 +1,39 @@
-"""Reading znodes and walking subtrees: live through Kazoo, or at a past revision through the admin listener."""
+"""Reads znodes through the client port, and explains why one is missing."""
 
 from __future__ import annotations
 
-import base64
 import posixpath
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import partial, wraps
-from typing import Any, NamedTuple, Protocol, TypeVar
-from urllib.parse import quote, urlencode
+from functools import lru_cache
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import click
-from kazoo.exceptions import NoAuthError, NoNodeError
-from kazoo.security import ACL, Id
+from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError
+from kazoo.protocol.serialization import read_acl
 
-from znoded.admin.responses.endpoint import Endpoint
-from znoded.admin.responses.znodes import CHILDREN, SUBTREE, ZNODE, StatFields, ZnodeFields
-from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.bursts import Reply
 from znoded.cli.connection.kazoo_errors import ERRORS, RequestFailed, errors_for, failure
 from znoded.cli.connection.move_notices import explain_move
-from znoded.cli.connection.options import connection_options
-from znoded.cli.connection.repeats import repeated, repeated_result, when_available
-from znoded.cli.connection.zk_client import Command, Connection
+from znoded.cli.connection.repeats import BURST_READS, read_replies, repeated_result
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import session_text, warn
-from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
-from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, tree_order
+from znoded.cli.subtree.paths import child_path
 from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
-from znoded.jute.stat import Stat
-
-T = TypeVar("T")
+from znoded.jute.ops import Op
+from znoded.jute.primitives import INT, NULL, Reader, encode_ustring
+from znoded.jute.stat import STAT, Stat
 
 PAGE_CHILDREN = 10_000
 #: The maximum number of mistyped path components that a "did you mean" hint corrects.
 MAX_TYPOS = 10
-#: The admin listener closes the connection at about this length of a request line.
-MAX_QUERY_CHARACTERS = 16_000
-ADMIN_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
+
+EXISTS, GET_DATA, GET_ACL, GET_CHILDREN2 = map(int, (Op.EXISTS, Op.GET_DATA, Op.GET_ACL, Op.GET_CHILDREN2))
+_NO_WATCH = b"\0"
+_NO_ACL: Sequence[Any] = ()
+_STAT_AT = -STAT.size
 
 
 class Znode(NamedTuple):
@@ -57,10 +53,16 @@ class Znode(NamedTuple):
         return self.path.rpartition("/")[2]
 
 
+#: The sorted names of a znode's children, or the error with which the server refused them.
+Listing: TypeAlias = list[str] | NoNodeError | NoAuthError
+
+
 class TreeReader(Protocol):
     """Read access to a live, past or backed-up tree. Its methods raise ClickException."""
 
     connection: Connection
+    #: How many znodes a walk should ask for at once.
+    batch_size: int = 1
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         """Yield the znodes at `paths` in order, skipping missing ones. `full` also reads values and ACLs."""
@@ -68,52 +70,84 @@ class TreeReader(Protocol):
     def children(self, path: str) -> list[str]:
         """Return the sorted names of a znode's children. Raises NoNodeError, NoAuthError or ClickException."""
 
+    def listings(self, paths: Sequence[str]) -> Iterator[Listing]:
+        """Yield the children of each of `paths`."""
+        for path in paths:
+            try:
+                yield self.children(path)
+            except (NoNodeError, NoAuthError) as error:
+                yield error
 
-class LiveTree:
+
+class LiveTree(TreeReader):
     """Reads the current tree through a Kazoo client. A walk is not a snapshot: it sees concurrent changes."""
+
+    batch_size = BURST_READS
 
     def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.connection = connection
         self.client = client
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
-        client, result = self.client, self.connection.result
-
-        def send(path: str) -> list[Any]:
-            return [client.get_async(path), client.get_acls_async(path)] if full else [client.exists_async(path)]
-
-        for path, requests, _ in repeated(self.connection, client, paths, send):
-            with errors_for(path):
-                try:
-                    if full:
-                        (value, stat), (acl, acl_stat) = map(result, requests)
-                        self._note_acl(acl_stat)
-                        yield Znode(path, Stat(*stat), value, acl)
-                    elif (stat := result(requests[0])) is not None:
-                        yield Znode(path, Stat(*stat))
-                except NoAuthError:
-                    yield Znode(path, None)
-                except NoNodeError:
-                    continue
-
-    def _note_acl(self, stat: Any) -> None:
-        """Tell a subclass of the Stat that came with an ACL. That is read after the value, so it may be newer."""
+        return self.read_with(paths, lambda _: (GET_DATA, GET_ACL) if full else (EXISTS,))
 
     def read_acls(self, paths: Iterable[str]) -> Iterator[Znode]:
         """Yield the znodes at `paths` with their ACLs but without values, skipping missing ones."""
-        client = self.client
-        for path, (request,), _ in repeated(self.connection, client, paths, lambda at: [client.get_acls_async(at)]):
-            with errors_for(path):
-                try:
-                    acl, stat = self.connection.result(request)
-                    yield Znode(path, Stat(*stat), acl=acl)
-                except NoAuthError:
+        return self.read_with(paths, lambda _: (GET_ACL,))
+
+    def read_with(self, paths: Iterable[str], ops_of: Callable[[str], Sequence[int]]) -> Iterator[Znode]:
+        """Yield the znodes at `paths`, skipping missing ones. Each has what its ops reply, and the first Stat."""
+        reads = [(path, ops_of(path)) for path in paths]
+        replies, path = self._replies(reads), ""
+        try:
+            for path, ops in reads:
+                value, acl, stat, first_error = None, _NO_ACL, None, 0
+                for op in ops:
+                    error, record = next(replies)
+                    if error or first_error:
+                        first_error = first_error or error
+                        continue
+                    stat = stat or stat_in(record)
+                    if op == GET_DATA and not record.startswith(NULL):
+                        value = record[4:_STAT_AT]
+                    elif op == GET_ACL:
+                        acl = _decode_acl(record[:_STAT_AT])
+                        self._note_reply(op, record)
+                if not first_error:
+                    yield Znode(path, stat, value, acl)
+                elif isinstance(_refusal(first_error), NoAuthError):
                     yield Znode(path, None)
-                except NoNodeError:
-                    continue
+        except ERRORS as failed:
+            raise failure(path, failed) from failed
 
     def children(self, path: str) -> list[str]:
-        return sorted(self.result(lambda: self.client.get_children_async(path)))
+        error, record = next(self._replies([(path, (GET_CHILDREN2,))]))
+        if isinstance(names := self._listing(error, record), Exception):
+            raise names
+        return names
+
+    def listings(self, paths: Sequence[str]) -> Iterator[Listing]:
+        replies = self._replies((path, (GET_CHILDREN2,)) for path in paths)
+        for path in paths:
+            with errors_for(path):
+                listing = self._listing(*next(replies))
+            yield listing
+
+    def _listing(self, error: int, record: bytes) -> Listing:
+        self._note_reply(GET_CHILDREN2, record)
+        return _refusal(error) if error else sorted(map(bytes.decode, Reader(record).strings() or ()))
+
+    def _note_reply(self, op: int, record: bytes) -> None:
+        """Show a subclass an ACL or a listing, which is empty if refused. Its Stat may be newer than the znode's."""
+
+    def _replies(self, reads: Iterable[tuple[str, Sequence[int]]]) -> Iterator[Reply]:
+        server_path = self.connection.server_path
+        requests = (
+            (op, encode_ustring(server_path(path).encode()) + (b"" if op == GET_ACL else _NO_WATCH))
+            for path, ops in reads
+            for op in ops
+        )
+        return read_replies(self.connection, self.client, requests)
 
     def explain_move(self, failed: RequestFailed) -> RequestFailed:
         """Return a clearer error if a tenant move caused the failure, or else `failed`."""
@@ -138,112 +172,26 @@ class LiveTree:
             self.client.chroot = chroot
 
 
-class PastTree:
-    """Reads the tree at a past revision through the admin listener. With revision None, it reads the latest state."""
-
-    def __init__(
-        self, connection: Connection, admin: AdminClient, revision: int | None, *, own_hash: bool = False
-    ) -> None:
-        """Read the tree at `revision` (None: newest). `own_hash` unmasks this client's own password hash in ACLs."""
-        self.connection = connection
-        self._admin = admin
-        self._options = {} if revision is None else {"revision": revision}
-        self._options |= {"own_hash": 1} if own_hash else {}
-        #: The root of the prefetched subtree, and its cached page: znodes by path, and child names by parent.
-        self._prefetch_root: str | None = None
-        self._page: dict[str, Znode] = {}
-        self._names: dict[str, list[str]] = {}
-
-    def read_ahead(self, root: str) -> None:
-        """Enable prefetching: reading a znode within `root` also fetches the next znodes in depth-first order."""
-        self._prefetch_root = root
-
-    def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
-        for path in paths:
-            if path in self._page:
-                yield self._page[path]
-                continue
-            try:
-                znode = znode_of(path, self._fetch(ZNODE, path))
-            except NoAuthError:
-                yield Znode(path, None)
-            except NoNodeError:
-                continue
-            else:
-                if self._prefetch_root is not None and is_within(path, self._prefetch_root):
-                    self._fetch_page(self._prefetch_root, znode)
-                yield znode
-
-    def descendants(self, top: Znode, advance: Callable[[int], None]) -> list[Znode] | None:
-        """Read all below `top` from pages alone, which lists no children. None if the server cannot give a page."""
-        found, has_more = [top], bool(top.stat and top.stat.num_children)
-        while has_more:
-            if (more := self._fetch_page(top.path, found[-1])) is None:
-                return None
-            found[-1:], has_more = self._page.values(), more
-            advance(len(self._page) - 1)
-        return sorted(found[1:], key=lambda znode: tree_order(znode.path))
-
-    def _fetch_page(self, root: str, first: Znode) -> bool | None:
-        """Cache the znodes after `first`. Return whether more follow, or None if there is no such page."""
-        self._page, self._names = {first.path: first}, {}
-        if len(quote(self.connection.server_path(first.path))) > MAX_QUERY_CHARACTERS // 2:  # the query has two paths
-            return None
-        page = self._fetch(SUBTREE, root, after=self.connection.server_path(first.path))
-        chroot = self.connection.chroot
-        for fields in page["znodes"]:
-            path = fields["path"].removeprefix(chroot)
-            znode = self._page[path] = Znode(path, None) if "denied" in fields else znode_of(path, fields)
-            self._names.setdefault(parent_path(path), []).append(znode.name)
-        return bool(page["more"])
-
-    def children(self, path: str) -> list[str]:
-        stat, paged = self._page[path].stat if path in self._page else None, self._names.get(path, [])
-        if stat is not None and stat.num_children == len(paged):
-            return list(paged)
-        names: list[str] = []
-        while True:
-            page = self._fetch(CHILDREN, path, limit=PAGE_CHILDREN, after=names[-1] if names else "")
-            names += page["children"]
-            if not page["more"]:
-                return names
-
-    def _fetch(self, endpoint: Endpoint[T], path: str, **parameters: object) -> T:
-        query = urlencode({"path": self.connection.server_path(path), **self._options, **parameters})
-        try:
-            request = partial(self._admin.json, endpoint.with_query(query), timeout_s=self.connection.timeout_s)
-            return when_available(self.connection, request)
-        except AdminError as error:
-            if not error.status and len(query) > MAX_QUERY_CHARACTERS:
-                size = f"{len(path)} characters and {path.count('/')} levels"
-                raise AdminError(f"a path of {size} is beyond the limit of the admin listener") from error
-            if error.code in ADMIN_REFUSALS:
-                raise ADMIN_REFUSALS[error.code] from error
-            raise
+def stat_in(record: bytes) -> Stat:
+    """Return the Stat at the end of a reply."""
+    return Stat._make(STAT.unpack_from(record, _STAT_AT))
 
 
-def znode_of(path: str, fields: ZnodeFields) -> Znode:
-    """Build a Znode from the admin listener's JSON, with its ACL and its container or TTL kind if those are given."""
-    stat = _stat_of(fields["stat"])
-    value = None if fields["value_base64"] is None else base64.b64decode(fields["value_base64"])
-    acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in fields.get("acl", ())]
-    return Znode(path, stat, value, acl, 0 if fields.get("container") else fields.get("ttl_ms"))
+def _refusal(code: int) -> NoNodeError | NoAuthError:
+    """Return the error of a read if it concerns only that znode. Raise any other."""
+    if not isinstance(error := EXCEPTIONS[code](), NoNodeError | NoAuthError):
+        raise error
+    return error
 
 
-def _stat_of(fields: StatFields) -> Stat:
-    return Stat(
-        czxid=fields["czxid"],
-        mzxid=fields["mzxid"],
-        ctime=fields["ctime"],
-        mtime=fields["mtime"],
-        version=fields["version"],
-        cversion=fields["cversion"],
-        aversion=fields["aversion"],
-        ephemeral_owner=int(fields["ephemeral_owner"] or "0", 16),
-        data_length=fields["data_length"],
-        num_children=fields["num_children"],
-        pzxid=fields["pzxid"],
-    )
+@lru_cache(256)
+def _decode_acl(encoded: bytes) -> Sequence[Any]:
+    """Decode an ACL as Kazoo does. The znodes of a subtree share a few, and so share the lists."""
+    entries, at = [], INT.size
+    for _ in range(INT.unpack_from(encoded)[0]):
+        entry, at = read_acl(encoded, at)
+        entries.append(entry)
+    return entries
 
 
 def stat_fields(stat: Stat) -> dict[str, object]:
@@ -307,77 +255,8 @@ def typo_hints(tree: TreeReader, path: str) -> Iterator[None]:
         raise
 
 
-class Walk:
-    """Iterates over a subtree, parents first and siblings by name. `denied` collects the unreadable paths."""
-
-    def __init__(
-        self, tree: TreeReader, root: str, *, full: bool = False, depth: int | None = None, system: bool = True
-    ) -> None:
-        """Prepare a walk. `full` also reads values and ACLs; `system=False` skips /zookeeper."""
-        self._tree = tree
-        self._root = root
-        self._full = full
-        self._depth = depth
-        self._left_out = None if system or tree.connection.chroot else SYSTEM
-        self.denied: list[str] = []
-
-    def __iter__(self) -> Iterator[tuple[Znode, list[str]]]:
-        """Yield each znode with its children's names. At the depth limit, the list of names is empty.
-
-        As with `os.walk`, the walk skips the names that the caller removes from the list.
-        """
-        if isinstance(self._tree, PastTree) and self._depth is None:
-            self._tree.read_ahead(self._root)
-        root = next(self._tree.read([self._root], full=self._full), None)
-        if root is None:
-            raise failure(self._root, NoNodeError())
-        yield from self.starting_at([root])
-
-    def starting_at(self, tops: Iterable[Znode]) -> Iterator[tuple[Znode, list[str]]]:
-        """Walk the subtrees of these znodes, which have been read already."""
-        levels = [iter(tops)]
-        while levels:
-            znode = next(levels[-1], None)
-            if znode is None:
-                levels.pop()
-                continue
-            names: list[str] = []
-            if znode.stat and znode.stat.num_children and (self._depth is None or len(levels) <= self._depth):
-                with errors_for(znode.path):
-                    try:
-                        names = self._tree.children(znode.path)
-                    except NoNodeError:
-                        continue
-                    except NoAuthError:  # ZooKeeper before 3.8.4 gives anybody the Stat
-                        znode = Znode(znode.path, None)
-            if znode.stat is None:
-                self.denied.append(znode.path)
-            yield znode, names
-            paths = [child_path(znode.path, name) for name in names]
-            levels.append(self._tree.read([path for path in paths if path != self._left_out], full=self._full))
-
-
 def report_denied(tree: TreeReader, paths: Sequence[str]) -> int:
     """Warn that each of `paths` is denied, and return the exit status: 1 if there are any."""
     for denied in (failure(path, NoAuthError()) for path in paths):
         warn((tree.explain_move(denied) if isinstance(tree, LiveTree) else denied).message)
     return int(bool(paths))
-
-
-def reader_options(command: Command) -> Command:
-    """Add the connection options and `--at` to a click command, and pass it a `TreeReader` as `tree`."""
-
-    @click.option("--at", type=MomentType(), help=f"Read the past: {FORMS}.")
-    @connection_options
-    @wraps(command)
-    def with_tree(connection: Connection, at: Moment | None, **others: Any) -> int | None:
-        if at is not None:
-            history = connection.admin
-            with revision_at(history, at) as revision:
-                past = PastTree(connection, history, revision)
-                with typo_hints(past, others["path"]):
-                    return command(tree=past, **others)
-        with connection.open() as client, typo_hints(live := LiveTree(connection, client), others["path"]):
-            return command(tree=live, **others)
-
-    return with_tree

@@ -6,62 +6,42 @@ expects are also compared just before each batch, and again in the replies.
 
 from __future__ import annotations
 
-import math
-import secrets
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import cached_property
 from itertools import takewhile
 from operator import itemgetter
-from typing import Any
 
 import click
 from kazoo import exceptions
-from kazoo.exceptions import EXCEPTIONS, BadVersionError, NoNodeError, NotEmptyError
+from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
 
+from znoded.cli.connection.bursts import Burst, Request
 from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, ERRORS, errors_for, failure
 from znoded.cli.connection.repeats import BatchSize, wait_for_reconnect
 from znoded.cli.output import printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
-from znoded.cli.subtree.access_rights import stored_acl, without_hashes
-from znoded.cli.subtree.paths import child_path, parent_path
+from znoded.cli.subtree.access_rights import without_hashes
+from znoded.cli.subtree.frame_limit import FrameLimit
+from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint
+from znoded.cli.subtree.write_requests import Encoder, combined, decode_results, size_in_multi
 from znoded.cli.subtree.writes import Action, Plan, Write
-from znoded.jute.fields import Record
-from znoded.jute.multi import MULTI_HEADER, MultiReply, MultiRequest
-from znoded.jute.ops import CreateFlags, Op
-from znoded.jute.primitives import Reader
-from znoded.jute.records import (
-    Create2Reply,
-    CreateRequest,
-    CreateTtlRequest,
-    DeleteRequest,
-    ErrorReply,
-    PathWatchRequest,
-    SetAclRequest,
-    SetDataRequest,
-    StatReply,
-)
+from znoded.jute.multi import MULTI_HEADER
 from znoded.jute.stat import Stat
-from znoded.recipes.connection import send_request
-from znoded.tree.acl import OPEN_ACL
 from znoded.tree.znode import created_count
 
 BATCH_WRITES = 500
 #: The first batch of a guarded plan. Other plans begin with one write, which passes any tenant's rate limit.
 FIRST_BATCH_WRITES = 32
 BATCH_BYTES = 128_000
-#: The largest request body that servers accept by default, and one that every server accepts.
-MULTI_BYTES, SMALL_BYTES = 0xFFFFF - 8, 1000
+#: The largest request body that servers accept by default.
+MULTI_BYTES = 0xFFFFF - 8
 #: How long an interrupted command waits for the answers to the writes in flight.
 INTERRUPT_WAIT_S = 1.0
 
-_REPLIES_WITH_STAT: dict[Op, type[Create2Reply | StatReply]] = {
-    **dict.fromkeys((Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL), Create2Reply),
-    **dict.fromkeys((Op.SET_DATA, Op.SET_ACL), StatReply),
-}
 _CONFLICTS = {
     exceptions.NodeExistsError: "created",
     NoNodeError: "deleted, or its parent was,",
@@ -78,44 +58,6 @@ class ConcurrentChange(click.ClickException):
         super().__init__(printable(f"{path} was {how} by another client meanwhile"))
 
 
-class FrameLimit:
-    """Probes the server's limit with padded `exists` requests, and remembers the answers."""
-
-    def __init__(self, tree: LiveTree) -> None:
-        self._tree = tree
-        self._accepted_bytes, self._refused_bytes = SMALL_BYTES, math.inf
-
-    def accepts(self, body_bytes: int) -> bool:
-        """Return whether the server accepts a request body of this size."""
-        if self._accepted_bytes < body_bytes < self._refused_bytes:
-            if self._probe(body_bytes):
-                self._accepted_bytes = body_bytes
-            else:
-                self._refused_bytes = body_bytes
-        return body_bytes <= self._accepted_bytes
-
-    def allows_batch(self, body_bytes: int) -> bool:
-        """Return whether a batch may grow to this size. Probes in doublings, so it may deny up to half of the limit."""
-        while body_bytes > self._accepted_bytes and self.accepts(2 * self._accepted_bytes):
-            pass
-        return body_bytes <= self._accepted_bytes
-
-    def _probe(self, body_bytes: int) -> bool:
-        """Send one probe. A lost connection is a refusal only the second time, since a failover may be its cause."""
-        connection, client = self._tree.connection, self._tree.client
-        body = PathWatchRequest(connection.server_path("/").encode(), False).encode().ljust(body_bytes, b"\0")
-        for _ in range(2):
-            try:
-                with suppress(exceptions.NoAuthError, NoNodeError):
-                    connection.result(send_request(client, Op.EXISTS, body, lambda _data, _at: None))
-                return True
-            except exceptions.BadArgumentsError:
-                break
-            except CONNECTION_LOST:
-                self._tree.sync()  # waits for the reconnect
-        return False
-
-
 class Writer:
     """Sends one plan in transactions that fit the server's limits, and records what it has changed.
 
@@ -126,9 +68,8 @@ class Writer:
         self.plan = plan
         self._tree = tree
         self._limit = FrameLimit(tree)
-        self._step_name = f"znoded-step-{secrets.token_hex(4)}"
         # In a multi, ZooKeeper 3.4 refuses create2, and later versions may answer it without the Stat.
-        self._create_op = Op.CREATE2 if tree.connection.is_znoded else Op.CREATE
+        self._encoder = Encoder(tree.connection.server_path, wants_stats=plan.is_guarded and tree.connection.is_znoded)
         #: The paths whose ACL this writer has set, and which it may therefore be unable to read.
         self._own_acls: set[str] = set()
         #: The writes without an answer, whether they are one transaction, and the last zxid seen before sending them.
@@ -158,10 +99,7 @@ class Writer:
     @cached_property
     def _sized(self) -> list[tuple[Write, int]]:
         """Each planned write, with the bytes that it, or one of its steps, takes in a multi."""
-        return [
-            (write, sum(MULTI_HEADER.size + len(record.encode()) for _, record in self._operations(write)))
-            for write in self.plan.writes
-        ]
+        return [(write, size_in_multi(self._requests(write))) for write in self.plan.writes]
 
     def fits_one_multi(self) -> bool:
         """Return whether all writes but the setACLs fit into one request."""
@@ -280,19 +218,22 @@ class Writer:
     def _send_all(self, groups: list[list[Write]]) -> list[Write]:
         """Send one request for each group of writes. Return the writes of a failed transaction, to be sent again."""
         again, refusals = list[Write](), list[click.ClickException]()
-        for group, request in [(group, self._send(group)) for group in groups]:
+        requests = [combined([request for write in group for request in self._requests(write)]) for group in groups]
+        replies = iter(Burst(self._tree.client, requests, self._tree.connection.timeout_s) if requests else ())
+        for group, (op, _) in zip(groups, requests, strict=True):
             try:
-                results = self._tree.connection.result(request)
+                results = decode_results(op, *next(replies))
+                if isinstance(results[-1], CONNECTION_LOST):
+                    raise results[-1]
             except CONNECTION_LOST:
                 if refusals:  # a repeat would forget them
                     break
                 raise
-            except exceptions.ZookeeperError as error:
-                results = [error]
             by_operation = [write for write in group for _ in range(2 if write.action is Action.STEP else 1)]
             last, outcome = by_operation[len(results) - 1], results[-1]
             if not isinstance(outcome, Exception):
-                stats = {write.znode.path: stat for write, stat in zip(by_operation, results, strict=True) if stat}
+                pairs = zip(by_operation, results, strict=True) if self.plan.is_guarded else ()
+                stats = {write.znode.path: stat for write, stat in pairs if isinstance(stat, Stat)}
                 self._confirm([(write, stats.get(write.znode.path)) for write in group])
             elif group[1:] and not self.plan.is_guarded:
                 again = group
@@ -307,31 +248,8 @@ class Writer:
             raise refusals[0]
         return again
 
-    def _send(self, writes: list[Write]) -> Any:
-        """Send writes in one request. Unlike Kazoo's, it supports null values, containers and TTL znodes."""
-        operations = tuple(operation for write in writes for operation in self._operations(write))
-        op, record = (Op.MULTI, MultiRequest(operations)) if operations[1:] else operations[0]
-        return send_request(self._tree.client, op, record.encode(), partial(_results, op))
-
-    def _operations(self, write: Write) -> list[tuple[Op, Record]]:
-        action, znode = write.action, write.znode
-        if action is Action.STEP:
-            child = self._tree.connection.server_path(child_path(znode.path, self._step_name)).encode()
-            return [(Op.CREATE, CreateRequest(child, b"", OPEN_ACL, 0)), (Op.DELETE, DeleteRequest(child, -1))]
-        path, stat = self._tree.connection.server_path(znode.path).encode(), self.stats.get(znode.path)
-        if action is Action.DELETE:
-            return [(Op.DELETE, DeleteRequest(path, stat.version if stat else write.version))]
-        if action is Action.SET_VALUE:
-            return [(Op.SET_DATA, SetDataRequest(path, znode.value, stat.version if stat else write.version))]
-        acl = stored_acl(znode.acl)
-        if action is Action.SET_ACL:
-            return [(Op.SET_ACL, SetAclRequest(path, acl, stat.aversion if stat else write.version))]
-        if znode.kind:
-            flags = CreateFlags.PERSISTENT_WITH_TTL
-            return [(Op.CREATE_TTL, CreateTtlRequest(path, znode.value, acl, flags, znode.kind))]
-        if znode.kind is not None:
-            return [(Op.CREATE_CONTAINER, CreateRequest(path, znode.value, acl, CreateFlags.CONTAINER))]
-        return [(self._create_op, CreateRequest(path, znode.value, acl, CreateFlags.PERSISTENT))]
+    def _requests(self, write: Write) -> list[Request]:
+        return self._encoder.requests(write, self.stats.get(write.znode.path))
 
     def _not_applied(self) -> list[Write]:
         """After a lost connection, re-read the znodes, confirm the writes that were applied, and return the rest."""
@@ -369,8 +287,9 @@ class Writer:
 
     def _confirm(self, applied: Sequence[tuple[Write, Stat | None]]) -> None:
         """Record writes as done. Raise ConcurrentChange if a resulting Stat shows that another client interfered."""
-        self.done.update(write.action for write, _ in applied)
-        self.changed.update(write.znode.path for write, _ in applied)
+        for write, _ in applied:
+            self.done[write.action] += 1
+            self.changed.add(write.znode.path)
         for write, stat in applied if self.plan.is_guarded else ():
             action, path, read = write.action, write.znode.path, self.stats.get(write.znode.path)
             if action in (Action.CREATE, Action.SET_ACL):
@@ -382,19 +301,6 @@ class Writer:
                 _require_same(path, read, stat._replace(mzxid=read.mzxid))
             if stat and action is not Action.STEP:
                 self.stats[path] = stat
-
-
-def _results(op: Op, data: bytes, at: int) -> list[Stat | Exception | None]:
-    """Decode a reply into each operation's Stat, or None if it has none. After a failure, the error ends the list."""
-    if op is not Op.MULTI:
-        kind = _REPLIES_WITH_STAT.get(op)
-        return [kind.decode(Reader(data, at)).stat if kind else None]
-    results: list[Stat | Exception | None] = []
-    for _, reply in MultiReply.decode(Reader(data, at)).results:
-        if isinstance(reply, ErrorReply) and reply.err:
-            return [*results, EXCEPTIONS[reply.err]()]
-        results.append(reply.stat if isinstance(reply, Create2Reply | StatReply) else None)
-    return results
 
 
 def _require_same(path: str, read: Stat, stat: Stat) -> None:

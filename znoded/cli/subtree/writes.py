@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import NamedTuple
 
 from kazoo.exceptions import NoAuthError, NoNodeError, NotEmptyError
@@ -20,7 +20,7 @@ MAX_SEQUENCE_STEPS = 100_000
 REFUSALS = (NoNodeError, NoAuthError, NotEmptyError)
 
 
-class Action(Enum):
+class Action(IntEnum):
     """The kind of a write. STEP advances a sequence counter by atomically creating and deleting a child."""
 
     CREATE = auto()

@@ -10,7 +10,9 @@ from znoded.cli.connection.options import path_argument
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.output import json_option, print_json, print_table
 from znoded.cli.subtree.acl_text import entry_text, parse_arguments
-from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Walk, Znode, read_one, reader_options, report_denied
+from znoded.cli.subtree.reader_options import reader_options
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Znode, read_one, report_denied
+from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 
@@ -34,10 +36,12 @@ def acl(
         raise click.ClickException("--at only reads: the past cannot be changed")
     new = parse_arguments(entries)
     tree.connection.before_write()
-    walk = Walk(tree, path, system=False)
+    walk = Walk(tree, path, system=False, label="reading")
     znodes = [znode for znode, _ in walk] if recursive else [Znode(path, None)]
     expected = -1 if version is None else version
-    writes = tuple(Write(Action.SET_ACL, each._replace(acl=new), REFUSALS, version=expected) for each in znodes[::-1])
+    writes = tuple(
+        Write(Action.SET_ACL, Znode(each.path, each.stat, acl=new), REFUSALS, version=expected) for each in znodes[::-1]
+    )
     writer = Writer(tree, Plan(writes, repeats=MAX_REPEATS if recursive else 0))
     writer.run("setting ACLs")
     failed = writer.warn_of_skipped()
@@ -47,7 +51,7 @@ def acl(
 
 
 def _show(tree: TreeReader, path: str, recursive: bool, as_json: bool) -> int:
-    walk = Walk(tree, path, full=True)
+    walk = Walk(tree, path, full=True, label="reading")
     znodes = (znode for znode, _ in walk) if recursive else [read_one(tree, path, full=True)[0]]
     acls = {znode.path: [entry_text(entry) for entry in znode.acl] for znode in znodes if znode.stat}
     if as_json:

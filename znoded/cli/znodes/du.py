@@ -9,10 +9,11 @@ from znoded.cli.connection.kazoo_errors import RequestFailed, failure
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
-from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
+from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.sizes import Query, fetch_sizes
-from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, typo_hints
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, typo_hints
+from znoded.cli.subtree.walk import Walk
 from znoded.common.units import counted
 from znoded.tree.sizes import MAX_DEPTH, MAX_ROWS, ORDERS, SizeReport, SizeRow, Sizes
 
@@ -89,8 +90,8 @@ def _is_denied_too(tree: LiveTree, report: SizeReport) -> bool:
 def _walk_sizes(tree: TreeReader, query: Query) -> SizeReport:
     sizes = Sizes(query.path.encode(), query.depth, query.limit, query.order)
     above = query.path.rstrip("/").count("/")
-    with typo_hints(tree, query.path), count_progress("Reading znodes", None) as advance:
-        for (path, stat, *_), _ in Walk(tree, query.path):
+    with typo_hints(tree, query.path):
+        for (path, stat, *_), _ in Walk(tree, query.path, label="Reading znodes"):
             if stat is not None:
                 level = path.rstrip("/").count("/") - above
                 sizes.add(level, path.encode(), stat.data_length, bool(stat.ephemeral_owner))
@@ -98,7 +99,6 @@ def _walk_sizes(tree: TreeReader, query: Query) -> SizeReport:
                 raise NoAuthError
             else:
                 sizes.deny(path.encode())
-            advance(1)
     return sizes.report()
 
 

@@ -7,7 +7,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from hashlib import sha256
@@ -19,13 +19,15 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from znoded.cli.connection.kazoo_errors import RequestFailed
 from znoded.cli.connection.options import path_argument
 from znoded.cli.output import Name, json_option, print_json, print_table, printable, warn
-from znoded.cli.progress import count_progress
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.consistent_read import ALLOW_INCONSISTENT, read_consistently
 from znoded.cli.subtree.dump_format import write_dump
+from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.plan import State
-from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, Znode, read_one, reader_options
+from znoded.cli.subtree.reader_options import reader_options
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Znode, read_one
+from znoded.cli.subtree.walk import Walk
 from znoded.cli.znodes.dump_directory import Directory, FilePlan, lock, plan_files, scan_directory, write_files
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.common.atomic_file import atomic_file
@@ -74,11 +76,11 @@ def _dump_files(
     exclusions = Exclusions(root, globs, directory)
 
     def read(reader: TreeReader) -> tuple[State, set[str]]:
-        walk, znodes, excluded = Walk(reader, root, full=True, system=False), dict[str, Znode](), set[str]()
+        walk = Walk(reader, root, full=True, system=False, skips=exclusions.covers, label="dumping")
+        znodes, excluded = dict[str, Znode](), set[str]()
         for znode, names in walk:
             znodes[parent := znode.path.removeprefix(prefix) or "/"] = znode
             skipped = {name for name in names if exclusions.covers(child_path(znode.path, name))}
-            names[:] = [name for name in names if name not in skipped]
             # For `locks/*`, the parent stands for its children, which come and go.
             is_whole = exclusions.covers_children(znode.path.rstrip("/"))
             excluded |= {parent} if is_whole else {child_path(parent, name) for name in skipped}
@@ -133,22 +135,18 @@ def _write_json(file: IO[str], root: str, no_acl: bool, skip_denied: bool, tree:
     """Replace the content of `file` by a dump. Return the paths that were denied."""
     file.seek(0)
     file.truncate()
-    walk = Walk(tree, root, full=True, system=False)
-    with count_progress("dumping", None) as advance:
-        write_dump(file, root, _znodes_to_dump(walk, root, no_acl, skip_denied, advance))
+    walk = Walk(tree, root, full=True, system=False, label="dumping")
+    write_dump(file, root, _znodes_to_dump(walk, root, no_acl, skip_denied))
     return walk.denied
 
 
-def _znodes_to_dump(
-    walk: Walk, root: str, no_acl: bool, skip_denied: bool, advance: Callable[[int], None]
-) -> Iterator[tuple[Znode, bool]]:
+def _znodes_to_dump(walk: Walk, root: str, no_acl: bool, skip_denied: bool) -> Iterator[tuple[Znode, bool]]:
     for znode, _ in walk:
         if znode.stat is not None:
             if not no_acl and any(map(lacks_hash, znode.acl)):
                 advice = "dump as an identity with the admin permission, or use --no-acl"
                 raise click.ClickException(f"{printable(znode.path)}: the ACL's password hashes are hidden; {advice}")
             yield znode, not no_acl
-            advance(1)
         elif znode.path == root or not skip_denied:
             advice = "--auth gives an identity, --skip-denied leaves it out"
             raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")

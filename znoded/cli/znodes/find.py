@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import fnmatch
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext, suppress
 
 import click
@@ -13,21 +13,18 @@ from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_table, warn
-from znoded.cli.progress import count_progress
 from znoded.cli.subtree.age import Age
-from znoded.cli.subtree.paths import SYSTEM, tree_order
 from znoded.cli.subtree.present import require_outside_system
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, report_denied, typo_hints
+from znoded.cli.subtree.tree_reader import GET_CHILDREN2, GET_DATA, LiveTree, Znode, report_denied, typo_hints
 from znoded.cli.subtree.undo import deletion_undo
+from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.older_than import OlderThan
-from znoded.cli.znodes.scan import Scan
 from znoded.common.units import DURATION_FORM, counted, duration_ms
-from znoded.jute.records import GetDataReply
 from znoded.jute.stat import Stat
 
-Test = Callable[[GetDataReply], object]
+Test = Callable[[bytes | None, Stat], object]
 #: A pattern with N repeats takes up to size^(N+1) steps, during which Python may handle no signal. A search that
 #: exceeds both of these can take minutes.
 LONG_VALUE_BYTES = 512
@@ -81,24 +78,24 @@ def find(
         older_than = None if age_ms is None else OlderThan(tree, age_ms)
         tests: list[Test] = []
         if ephemeral:
-            tests.append(lambda data: data.stat.ephemeral_owner)
+            tests.append(lambda _, stat: stat.ephemeral_owner)
         if empty:
-            tests.append(lambda data: not (data.data or data.stat.num_children))
+            tests.append(lambda _, stat: not (stat.data_length or stat.num_children))
         if value:
-            tests.append(lambda data: _has_match(value, data.data or b""))
+            tests.append(lambda data, _: _has_match(value, data or b""))
         if delete and path == "/" and name == "*" and not (tests or older_than):
             raise click.UsageError("--delete in / needs a test, such as --empty")
-        matches, read_count, denied = _search(tree, path, name, tests, older_than, delete)
+        matches, read_count, denied = _search(tree, path, name, tests, older_than, bool(value), delete)
         unproved = []
         if older_than:
-            ages = older_than.ages(path, {each: stat for each, stat in matches.items() if stat})
+            ages = older_than.ages(path, matches)
             matches = {each: stat for each, stat in matches.items() if ages[each] is Age.OLD}
             if unproved := [each for each, age in ages.items() if age is Age.UNPROVED]:
                 _warn_of_unproved(unproved)
         leaves = {
             each: stat
             for each, stat in matches.items()
-            if delete and stat and each != "/" and not stat.num_children and (ephemeral or not stat.ephemeral_owner)
+            if delete and each != "/" and not stat.num_children and (ephemeral or not stat.ephemeral_owner)
         }
         znodes = [Znode(each, stat) for each, stat in leaves.items()]
         writes = tuple(Write(Action.DELETE, znode, (*REFUSALS, BadVersionError)) for znode in znodes)
@@ -142,24 +139,40 @@ def _warn_of_unproved(paths: list[str]) -> None:
     warn(f"left out {count}: {reason}; --json lists them, for `znoded rm`")
 
 
+class _SearchedTree(LiveTree):
+    """Reads only the values that a search needs. Unlike `exists`, a listing needs the read permission everywhere."""
+
+    def __init__(self, live: LiveTree, needs_value: Callable[[str], object]) -> None:
+        super().__init__(live.connection, live.client)
+        self._needs_value = needs_value
+
+    def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
+        return self.read_with(paths, lambda path: (GET_DATA if self._needs_value(path) else GET_CHILDREN2,))
+
+
 def _search(
-    tree: LiveTree, root: str, glob: str, tests: list[Test], older_than: OlderThan | None, will_delete: bool
-) -> tuple[dict[str, Stat | None], int, list[str]]:
+    tree: LiveTree,
+    root: str,
+    glob: str,
+    tests: list[Test],
+    older_than: OlderThan | None,
+    needs_values: bool,
+    will_delete: bool,
+) -> tuple[dict[str, Stat], int, list[str]]:
     """Find the znodes whose name matches `glob` and that pass `tests`. Return (matches, number read, denied paths)."""
-    pattern, needs_data = re.compile(fnmatch.translate(glob)), will_delete or bool(tests)
+    pattern = re.compile(fnmatch.translate(glob))
 
-    def has_name(path: str) -> bool:
-        return bool(pattern.match(path.rpartition("/")[2]))
+    def has_name(path: str) -> object:
+        return pattern.match(path.rpartition("/")[2])
 
-    left_out = SYSTEM if will_delete and not tree.connection.chroot else ""
-    scan = Scan(tree, root, lambda path: bool(older_than) or (needs_data and has_name(path)), left_out)
-    matches, count = {}, 0
-    with count_progress("searching", None) as advance:
-        for path, data in scan:
-            if older_than and data is not None:
-                older_than.add(path, data.stat)
-            if has_name(path) and (data is None or all(test(data) for test in tests)):
-                matches[path] = None if data is None else data.stat
-            count += 1
-            advance(1)
-    return dict(sorted(matches.items(), key=lambda each: tree_order(each[0]))), count, sorted(scan.denied)
+    searched = _SearchedTree(tree, lambda path: needs_values and has_name(path))
+    walk, matches, count = Walk(searched, root, system=not will_delete, label="searching"), {}, 0
+    for (path, stat, value, _, _), _ in walk:
+        if stat is None:
+            continue
+        if older_than:
+            older_than.add(path, stat)
+        if has_name(path) and all(test(value, stat) for test in tests):
+            matches[path] = stat
+        count += 1
+    return matches, count, sorted(walk.denied)

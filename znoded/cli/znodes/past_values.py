@@ -10,7 +10,8 @@ import click
 from znoded.admin.responses.znodes import ZNODE
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree.tree_reader import Znode, znode_of
+from znoded.cli.subtree.past_tree import znode_of
+from znoded.cli.subtree.tree_reader import Znode
 
 #: The time budget for the lookups of one batch of changes. Lookups are slower than writes, and the watch must keep up.
 BUDGET_S = 2.0

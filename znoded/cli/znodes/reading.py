@@ -24,7 +24,9 @@ from znoded.cli.output import (
     warn,
 )
 from znoded.cli.subtree.paths import child_path
-from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, read_one, reader_options, report_denied, stat_fields
+from znoded.cli.subtree.reader_options import reader_options
+from znoded.cli.subtree.tree_reader import TreeReader, Znode, read_one, report_denied, stat_fields
+from znoded.cli.subtree.walk import Walk
 
 HEX_LINE_BYTES = 16
 
@@ -70,14 +72,17 @@ def _colour(znode: Znode) -> str:
 @reader_options
 def tree_(tree: TreeReader, path: str, depth: int | None, values: bool, as_json: bool) -> int:
     """Show a subtree. In a pipe it prints one full path per line."""
-    walk = Walk(tree, path, full=values, depth=depth)
+    walk = Walk(tree, path, full=values, depth=depth, label="reading" if as_json else "")
     if as_json:
         print_json([_fields(znode, values) for znode, _ in walk])
     elif is_terminal():
         _draw(walk, values)
+    elif values:
+        for znode, _ in walk:
+            print_table((), [[znode.path, preview(znode.value) if znode.stat else None]])
     else:
         for znode, _ in walk:
-            print_table((), [[znode.path, preview(znode.value) if znode.stat else None] if values else [znode.path]])
+            print_line(znode.path)
     return report_denied(tree, walk.denied)
 
 

@@ -4,38 +4,28 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import nullcontext, suppress
-from functools import partial
+from contextlib import nullcontext
 
 import click
-from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError, UnimplementedError
+from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
 
-from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_table, warn
 from znoded.cli.subtree.access_rights import Rights, is_open
-from znoded.cli.subtree.paths import SYSTEM, child_path, is_within, parent_path, tree_order
+from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path, tree_order
 from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
 from znoded.cli.subtree.present import warn_if_forbidden
-from znoded.cli.subtree.sizes import Query, fetch_sizes
-from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode, path_hint, typo_hints
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint, typo_hints
 from znoded.cli.subtree.undo import deletion_undo
+from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.writing import version_option
 from znoded.common.units import counted
-from znoded.jute.ops import Op, Perm
-from znoded.jute.primitives import Reader
-from znoded.jute.records import PathRequest
-from znoded.jute.stat import Stat
-from znoded.recipes.connection import send_request
-from znoded.tree.sizes import ORDERS
-
-#: With so many children, asking whether all of them are leaves is faster than reading each.
-MANY_CHILDREN = 250
+from znoded.jute.ops import Perm
 
 
 @click.command()
@@ -69,7 +59,7 @@ def rm(
     with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), paths[0]):
         znodes = [Znode(paths[0], EMPTY_STAT)] if is_single and not (force or dry_run) else _read(tree, paths, force)
         if recursive:
-            znodes = _with_descendants(tree, znodes, reads_all=dry_run)
+            znodes = _with_descendants(tree, znodes)
         undo = None if is_single else deletion_undo(tree, znodes, None if paths[1:] else paths[0])
         for path in (path for path, stat, *_ in znodes if not stat and (dry_run or not is_single)):
             warn(f"{path} cannot be read: if it has no children it is deleted, and this identity cannot bring it back")
@@ -102,39 +92,14 @@ def _read(tree: LiveTree, paths: Sequence[str], force: bool) -> list[Znode]:
     return list(found.values())
 
 
-def _with_descendants(tree: LiveTree, znodes: Sequence[Znode], *, reads_all: bool) -> list[Znode]:
-    """Return the subtrees of `znodes` in tree order, without "/". Unless `reads_all`, some Stats are estimates."""
+def _with_descendants(tree: LiveTree, znodes: Sequence[Znode]) -> list[Znode]:
+    """Return the subtrees of `znodes` in tree order, without "/"."""
     tops: list[Znode] = []
     for znode in znodes:
         if not (tops and is_within(znode.path, tops[-1].path)):
             tops.append(znode)
-    found, connection = list[Znode](), tree.connection
-    admin = connection.admin_if_found() if connection.is_znoded and not reads_all else None
-    for znode, names in Walk(tree, "/", system=False).starting_at(tops):
-        found.append(znode)
-        is_wide = len(names) >= MANY_CHILDREN and not reads_all
-        if is_wide and (stat := _average_leaf(tree, admin, znode.path, len(names))):
-            found += (Znode(child_path(znode.path, name), stat) for name in names)
-            names.clear()
-    return [znode for znode in found if znode.path != "/"]
-
-
-def _average_leaf(tree: LiveTree, admin: AdminClient | None, parent: str, count: int) -> Stat | None:
-    """If znoded reports that all `count` children are readable leaves, return a Stat with their average size.
-
-    On ZooKeeper there is no undo, so it is enough that they are leaves.
-    """
-    with suppress(click.ClickException, NoAuthError, NoNodeError, UnimplementedError):  # the last before ZooKeeper 3.6
-        if admin:
-            report = fetch_sizes(tree.connection, admin, Query(parent, 0, 1, ORDERS[0]))
-            if report["znodes"] == count + 1 and not report["denied_count"]:
-                return EMPTY_STAT._replace(data_length=report["bytes"] // count)
-        elif not tree.connection.is_znoded:
-            body = PathRequest(tree.connection.server_path(parent).encode()).encode()
-            send = partial(send_request, tree.client, Op.GET_ALL_CHILDREN_NUMBER, body)
-            if tree.result(lambda: send(lambda data, at: Reader(data, at).int())) == count:
-                return EMPTY_STAT
-    return None
+    walk = Walk(tree, "/", system=False, label="reading")
+    return [znode for znode, _ in walk.starting_at(tops) if znode.path != "/"]
 
 
 def _print_plan(tree: LiveTree, plan: Plan, recursive: bool, as_json: bool) -> None:
