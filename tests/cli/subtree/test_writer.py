@@ -11,7 +11,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 from tests.cli.in_memory import ALWAYS, WRITES
 from tests.cli.scene import acl
 from znoded.cli.connection.kazoo_errors import RequestFailed
-from znoded.cli.connection.repeats import MAX_REPEATS
+from znoded.cli.connection.repeats import MAX_REPEATS, BatchSize
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree import writer as writer_module
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
@@ -335,3 +335,12 @@ def test_an_interrupt_waits_only_briefly_for_a_silent_server(scene, start, monke
     with pytest.raises(KeyboardInterrupt):
         writer.run([delete("/a")], is_guarded=False, expected={})
     assert (silent.get.call_args.kwargs, writer.changed, writer.written) == ({"timeout": 1}, set(), {"/a"})
+
+
+@pytest.mark.parametrize(("round_trip_ms", "largest"), [(0, 128), (1, 128), (3, 200), (10, 500), (300, 500)])
+def test_a_transaction_grows_until_it_takes_about_one_round_trip_to_apply(memory_network, round_trip_ms, largest):
+    pace = BatchSize(1, timeout_s=10)
+    for number in range(12):
+        memory_network.clock.now_ms += round_trip_ms + number * (number > 1)
+        pace.adjust()
+    assert pace.size == pytest.approx(largest, abs=1)

@@ -23,7 +23,7 @@ MUTANTS = [
     Mutant("dump-misses-a-moving-znode", READ, "if pzxids == last_pzxids:", "if last_pzxids:"),
     Mutant("dump-trusts-a-newer-znode", READ, "max(znode.stat.mzxid, znode.stat.pzxid) <= self._revision", "True"),
     Mutant("dump-trusts-a-newer-acl", READ, " and not stat.aversion", ""),
-    Mutant("dump-trusts-a-newer-listing", READ, " and stat.pzxid <= self._revision", ""),
+    Mutant("dump-trusts-a-newer-listing", READ, "self._is_proved &= pzxid <= self._revision", "pass"),
     Mutant("dump-overlooks-a-vanished-znode", READ, "self._is_proved &= not unread", "pass"),
     Mutant("cp-copies-half-a-transaction", "cli/znodes/copying.py", "consistent=True", "consistent=False"),
     Mutant("load-leaves-a-counter-behind", "cli/subtree/change.py", "if not allows_reuse:", "if False:"),

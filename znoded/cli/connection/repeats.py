@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -113,22 +114,29 @@ def when_available(connection: Connection, request: Callable[[], T]) -> T:
 #: The target duration of a transaction, as a fraction of the timeout. It is small because a rate limit may delay only
 #: the next transaction, so the size overshoots by a few doublings.
 TIMEOUT_SHARE = 1 / 20
+#: Roughly how long a server takes to apply one write of a transaction. Meanwhile it serves nobody else.
+APPLY_WRITE_S = 15e-6
+#: The bounds of the largest transaction. The lower is where the cost of a round trip no longer counts much.
+NEAR_WRITES, FAR_WRITES = 128, 500
 
 
 class BatchSize:
     """Adapts the size of transactions so that each finishes within the timeout, even under a tenant's rate limit.
 
-    The size starts at one, doubles after a quick batch and halves after a slow batch.
+    The size doubles after a quick batch and halves after a slow batch. It grows until applying a batch takes about as
+    long as the quickest round trip, so that other clients wait at most twice as long as usual.
     """
 
-    def __init__(self, largest: int, timeout_s: float) -> None:
-        self.size = 1
-        self._largest = largest
+    def __init__(self, first: int, timeout_s: float) -> None:
+        self.size = first
         self._target_s = timeout_s * TIMEOUT_SHARE
+        self._quickest_s = math.inf
         self._start_s = time.monotonic()
 
     def adjust(self) -> None:
         """Double the batch size if the last batch beat the target time, else halve it. Call this after each batch."""
         start_s, self._start_s = self._start_s, time.monotonic()
-        is_quick = self._start_s - start_s < self._target_s
-        self.size = max(min(self.size * 2 if is_quick else self.size // 2, self._largest), 1)
+        took_s = self._start_s - start_s
+        self._quickest_s = min(self._quickest_s, took_s)
+        largest = min(max(int(self._quickest_s / APPLY_WRITE_S), NEAR_WRITES), FAR_WRITES)
+        self.size = max(min(self.size * 2 if took_s < self._target_s else self.size // 2, largest), 1)

@@ -83,8 +83,8 @@ class _CheckedTree(LiveTree):
         elif op == GET_ACL:  # a setACL leaves no zxid
             self._is_proved &= (stat := stat_in(record)).czxid <= self._revision and not stat.aversion
         else:
-            self._is_proved &= (pzxid := stat_in(record).pzxid) <= self._revision
-            self._listed_pzxids.append(pzxid)
+            self._listed_pzxids.append(pzxid := stat_in(record).pzxid)
+            self._is_proved &= pzxid <= self._revision
 
     def find_change(self) -> str | None:
         """Return a persistent znode that has changed since it was read, or None if all that was read is one state.

@@ -21,7 +21,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.paths import is_within, tree_order
 from znoded.cli.subtree.tree_reader import PAGE_CHILDREN, TreeReader, Znode
 from znoded.jute.primitives import INT
-from znoded.jute.stat import STAT, Stat
+from znoded.jute.stat import STAT, Stat, make_stat
 
 T = TypeVar("T")
 
@@ -132,7 +132,7 @@ def _unpack(packed: PackedZnodes, chroot: str) -> dict[str, Znode]:
         stat_at = at + INT.size + max(size, 0)
         value = None if size < 0 else nodes[at + INT.size : stat_at]
         znodes[path] = Znode(
-            path, Stat._make(STAT.unpack_from(nodes, stat_at)), value, acls[index], kinds.get(full_path)
+            path, make_stat(STAT.unpack_from(nodes, stat_at)), value, acls[index], kinds.get(full_path)
         )
         at = stat_at + STAT.size
     return znodes

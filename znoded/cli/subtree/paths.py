@@ -24,7 +24,9 @@ def is_within(path: str, top: str) -> bool:
 
 def common_root(paths: Iterable[str]) -> str:
     """Return the deepest ancestor of all `paths` that can be written on a command line in this locale."""
-    root, encoding = posixpath.commonpath(list(paths)), sys.getfilesystemencoding()
+    paths = list(paths)
+    ends = min(paths, key=tree_order), max(paths, key=tree_order)
+    root, encoding = posixpath.commonpath(ends), sys.getfilesystemencoding()
     while root.encode(encoding, "ignore").decode(encoding) != root:
         root = parent_path(root)
     return root

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Any, TypeVar
 
 import click
@@ -132,6 +133,8 @@ def _hidden_znodes(then: State, now: State) -> Iterator[tuple[str, str]]:
         denied = (path for path, znode in state.items() if znode.stat is None)
         yield from ((path, f"permission denied: this identity may not read it as it {when}") for path in denied)
     for path, znode in then.items():
+        if path not in now and not hides_hashes(znode):
+            continue
         ends = [znode, *([now[path]] if path in now else [])]
         is_compared = all(each.stat and not each.stat.ephemeral_owner for each in ends)
         if is_compared and any(map(hides_hashes, ends)) and (path not in now or _acls_differ(now[path], znode)):
@@ -140,6 +143,8 @@ def _hidden_znodes(then: State, now: State) -> Iterator[tuple[str, str]]:
 
 def without_subtrees(state: Mapping[str, T], tops: Container[str]) -> dict[str, T]:
     """Return a copy of `state` without the subtrees rooted at `tops`. `state` must list parents first."""
+    if not tops:
+        return dict(state)
     gone: set[str] = set()
     for path in state:
         if path in tops or parent_path(path) in gone:
@@ -154,7 +159,12 @@ def is_same(now: Znode, then: Znode) -> bool:
 
 def hides_hashes(znode: Znode) -> bool:
     """Return whether the server masked the password hashes in the znode's ACL."""
-    return any(entry.id.id.endswith(":x") for entry in znode.acl if lacks_hash(entry))
+    return any(map(_is_masked, znode.acl))
+
+
+@lru_cache(256)
+def _is_masked(entry: Any) -> bool:
+    return lacks_hash(entry) and bool(entry.id.id.endswith(":x"))
 
 
 def _acls_differ(now: Znode, then: Znode) -> bool:

@@ -24,7 +24,7 @@ from znoded.cli.suggestions import similar_name
 from znoded.common.kazoo_types import KazooLike
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, NULL, Reader, encode_ustring
-from znoded.jute.stat import STAT, Stat
+from znoded.jute.stat import STAT, Stat, make_stat
 
 PAGE_CHILDREN = 10_000
 #: The maximum number of mistyped path components that a "did you mean" hint corrects.
@@ -174,7 +174,7 @@ class LiveTree(TreeReader):
 
 def stat_in(record: bytes) -> Stat:
     """Return the Stat at the end of a reply."""
-    return Stat._make(STAT.unpack_from(record, _STAT_AT))
+    return make_stat(STAT.unpack_from(record, _STAT_AT))
 
 
 def _refusal(code: int) -> NoNodeError | NoAuthError:

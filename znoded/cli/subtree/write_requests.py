@@ -7,7 +7,7 @@ records of `znoded.jute` would take most of the time of a large plan.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Container, Sequence
 from functools import lru_cache
 from typing import Any
 
@@ -17,11 +17,11 @@ from kazoo.security import OPEN_ACL_UNSAFE
 from znoded.cli.connection.bursts import Request
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.tree_reader import stat_in
-from znoded.cli.subtree.writes import Action, Write
+from znoded.cli.subtree.writes import CREATE, DELETE, SET_ACL, STEP, Write
 from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import INT, encode_buffer, encode_int, encode_long, encode_ustring
-from znoded.jute.stat import STAT, Stat
+from znoded.jute.stat import STAT, Stat, make_stat
 
 _CREATE, _CREATE2, _DELETE, _SET_DATA, _SET_ACL, _MULTI, _ERROR = map(
     int, (Op.CREATE, Op.CREATE2, Op.DELETE, Op.SET_DATA, Op.SET_ACL, Op.MULTI, Op.ERROR)
@@ -30,34 +30,35 @@ _PERSISTENT, _ANY_VERSION = encode_int(CreateFlags.PERSISTENT), encode_int(-1)
 
 
 class Encoder:
-    """Encodes the writes of one plan. With `wants_stats`, a create asks for the new znode's Stat."""
+    """Encodes the writes of one plan below a chroot. A create of a path in `with_stats` asks for the new Stat."""
 
-    def __init__(self, server_path: Callable[[str], str], wants_stats: bool) -> None:
-        self._server_path = server_path
-        self._create_op = _CREATE2 if wants_stats else _CREATE
+    def __init__(self, chroot: str, with_stats: Container[str]) -> None:
+        self._chroot = chroot
+        self._with_stats = with_stats
         self._step_name = f"znoded-step-{os.urandom(4).hex()}"
 
     def requests(self, write: Write, expected: Stat | None) -> list[Request]:
         """Return the request for a write, or the two for a step. The znode must have the `expected` version, if any."""
         action, (path, _, value, acl, kind), _, _, version = write
-        name = encode_ustring(
-            self._server_path(child_path(path, self._step_name) if action is Action.STEP else path).encode()
-        )
-        if action is Action.DELETE:
-            return [(_DELETE, name + encode_int(expected.version if expected else version))]
-        if action is Action.CREATE:
-            start = name + encode_buffer(value) + _encode_acl(*acl)
-            if kind is None:
-                return [(self._create_op, start + _PERSISTENT)]
-            if kind:
-                return [(Op.CREATE_TTL, start + encode_int(CreateFlags.PERSISTENT_WITH_TTL) + encode_long(kind))]
-            return [(Op.CREATE_CONTAINER, start + encode_int(CreateFlags.CONTAINER))]
-        if action is Action.SET_ACL:
-            return [(_SET_ACL, name + _encode_acl(*acl) + encode_int(expected.aversion if expected else version))]
-        if action is Action.STEP:
-            creation = name + encode_buffer(b"") + _encode_acl(*OPEN_ACL_UNSAFE) + _PERSISTENT
-            return [(_CREATE, creation), (_DELETE, name + _ANY_VERSION)]
-        return [(_SET_DATA, name + encode_buffer(value) + encode_int(expected.version if expected else version))]
+        target = child_path(path, self._step_name) if action is STEP else path
+        name = (self._chroot + target if target != "/" else self._chroot or "/").encode()
+        start = encode_int(len(name)) + name
+        if action is DELETE:
+            return [(_DELETE, start + encode_int(expected.version if expected else version))]
+        if action is SET_ACL:
+            return [(_SET_ACL, start + _encode_acl(*acl) + encode_int(expected.aversion if expected else version))]
+        if action is STEP:
+            creation = start + encode_buffer(b"") + _encode_acl(*OPEN_ACL_UNSAFE) + _PERSISTENT
+            return [(_CREATE, creation), (_DELETE, start + _ANY_VERSION)]
+        start += encode_buffer(value)
+        if action is not CREATE:
+            return [(_SET_DATA, start + encode_int(expected.version if expected else version))]
+        start += _encode_acl(*acl)
+        if kind is None:
+            return [(_CREATE2 if path in self._with_stats else _CREATE, start + _PERSISTENT)]
+        if kind:
+            return [(Op.CREATE_TTL, start + encode_int(CreateFlags.PERSISTENT_WITH_TTL) + encode_long(kind))]
+        return [(Op.CREATE_CONTAINER, start + encode_int(CreateFlags.CONTAINER))]
 
 
 @lru_cache(256)
@@ -103,7 +104,7 @@ def decode_results(op: int, error: int, record: bytes) -> list[Stat | Exception 
                 return [*results, EXCEPTIONS[number]()]
             at += INT.size + number
         if op in (_CREATE2, _SET_DATA):
-            results.append(Stat._make(STAT.unpack_from(record, at)))
+            results.append(make_stat(STAT.unpack_from(record, at)))
             at += STAT.size
         else:
             results.append(None)

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
-from itertools import takewhile
+from itertools import chain, repeat, takewhile
 from operator import itemgetter
 
 import click
@@ -24,19 +24,20 @@ from znoded.cli.output import printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
 from znoded.cli.subtree.access_rights import without_hashes
-from znoded.cli.subtree.frame_limit import FrameLimit
+from znoded.cli.subtree.frame_limit import SMALL_BYTES, FrameLimit
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint
 from znoded.cli.subtree.write_requests import Encoder, combined, decode_results, size_in_multi
-from znoded.cli.subtree.writes import Action, Plan, Write
+from znoded.cli.subtree.writes import CREATE, DELETE, SET_ACL, SET_VALUE, STEP, Action, Plan, Write
 from znoded.jute.multi import MULTI_HEADER
 from znoded.jute.stat import Stat
 from znoded.tree.znode import created_count
 
-BATCH_WRITES = 500
 #: The first batch of a guarded plan. Other plans begin with one write, which passes any tenant's rate limit.
 FIRST_BATCH_WRITES = 32
 BATCH_BYTES = 128_000
+#: A setACL is a log entry of its own, so it costs the server as much as this many writes of a transaction.
+ACL_WEIGHT = 2
 #: The largest request body that servers accept by default.
 MULTI_BYTES = 0xFFFFF - 8
 #: How long an interrupted command waits for the answers to the writes in flight.
@@ -69,7 +70,8 @@ class Writer:
         self._tree = tree
         self._limit = FrameLimit(tree)
         # In a multi, ZooKeeper 3.4 refuses create2, and later versions may answer it without the Stat.
-        self._encoder = Encoder(tree.connection.server_path, wants_stats=plan.is_guarded and tree.connection.is_znoded)
+        with_stats = set(map(_subject, plan.writes)) if plan.is_guarded and tree.connection.is_znoded else ()
+        self._encoder = Encoder(tree.connection.chroot, with_stats)
         #: The paths whose ACL this writer has set, and which it may therefore be unable to read.
         self._own_acls: set[str] = set()
         #: The writes without an answer, whether they are one transaction, and the last zxid seen before sending them.
@@ -103,19 +105,18 @@ class Writer:
 
     def fits_one_multi(self) -> bool:
         """Return whether all writes but the setACLs fit into one request."""
-        sizes = (size * len(write.numbers) for write, size in self._sized if write.action is not Action.SET_ACL)
+        sizes = (size * len(write.numbers) for write, size in self._sized if write.action is not SET_ACL)
         return (size_bytes := sum(sizes) + MULTI_HEADER.size) <= MULTI_BYTES and self._limit.accepts(size_bytes)
 
     def too_large(self) -> list[tuple[Write, int]]:
         """Return the writes that exceed the server's limit even without a multi, with their sizes, largest first."""
-        alone = [(write, size - MULTI_HEADER.size) for write, size in self._sized]
+        alone = [(write, size - MULTI_HEADER.size) for write, size in self._sized if size > SMALL_BYTES]
         alone.sort(key=itemgetter(1), reverse=True)
         return list(takewhile(lambda each: not self._limit.accepts(each[1]), alone))
 
     def run(self, label: str, *, in_one_multi: bool = False) -> None:
         """Send the plan, with the progress bar `label`. Raises ClickException at an error that is not skipped."""
-        pace = BatchSize(BATCH_WRITES, self._tree.connection.timeout_s)
-        pace.size = FIRST_BATCH_WRITES if self.plan.is_guarded else 1
+        pace = BatchSize(FIRST_BATCH_WRITES if self.plan.is_guarded else 1, self._tree.connection.timeout_s)
         left = self.plan.writes_after_refusal
         with count_progress(label, len(self.plan)) as advance:
             for batch in self._batches(pace, in_one_multi):
@@ -142,16 +143,19 @@ class Writer:
     def _batches(self, pace: BatchSize, in_one_multi: bool) -> Iterator[list[Write]]:
         """Split the writes into batches. SetACLs get separate batches, because a multi cannot contain them."""
         batch, batch_bytes, paths = list[Write](), MULTI_HEADER.size, set[str]()
-        for write, size_bytes in ((each, size) for planned, size in self._sized for each in planned.split()):
-            is_acl = write.action is Action.SET_ACL
+        for write, size_bytes in self._each_step():
+            is_acl = write.action is SET_ACL
             is_limited = is_acl or not in_one_multi
-            if write.action is Action.DELETE and write.znode.stat:  # the history copies its value
+            if write.action is DELETE and write.znode.stat:  # the history copies its value
                 size_bytes += write.znode.stat.data_length
             batch_bytes += size_bytes
             if batch and (
-                is_acl != (batch[0].action is Action.SET_ACL)
+                is_acl != (batch[0].action is SET_ACL)
                 or (is_acl and write.znode.path in paths)
-                or (is_limited and (len(batch) >= pace.size or batch_bytes > BATCH_BYTES))
+                or (
+                    is_limited
+                    and (len(batch) * (ACL_WEIGHT if is_acl else 1) >= pace.size or batch_bytes > BATCH_BYTES)
+                )
                 or not (is_acl or in_one_multi or self._limit.allows_batch(batch_bytes))
             ):
                 yield batch
@@ -161,10 +165,17 @@ class Writer:
         if batch:
             yield batch
 
+    def _each_step(self) -> Iterator[tuple[Write, int]]:
+        for sized in self._sized:
+            if sized[0].action is STEP:
+                yield from zip(sized[0].split(), repeat(sized[1]))
+            else:
+                yield sized
+
     def _write(self, batch: list[Write]) -> None:
         """Check and send one batch. After a lost connection, resend only the writes that were not applied."""
         connection, client = self._tree.connection, self._tree.client
-        retrier, may_combine = Retrier(count=self.plan.repeats), batch[0].action is not Action.SET_ACL
+        retrier, may_combine = Retrier(count=self.plan.repeats), batch[0].action is not SET_ACL
         left_count = len(batch)
         while batch:  # each turn makes or skips a write, stops combining them, or uses up a repeat
             try:
@@ -192,9 +203,9 @@ class Writer:
 
     def _checked(self, batch: list[Write]) -> list[Write]:
         """Compare Stats with the expected ones, and return the writes that are not skipped. Raises ConcurrentChange."""
-        subjects = {
-            parent_path(each.znode.path) if each.action is Action.CREATE else each.znode.path: each for each in batch
-        }
+        if not (self.stats or self.skipped or self.plan.is_guarded):
+            return batch
+        subjects = {_subject(each): each for each in batch}
         paths = [path for path in subjects if path in self.stats]
         found = {znode.path: znode.stat for znode in self._tree.read(paths)}
         for path in paths:
@@ -208,7 +219,7 @@ class Writer:
                 _require_same(path, self.stats[path], stat)
             elif path not in self._own_acls:
                 raise ConcurrentChange(path, "given another ACL")
-        if self.plan.is_guarded and batch and batch[0].action is Action.SET_ACL:  # a create's reply may lack the Stat
+        if self.plan.is_guarded and batch and batch[0].action is SET_ACL:  # a create's reply may lack the Stat
             created = [path for path in subjects if path not in self.stats]
             self.stats |= {each.path: each.stat._replace(aversion=0) for each in self._tree.read(created) if each.stat}
             for path in set(created) - self.stats.keys():
@@ -218,7 +229,7 @@ class Writer:
     def _send_all(self, groups: list[list[Write]]) -> list[Write]:
         """Send one request for each group of writes. Return the writes of a failed transaction, to be sent again."""
         again, refusals = list[Write](), list[click.ClickException]()
-        requests = [combined([request for write in group for request in self._requests(write)]) for group in groups]
+        requests = [combined(list(chain.from_iterable(map(self._requests, group)))) for group in groups]
         replies = iter(Burst(self._tree.client, requests, self._tree.connection.timeout_s) if requests else ())
         for group, (op, _) in zip(groups, requests, strict=True):
             try:
@@ -229,7 +240,7 @@ class Writer:
                 if refusals:  # a repeat would forget them
                     break
                 raise
-            by_operation = [write for write in group for _ in range(2 if write.action is Action.STEP else 1)]
+            by_operation = [write for write in group for _ in ((0, 1) if write.action is STEP else (0,))]
             last, outcome = by_operation[len(results) - 1], results[-1]
             if not isinstance(outcome, Exception):
                 pairs = zip(by_operation, results, strict=True) if self.plan.is_guarded else ()
@@ -258,7 +269,7 @@ class Writer:
         for write in batch:
             (applied if self._is_applied(write, found.get(write.znode.path)) else left).append(write)
         self._in_flight = []
-        atomic = [[each for each in part if each.action is not Action.STEP] for part in (applied, left)]
+        atomic = [[each for each in part if each.action is not STEP] for part in (applied, left)]
         is_mixed = all(atomic) and self._is_transaction  # a transaction is atomic, so there is another writer
         if is_mixed and not self.plan.is_guarded:
             return batch
@@ -271,17 +282,17 @@ class Writer:
     def _is_applied(self, write: Write, found: Znode | None) -> bool:
         action, znode, read = write.action, write.znode, self.stats.get(write.znode.path)
         if found is None:
-            return action is Action.DELETE
+            return action is DELETE
         if found.stat is None:
-            return action in (Action.CREATE, Action.SET_ACL)
-        if action is Action.DELETE:
+            return action in (CREATE, SET_ACL)
+        if action is DELETE:
             return not self.plan.is_guarded and found.stat.czxid > self._sent_after  # it was created again
-        if action is Action.STEP:
+        if action is STEP:
             return created_count(found.stat) >= write.numbers.stop
         has_value, has_acl = found.value == znode.value, without_hashes(found.acl) == without_hashes(znode.acl)
-        if action is Action.CREATE:
+        if action is CREATE:
             return has_value and has_acl and not (found.stat.ephemeral_owner or found.stat.version)
-        if action is Action.SET_VALUE:
+        if action is SET_VALUE:
             return has_value and not (read and found.stat.version == read.version)
         return has_acl and not (read and found.stat.aversion == read.aversion)
 
@@ -292,15 +303,20 @@ class Writer:
             self.changed.add(write.znode.path)
         for write, stat in applied if self.plan.is_guarded else ():
             action, path, read = write.action, write.znode.path, self.stats.get(write.znode.path)
-            if action in (Action.CREATE, Action.SET_ACL):
+            if action in (CREATE, SET_ACL):
                 self._own_acls.add(path)
-            if read and action is Action.SET_ACL:  # the Stat is None if the new ACL hides it after a lost connection
+            if read and action is SET_ACL:  # the Stat is None if the new ACL hides it after a lost connection
                 stat = stat or read._replace(aversion=read.aversion + 1)
                 _require_same(path, read, stat._replace(aversion=read.aversion))
-            elif read and stat and action is Action.SET_VALUE:
+            elif read and stat and action is SET_VALUE:
                 _require_same(path, read, stat._replace(mzxid=read.mzxid))
-            if stat and action is not Action.STEP:
+            if stat and action is not STEP:
                 self.stats[path] = stat
+
+
+def _subject(write: Write) -> str:
+    """Return the path whose Stat is checked before a write."""
+    return parent_path(write.znode.path) if write.action is CREATE else write.znode.path
 
 
 def _require_same(path: str, read: Stat, stat: Stat) -> None:

@@ -30,6 +30,10 @@ class Action(IntEnum):
     STEP = auto()
 
 
+#: For the code that runs for each write: looking up a member of an enum is slow.
+CREATE, DELETE, SET_VALUE, SET_ACL, STEP = Action
+
+
 class Write(NamedTuple):
     """One planned write of `znode`. An error in `skips` leaves it out; any other error stops the plan."""
 
@@ -42,9 +46,7 @@ class Write(NamedTuple):
     version: int = -1
 
     def split(self) -> Iterable[Write]:
-        """Return one write for each step of a sequence counter. Any other write stays whole."""
-        if self.action is not Action.STEP:
-            return [self]
+        """Return one write for each step of a sequence counter."""
         return (self._replace(numbers=range(number, number + 1)) for number in self.numbers)
 
 
@@ -65,13 +67,13 @@ class Plan:
     writes_after_refusal: float = math.inf
 
     def __len__(self) -> int:
-        return sum(len(write.numbers) for write in self.writes)
+        return sum([len(write.numbers) for write in self.writes])
 
     def creating_empty(self, paths: Container[str]) -> Plan:
         """Return a plan that creates `paths` empty and then sets their values, since their ACLs leave no room."""
         writes = []
         for write in self.writes:
-            if write.action is Action.CREATE and write.znode.path in paths:
+            if write.znode.path in paths and write.action is CREATE:
                 writes.append(Write(Action.CREATE, write.znode._replace(value=b"")))
                 write = Write(Action.SET_VALUE, write.znode)
             writes.append(write)

@@ -167,7 +167,7 @@ def _copies(
         raise failure(target, NoAuthError())
     if existing and not overwrite:
         raise Refusal(f"{target} exists already", "give the whole new path, or --overwrite")
-    moved = (each._replace(path=target + path[len(source) :]) for path, each in originals.items())
+    moved = (Znode(target + path[len(source) :], *each[1:]) for path, each in originals.items())
     copies = {each.path: each for each in moved if not stat_of(each).ephemeral_owner}
     replaced = {path: znode for path, znode in existing.items() if path in copies}
     for path, znode in replaced.items():

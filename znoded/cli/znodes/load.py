@@ -88,7 +88,7 @@ def load(
     require_target(connection.chroot + prefix, len(dump.implied) + len(dump.entries))
     for denied in dump.denied:
         warn(f"warning: {prefix}{denied} and its children are not loaded: `dump --skip-denied` left them out")
-    entries = [each._replace(path=prefix + each.path or "/") for each in dump.entries if not each.is_ephemeral]
+    entries = [Entry(prefix + each.path or "/", *each[1:]) for each in dump.entries if not each.is_ephemeral]
     if any(connection.server_path(each.path) == SYSTEM for each in entries):
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
     with connection.open(writes=True) as client, errors_for(path):
@@ -247,7 +247,7 @@ class _Loader:
                 is_needed = grants_more(entry.acl, old.acl) or (path in parents_of_new and not is_open(old.acl))
                 (writes if is_needed else last).append(Write(Action.SET_ACL, znode))
         writes.sort(key=lambda write: tree_order(write.znode.path))
-        ordered = (write._replace(skips=write.skips + _SKIPPED) for write in (*closing, *writes, *last))
+        ordered = (Write(action, znode, skips + _SKIPPED) for action, znode, skips, _, _ in (*closing, *writes, *last))
         return Plan(tuple(ordered), writes_after_refusal=WINDOW)
 
     def _counter_plan(self, wanted: Mapping[str, int]) -> Plan:
