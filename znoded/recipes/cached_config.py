@@ -365,7 +365,7 @@ class _Follower(Generic[T]):
 
     def _on_event(self, event: Any) -> None:
         """Trigger a refresh if the watch event is for this subtree. Kazoo calls this for other recipes' watches too."""
-        if event.path is not None and f"{event.path}/".startswith(f"{self._path.rstrip('/')}/"):
+        if event.path is not None and self._subtree.note_event(event.path):
             self._changed.set()
 
     def _connection_changed(self, _state: Any) -> None:

@@ -1,4 +1,9 @@
-"""Reads a consistent snapshot of a subtree, using only ordinary requests and one-time watches."""
+"""Reads a consistent snapshot of a subtree, using only ordinary requests and one-time watches.
+
+Watch events say which znodes to fetch again, but their absence proves nothing. A server sends no event for a znode
+while its ACL denies the client, and none for the change of the ACL. Kazoo also delivers events on another thread than
+replies, at any later time. So the proof is a check of all Stats after the last fetch.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +15,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.errors import ConfigUnavailable
+from znoded.recipes.stat_check import Seen, StatCheck
 
 MAX_ZNODES = 10_000
 MAX_BYTES = 16 << 20
@@ -21,7 +27,8 @@ WINDOW = 64
 
 class _Znode(NamedTuple):
     data: bytes
-    stat: Any
+    seen: Seen
+    #: Their full paths.
     children: list[str]
 
 
@@ -35,12 +42,22 @@ class Subtree:
         self._root = root
         self._watch = watch
         self._result = result
-        #: Keyed by relative path; the root is "". Each znode had its data and child watches set at the cached Stat.
+        self._prefix = f"{root.rstrip('/')}/"
+        self._check = StatCheck(client, result)
+        #: Keyed by path. Each znode had its data and child watches set at the cached Stat.
         self._znodes: dict[str, _Znode] = {}
+        self._notified: set[str] = set()
+
+    def note_event(self, path: str) -> bool:
+        """Make the next read fetch the znode of a watch event. Return whether it is in the subtree. Thread-safe."""
+        if path in self._znodes:
+            self._notified.add(path)
+        return f"{path}/".startswith(self._prefix)
 
     def forget(self) -> None:
         """Clear the cache, so that the next read sets all watches again. Call this after a reconnect."""
         self._znodes = {}
+        self._check.forget_server()
 
     def read(self) -> dict[str, bytes]:
         """Return the data of each znode by its relative path. The root is included only if it has data.
@@ -49,8 +66,11 @@ class Subtree:
         Raises ConfigUnavailable or KazooException.
         """
         self._result(self._client.sync_async(self._root))
-        self._drop_changed()
+        if not self._notified:  # a retry: what made the last read fail may have changed without an event
+            self._drop_changed()
         for _ in range(MAX_ROUNDS):
+            while self._notified:
+                self._znodes.pop(self._notified.pop(), None)
             if not self._result(self._client.exists_async(self._root, self._watch)):
                 with suppress(NoAuthError):  # ZooKeeper answers so for a chroot that exists, but is unreadable
                     if not self._result(self._client.exists_async("/")):
@@ -62,38 +82,43 @@ class Subtree:
                 self._drop_changed()
                 continue
             if not self._drop_changed():
-                return {name: znode.data for name, znode in sorted(self._znodes.items()) if name or znode.data}
+                return self._values()
         raise ConfigUnavailable(f"{self._root} changed during each of {MAX_ROUNDS} reads")
+
+    def _values(self) -> dict[str, bytes]:
+        znodes, cut = self._znodes, len(self._prefix)
+        values = {path[cut:]: znodes[path].data for path in sorted(znodes)}
+        if not values[""]:
+            del values[""]
+        return values
 
     def _drop_changed(self) -> bool:
         """Evict the cached znodes whose Stat has changed on the server. Return whether there were any."""
-        requests = {name: self._client.exists_async(self._path(name)) for name in self._znodes}
-        changed = [name for name, request in requests.items() if self._result(request) != self._znodes[name].stat]
-        for name in changed:
-            del self._znodes[name]
+        changed = self._check.changed([znode.seen for znode in self._znodes.values()])
+        for path in changed:
+            del self._znodes[path]
         return bool(changed)
 
     def _walk(self) -> dict[str, _Znode]:
         """Return all znodes that are reachable from the root, fetching those that are not cached."""
-        names, size_bytes, done = [""], 0, 0
-        while batch := names[done : done + WINDOW]:
+        paths, size_bytes, done = [self._root], 0, 0
+        reached: dict[str, _Znode] = {}
+        while batch := paths[done : done + WINDOW]:
             done += len(batch)
-            self._fetch([name for name in batch if name not in self._znodes])
-            for name in batch:
-                size_bytes += len(self._znodes[name].data)
-                names += (f"{name}/{child}" if name else child for child in self._znodes[name].children)
-            if len(names) > MAX_ZNODES or size_bytes > MAX_BYTES:
+            self._fetch([path for path in batch if path not in self._znodes])
+            for path in batch:
+                reached[path] = znode = self._znodes[path]
+                size_bytes += len(znode.data)
+                paths += znode.children
+            if len(paths) > MAX_ZNODES or size_bytes > MAX_BYTES:
                 raise ConfigUnavailable(f"{self._root} has more than {MAX_ZNODES} znodes or {MAX_BYTES >> 20} MiB")
-        return {name: self._znodes[name] for name in names}
+        return reached
 
-    def _fetch(self, names: list[str]) -> None:
+    def _fetch(self, paths: list[str]) -> None:
         client, watch = self._client, self._watch
-        requests = [
-            (client.get_async(path, watch), client.get_children_async(path, watch)) for path in map(self._path, names)
-        ]
-        for name, (value, children) in zip(names, requests, strict=True):
+        requests = [(client.get_async(path, watch), client.get_children_async(path, watch)) for path in paths]
+        for path, (value, names) in zip(paths, requests, strict=True):
             data, stat = self._result(value)
-            self._znodes[name] = _Znode(data or b"", stat, self._result(children))
-
-    def _path(self, name: str) -> str:
-        return f"{self._root.rstrip('/')}/{name}" if name else self._root
+            parent = path.rstrip("/")
+            children = [f"{parent}/{name}" for name in sorted(self._result(names))]
+            self._znodes[path] = _Znode(data or b"", self._check.note(path, stat), children)
