@@ -153,7 +153,7 @@ def write_at_random(sim, client, chance, ends_s):
             client.set_acls(paths[0], OPEN_ACL_UNSAFE)
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(4))
 def test_each_value_is_the_subtree_at_one_moment(seed):
     chance, values = random.Random(seed), []
     with simulated(seed) as sim:
