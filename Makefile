@@ -86,7 +86,10 @@ full: ## run all that CI leaves out, which takes hours; PARTS="servers sim" choo
 units scenarios fixed-seeds planted rare-bugs planted-migration: $(VENV)/installed-test
 	$(PYTEST) $(BY_TEST) --tier=$@
 
-servers bench-tests: $(VENV)/installed-test
+servers: $(VENV)/installed-test
+	$(PYTEST) --tier=$@
+
+bench-tests: $(VENV)/installed-bench
 	$(PYTEST) --tier=$@
 
 releases: $(VENV)/installed-interop
@@ -208,7 +211,7 @@ explore: $(VENV)/installed-test ## model-check the Raft core: try every order of
 model: ## model-check the rules for who may vote; needs spin and gcc
 	$(PYTHON) -m tests.methods.model
 
-bench: $(VENV)/installed-test ## benchmark against ZooKeeper and etcd, and measure scale and costs; see docs/reference/performance.md
+bench: $(VENV)/installed-bench ## benchmark against ZooKeeper and etcd, and measure scale and costs; see docs/reference/performance.md
 	$(BIN)/python -m bench
 	$(BIN)/python -m bench --traffic
 	$(BIN)/python -m bench.deployment
@@ -216,6 +219,8 @@ bench: $(VENV)/installed-test ## benchmark against ZooKeeper and etcd, and measu
 	$(BIN)/python -m bench.failover
 	$(BIN)/python -m bench.costs
 	if command -v etcd >/dev/null; then $(BIN)/python -m bench --etcd; else echo 'etcd is not measured: install etcd-server'; fi
+	if command -v etcd >/dev/null && command -v etcdctl >/dev/null; then $(BIN)/python -m bench.interfaces; \
+		else echo 'the interfaces are not measured: install etcd-server and etcd-client'; fi
 
 docs: $(VENV)/installed-docs ## build the manual in build/site; fails on a dead link or anchor
 	$(BIN)/mkdocs build --strict
@@ -254,6 +259,10 @@ $(VENV)/installed-docs: $(VENV)/installed
 
 $(VENV)/installed-dist: $(VENV)/installed
 	$(INSTALL) 'build>=1.4' 'twine>=6.1'
+	touch $@
+
+$(VENV)/installed-bench: $(VENV)/installed-test bench/requirements.txt
+	$(INSTALL) --requirement bench/requirements.txt
 	touch $@
 
 $(VENV)/installed-interop: $(VENV)/installed-test tests/systems/interop/requirements.txt

@@ -38,5 +38,5 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/install buildah debootstrap etcd-server npm openssh-server sudo systemd-container
+      - run: .ci/install buildah debootstrap etcd-client etcd-server npm openssh-server sudo systemd-container
       - run: make full PARTS=${{ matrix.part }}
