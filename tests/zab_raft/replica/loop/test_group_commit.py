@@ -105,9 +105,11 @@ def just_committed(path: Path, monkeypatch: pytest.MonkeyPatch, clients: int, wr
     """Member 1 has committed their writes at once. It is patient for a moment for each that it expects."""
     monkeypatch.setattr(gathering, "TIMEOUT_PER_WRITE_S", MOMENT_S)
     cell = with_uncommitted(path, 0)
+    cell[1].log_thread.held = True  # its disk is as slow as the others', so it is not far
     assert cell[1].replica.propose(writes_of(clients, writes_each))
     cell.run(MOMENT_S)
     cell.network.sent.clear()
+    cell[1].log_thread.release()
     cell[2].log_thread.release()
     cell.run_until(lambda: cell[1].replica.applied_index == cell[1].replica.last_index, MOMENT_S)
     return cell
@@ -148,7 +150,10 @@ def test_a_leader_gives_up_on_a_crowd_without_a_tick(quick_path: Path, monkeypat
 def waits_after_a_large_batch(cell: Cell, sequence: int, writers_come: bool) -> bool:
     """Commit a write of each of many clients. Return whether the next write is held back, and end that wait."""
     replica = cell[1].replica
+    cell[1].log_thread.held = True  # so it is not far
     assert replica.propose([command(100 + client, sequence) for client in range(LARGE_BATCH_COMMANDS)])
+    cell.run(MOMENT_S)
+    cell[1].log_thread.release()
     cell.run_until(lambda: not replica.outstanding, MOMENT_S)
     propose(cell, 1)
     is_held = replica.outstanding > 0
@@ -177,6 +182,7 @@ def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
 ) -> None:
     cell = with_uncommitted(quick_path, 0)
     replica = cell[1].replica
+    cell[1].log_thread.held = True  # so it is not far, and waits for the crowd
     assert replica.propose(writes_of(LARGE_BATCH_COMMANDS))
     assert replica.propose_change(change_command(7, cell.next_sequence(7), "1", "2"))
     cell.run(MOMENT_S)
@@ -187,5 +193,6 @@ def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
         turn()
 
     monkeypatch.setattr(replica._driver, "run_once", counted_turn)
+    cell[1].log_thread.release()
     cell[2].log_thread.release()
     cell.run_until(lambda: not replica.outstanding, 2 * MOMENT_S)

@@ -5,6 +5,9 @@ A busy leader collects proposals while many entries are uncommitted (Nagle's rul
 After the commit of a large batch, the leader waits a moment for its clients to write again. That suits clients that
 send a write for each reply. Independent clients do not come back in time, so each timeout suspends such waits.
 
+A leader that is far from its quorum would be idle for most of such a wait, and each write would pay for another round
+trip. It collects proposals only during its own fsync, and does not wait for clients.
+
 A leader without other members pays one fsync per batch and no message. It never waits for clients: the proposals that
 arrive during one fsync form the next batch.
 """
@@ -18,6 +21,7 @@ from znoded.common.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
+from znoded.zab_raft.replica.loop.distance import Distance
 
 #: The number of uncommitted entries at which a leader counts as busy.
 BUSY_ENTRIES = 8
@@ -49,6 +53,7 @@ class GroupCommit:
         self._suspension = Backoff(MIN_SUSPENSION_S, MAX_SUSPENSION_S)
         self._suspended_until_s = -inf
         self._committed_index = 0
+        self._distance = Distance(node, reactor.seconds)
 
     def should_propose(self, waiting: int, batch_clients: int) -> bool:
         """Return whether to propose the `waiting` proposals now. Call this in every loop iteration.
@@ -57,6 +62,8 @@ class GroupCommit:
         briefly for their next writes. Many writes from a single client cause no such wait.
         """
         node = self._node
+        if self._distance.timed_index:
+            self._distance.update()
         if not waiting and batch_clients < LARGE_BATCH_COMMANDS:
             if self._timer.is_holding:
                 self._timer.note(False)
@@ -71,10 +78,16 @@ class GroupCommit:
         self._timer.note(waiting > 0 and not is_ready)
         return is_ready
 
+    def proposed(self) -> None:
+        """Note that a batch was just proposed. Only a busy leader times it, so a lone write pays nothing for that."""
+        if not self._distance.timed_index and self._node.last_index - self._committed_index >= BUSY_ENTRIES:
+            self._distance.start()
+
     def _is_batch_ready(self, node: Node, waiting: int, batch_clients: int) -> bool:
+        is_far = self._distance.is_far
         if committed := node.committed_index - self._committed_index:
             self._committed_index += committed
-            if node.leader == node.id and self._seconds() >= self._suspended_until_s:
+            if node.leader == node.id and not is_far and self._seconds() >= self._suspended_until_s:
                 self._writers.expect(min(committed, batch_clients) + waiting)
         if not waiting:
             return False
@@ -82,6 +95,8 @@ class GroupCommit:
             if not self._writers.is_ready(waiting):
                 return False
             self._suspension.reset()
+        if is_far and node.raft.log.stable_index == node.last_index:
+            return True
         return waiting >= FULL_BATCH_COMMANDS or node.last_index - self._committed_index < BUSY_ENTRIES
 
     def _writers_stayed_away(self) -> None:

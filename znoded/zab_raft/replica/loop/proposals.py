@@ -180,6 +180,7 @@ class Proposals:
         node.propose(commands)
         if len(node.progress) > 1:  # a sole voter waits for no clients
             self._batch_clients = self._leader.count_clients(commands)
+            self._group_commit.proposed()
         del self.waiting[: len(commands)]
 
     def _propose_change(self, node: Node, command: bytes) -> None:
