@@ -82,6 +82,7 @@ def test_only_another_token_withdraws_a_login(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
+@pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python was built against an old glibc")
 @pytest.mark.parametrize("was_revoked", [False, True])
 def test_a_server_without_its_files_offers_its_last_token(tmp_path, monkeypatch, was_revoked):
     access = OperatorAccess(str(tmp_path), AuthConfig())

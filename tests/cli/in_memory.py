@@ -12,6 +12,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import cached_property
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, ConnectionDropped, SessionExpiredError, ZookeeperError
@@ -218,6 +219,13 @@ class AdminStream(Stream):
         self.request += data
 
     def makefile(self, _mode):
+        """Return the answer. As with a socket, an error comes when it is read: `HTTPResponse` relies on that."""
+        try:
+            return io.BufferedReader(io.BytesIO(self._answer()))
+        except OSError as error:
+            return Mock(**{"readline.side_effect": error})
+
+    def _answer(self):
         server, request, self.request = self.server, self.request, b""
         route = request.split(b" ", 2)[1].partition(b"?")[0].decode()
         server.requests.append((route, request))
@@ -230,7 +238,7 @@ class AdminStream(Stream):
             status, content = edited if isinstance(edited, tuple) else (200, edited)
             body = content if isinstance(content, bytes) else json.dumps(content).encode()
             answer = b"HTTP/1.1 %d Edited\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)
-        return io.BufferedReader(io.BytesIO(answer))
+        return answer
 
 
 class Session(ConnectionHandler):

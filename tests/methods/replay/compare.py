@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 from contextlib import contextmanager
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -103,5 +104,6 @@ def _values(log, replay, at, part):
     for each in (REFERENCE, replay):
         (parts,) = each.traces(log, part, str(at)).values()
         values[each.name] = parts[part].get(str(at), "nothing")
-    start = max(0, len(os.path.commonprefix(list(values.values()))) - 400)
+    same = takewhile(lambda characters: len(set(characters)) == 1, zip(*values.values(), strict=False))
+    start = max(0, len(list(same)) - 400)
     return "".join(f"\n    {name}: {value[start : start + 1600]}" for name, value in values.items())

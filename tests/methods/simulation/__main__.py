@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 from tests.methods.simulation.proxies import has_proxies
 from tests.methods.simulation.simulation import Simulation, run
@@ -33,7 +34,7 @@ def main(run: Callable[..., Simulation]) -> None:
         first, count = arguments.seeds or (0, 100)
         seeds = [seed for seed in range(first, first + count) if not arguments.proxies or has_proxies(seed)]
         shares = [(run, seeds[job :: arguments.jobs], arguments.stop) for job in range(arguments.jobs)]
-        with ProcessPoolExecutor(arguments.jobs) as pool:
+        with ProcessPoolExecutor(arguments.jobs, get_context("fork")) as pool:
             sys.exit(any([*pool.map(try_seeds, *zip(*shares, strict=True))]))
 
 

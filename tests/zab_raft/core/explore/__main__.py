@@ -71,7 +71,8 @@ def run(names: list[str], jobs: int) -> list[Result]:
     """Run the searches and print a line for each. A process runs only one, so that its memory is freed."""
     print(ROW.format("search", "states", "depth", "core calls", "seconds", "bounds"), flush=True)
     results = []
-    with multiprocessing.Pool(jobs, maxtasksperchild=1) as pool:
+    # Only a fork has this module's functions, and the bugs that a test has planted.
+    with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=1) as pool:
         ended = pool.imap_unordered(explore, names)
         for _ in names:
             try:
