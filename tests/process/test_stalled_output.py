@@ -17,7 +17,7 @@ from kazoo.client import KazooClient
 from tests.process.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
-from znoded.command import INTERRUPTED
+from znoded.cli.dispatch import INTERRUPTED
 
 SHORT_WAITS = """
 from znoded.process import output_queue, threads

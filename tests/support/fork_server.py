@@ -25,6 +25,7 @@ from znoded.testing.control import module_command
 #: None of these installs a reactor or starts a thread.
 PRELOADED = (
     "twisted.scripts.twistd",
+    "znoded.cli.dispatch",
     "znoded.cli.server.serve",
     "znoded.command",
     "znoded.daemon.foreground",

@@ -41,8 +41,8 @@ class Job:
         return nullcontext(self.sim.app.client)
 
     def popen(self, arguments, env, pass_fds, process_group):
-        assert (arguments[4:6], process_group) == (list(map(str, pass_fds)), 0)
-        self.arguments, self.token = arguments[6:], int(env["ZNODED_TOKEN"])
+        assert (arguments[7:9], process_group) == (list(map(str, pass_fds)), 0)
+        self.arguments, self.token = arguments[9:], int(env["ZNODED_TOKEN"])
         self.pipes = [os.fdopen(os.dup(each), mode, 0) for each, mode in zip(pass_fds, ("rb", "wb"), strict=True)]
         os.set_blocking(self.pipes[0].fileno(), False)
         return SimpleNamespace(pid=0, kill=self.pipes[1].close, wait=lambda: None)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.server_process import ROOT
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 from znoded.cli.lock import watchdog
 from znoded.cli.lock.watchdog import Report
@@ -187,3 +188,18 @@ def test_background_processes_are_waited_for_and_a_daemon_is_stopped(watched, pr
         os.kill(pid, signal.SIGKILL)
         assert watched.report() == (Report.ENDED, 3)
     assert state(pid) == "Z"
+
+
+def test_only_a_process_with_children_has_descendants():
+    program = """
+import os, subprocess
+from znoded.cli.lock.watchdog import descendants
+assert not descendants()
+with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+    assert descendants()[child.pid].parent == os.getpid()
+    child.kill()
+    os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+    assert descendants()[child.pid].state == b"Z"
+assert child.returncode == -9 and not descendants()
+"""
+    subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True)

@@ -36,6 +36,7 @@ from tests.faults.soak.usage import usage_of
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
 from znoded import command
+from znoded.cli.dispatch import INTERRUPTED
 
 #: The shortest that can be set.
 RETENTION_S = 1
@@ -155,7 +156,7 @@ def succeeds(*arguments):
     """Runs the `znoded` command in this process, and shows only its errors."""
     with open(os.devnull, "w") as nowhere, redirect_stdout(nowhere):
         status = command.main(list(arguments))
-    if status == command.INTERRUPTED:
+    if status == INTERRUPTED:
         raise KeyboardInterrupt
     return status == 0
 

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 import click
 
 from znoded.cli.connection.servers import Server
-from znoded.common.input_files import read_text
 from znoded.common.login_schemes import DIGEST, SASL
 
 #: A placeholder for the Authorization header. Each request replaces it with a new Kerberos token.
@@ -94,6 +93,8 @@ def token_owner(data_dir: str | None) -> Server:
 
     This parses the `meta` file itself, because the storage package cannot be imported on Windows.
     """
+    from znoded.common.input_files import read_text
+
     with suppress(OSError):
         meta = read_text(os.path.join(data_dir, "meta")) if data_dir else ""
         if found := re.search(r"^cell ([0-9a-f]{32})\nmember (\d+)$", meta, re.MULTILINE):

@@ -22,7 +22,6 @@ from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
 from znoded.cli.connection.kazoo_handler import FIRST_CONNECT_TIMEOUT_S
 from znoded.cli.connection.session_factory import SessionFactory
-from znoded.cli.connection.tls_settings import Store, TlsSettings
 from znoded.cli.output import printable
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.addresses import Address
@@ -33,6 +32,7 @@ from znoded.tree.paths import check_path
 if TYPE_CHECKING:
     from znoded.cli.connection.admin_access import AdminAccess
     from znoded.cli.connection.admin_client import AdminClient
+    from znoded.cli.connection.tls_settings import TlsSettings
 
 T = TypeVar("T")
 Command = Callable[..., int | None]
@@ -153,6 +153,8 @@ class Connection:
 
     @cached_property
     def _tls(self) -> TlsSettings:
+        from znoded.cli.connection.tls_settings import Store, TlsSettings
+
         ca = Store("--tls-ca", self.tls_ca, "ZNODED_TLS_CA_PASSWORD", self.tls_ca_password_file)
         own = Store("--tls-cert", self.tls_cert, "ZNODED_TLS_PASSWORD", self.tls_password_file, self.tls_key)
         return TlsSettings(ca, own, self.tls_any_name)

@@ -43,6 +43,8 @@ assert sys.platform == "linux"
 TERM_SHARE, KILL_SHARE = 0.4, 1 / CONFIRMATIONS
 #: How many times per session timeout the holder sends new deadlines to the watchdog.
 RENEWALS = 40
+#: Runs a file from its cached bytecode. Python would compile a script at every start.
+_LAUNCHER = "import sys, importlib.machinery as m; exec(m.SourceFileLoader('w', sys.argv.pop(1)).get_code('w'))"
 
 CUT_OFF = "the cluster did not confirm the lock in time"
 LOST = "the lock was lost (its znode was deleted, or its session ended)"
@@ -126,7 +128,7 @@ class LeasedCommand:
         theirs = their_orders, their_reports
         numbers = *theirs, self._caller.group, sum(1 << each for each in self._caller.blocked), self._grace_s
         self._watchdog = subprocess.Popen(
-            [sys.executable, "-I", "-S", watchdog.__file__, *map(str, numbers), *self._command],
+            [sys.executable, "-I", "-S", "-B", "-c", _LAUNCHER, watchdog.__file__, *map(str, numbers), *self._command],
             env={**os.environ, "ZNODED_TOKEN": str(token)},
             pass_fds=(*self._caller.descriptors, *theirs),
             process_group=0,

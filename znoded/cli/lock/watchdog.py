@@ -20,7 +20,10 @@ from collections import defaultdict
 from collections.abc import Collection
 from contextlib import suppress
 from enum import IntEnum
-from typing import NamedTuple, NoReturn
+
+TYPE_CHECKING = False  # importing `typing` would add a third to the watchdog's start
+if TYPE_CHECKING:
+    from typing import NoReturn
 
 assert sys.platform == "linux"
 
@@ -55,13 +58,12 @@ class Report(IntEnum):
     STOPPED = 3
 
 
-class Process(NamedTuple):
+class Process:
     """A process's parent pid, process group, session and state, from /proc/PID/stat."""
 
-    parent: int
-    group: int
-    session: int
-    state: bytes
+    def __init__(self, stat: bytes) -> None:
+        self.state, *numbers = stat.rpartition(b")")[2].split()[:4]
+        self.parent, self.group, self.session = map(int, numbers)
 
 
 def now_s() -> float:
@@ -111,6 +113,10 @@ def redirect_to_null(descriptors: Collection[int]) -> None:
 
 def descendants(spared: Collection[int] = ()) -> dict[int, Process]:
     """Return this process's descendants by pid, parents first, excluding `spared` and their descendants."""
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:  # saves reading every process of the machine
+        return {}
     children: defaultdict[int, dict[int, Process]] = defaultdict(dict)
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         if pid not in spared and (process := _process(pid)):
@@ -123,8 +129,7 @@ def descendants(spared: Collection[int] = ()) -> dict[int, Process]:
 
 def _process(pid: int) -> Process | None:
     with suppress(OSError, ValueError), open(f"/proc/{pid}/stat", "rb") as stat:
-        state, parent, group, session, *_ = stat.read().rpartition(b")")[2].split()
-        return Process(int(parent), int(group), int(session), state)
+        return Process(stat.read())
     return None
 
 

@@ -1,5 +1,73 @@
-"""The first sentence of each subcommand's docstring, so that `--help` and completion import no subcommand."""
+"""Names the subcommands, and says where each is defined and what it does."""
 
+#: The subcommands, in `--help` order. Each is imported only when it runs, which keeps startup fast.
+COMMANDS_BY_TASK = {
+    "Run servers": {
+        "serve": "znoded.cli.server.serve:serve",
+        "proxy": "znoded.cli.server.serve:proxy",
+        "init": "znoded.deploy.init.init:init",
+        "rollout": "znoded.deploy.rollout.rollout:rollout",
+        "check-config": "znoded.cli.server.check_config:check_config",
+        "certs": "znoded.deploy.init.certs:certs",
+        "pre-stop": "znoded.cli.cluster.pre_stop:pre_stop",
+    },
+    "Read znodes": {
+        "ls": "znoded.cli.znodes.reading:ls",
+        "tree": "znoded.cli.znodes.reading:tree_",
+        "get": "znoded.cli.znodes.reading:get",
+        "stat": "znoded.cli.znodes.reading:stat",
+        "find": "znoded.cli.znodes.find:find",
+        "du": "znoded.cli.znodes.du:du",
+        "watch": "znoded.cli.znodes.watch:watch",
+    },
+    "Change znodes": {
+        "create": "znoded.cli.znodes.writing:create",
+        "set": "znoded.cli.znodes.writing:set_",
+        "edit": "znoded.cli.znodes.edit:edit",
+        "cp": "znoded.cli.znodes.copying:cp",
+        "mv": "znoded.cli.znodes.copying:mv",
+        "rm": "znoded.cli.znodes.removal:rm",
+        "acl": "znoded.cli.znodes.acl:acl",
+        "apply": "znoded.cli.znodes.apply:apply",
+    },
+    "Use locks and sessions": {
+        "lock": "znoded.cli.lock.lock:lock",
+        "locks": "znoded.cli.lock.locks:locks",
+        "sessions": "znoded.cli.cluster.sessions:sessions",
+        "expire-session": "znoded.cli.cluster.sessions:expire_session",
+    },
+    "Check a cluster": {
+        "status": "znoded.cli.cluster.status:status",
+        "whoami": "znoded.cli.cluster.whoami:whoami",
+        "top": "znoded.cli.cluster.top:top",
+        "alarms": "znoded.cli.cluster.alarms:alarms",
+        "drill": "znoded.cli.cluster.drill:drill",
+    },
+    "Manage a cluster": {
+        "members": "znoded.cli.cluster.members:members",
+        "transfer-leader": "znoded.cli.cluster.transfer_leader:transfer_leader",
+        "rebalance": "znoded.cli.cluster.rebalance:rebalance",
+        "tenant": "znoded.cli.tenants.tenant:tenant",
+    },
+    "Back up, undo and recover": {
+        "history": "znoded.cli.history.history:history",
+        "revert": "znoded.cli.history.revert:revert",
+        "dump": "znoded.cli.znodes.dump:dump",
+        "load": "znoded.cli.znodes.load:load",
+        "backup": "znoded.cli.backup.backup:backup",
+        "restore": "znoded.cli.backup.restore:restore",
+        "recover": "znoded.cli.backup.recover:recover",
+    },
+    "Move from and to ZooKeeper": {
+        "migrate": "znoded.cli.migrate.migrate:migrate",
+        "import": "znoded.cli.migrate.import_:import_",
+        "export": "znoded.cli.migrate.export:export",
+    },
+}
+SUBCOMMANDS = {name: target for commands in COMMANDS_BY_TASK.values() for name, target in commands.items()}
+#: The subcommands that run a server or open its files. They cannot be imported on Windows.
+SERVER_COMMANDS = ("check-config", "export", "import", "proxy", "recover", "restore", "serve")
+#: The first sentence of each subcommand's docstring, so that `--help` and completion import no subcommand.
 SUMMARIES = {
     "serve": "Run a server, or a local cluster, until Ctrl-C.",
     "proxy": "Run a proxy, which serves clients from a copy of a cluster's tree in memory.",
