@@ -7,6 +7,9 @@ import signal
 import sys
 from contextlib import ExitStack
 
+#: How many new objects start a garbage collection. With Python's default, it takes a third of a large subtree's time.
+GC_THRESHOLD = 100_000
+
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the `znoded` command with `arguments`, by default `sys.argv`, and return the exit status."""
@@ -16,6 +19,7 @@ def main(arguments: list[str] | None = None) -> int:
         # The garbage collector would scan what the imports create in vain, again and again, and at the exit.
         if arguments is None and gc.isenabled():  # with arguments, the process is another program's
             gc.disable()
+            gc.set_threshold(GC_THRESHOLD)
             importing.callback(gc.enable)
             importing.callback(gc.freeze)
         from znoded.cli.dispatch import dispatch

@@ -21,7 +21,7 @@ from znoded.cli.connection.repeats import wait_for_reconnect
 from znoded.cli.connection.servers import Server, parse_server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.retries import Retrier
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.znodes.source_directory import read_directory
 from znoded.cli.znodes.watch import Watcher
 from znoded.common.addresses import Address

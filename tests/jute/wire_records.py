@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from typing import Annotated
 
 from znoded.jute.fields import Buffer, Codec, Int, Record, StatField, Strings, UString, record
-from znoded.jute.multi import MULTI_HEADER, MultiItems, encode_requests, encode_results, reader_of_items
+from znoded.jute.multi import MultiItems, encode_requests, encode_results, reader_of_items
+from znoded.jute.multi_header import MULTI_HEADER
 from znoded.jute.ops import Op
 from znoded.jute.records import Acls, ErrorReply, GetChildrenReply, GetDataReply, PathWatchRequest
 

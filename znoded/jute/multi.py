@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Mapping
 from typing import Annotated, TypeAlias
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.fields import Codec, Record, record
+from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import (
@@ -25,10 +25,6 @@ from znoded.jute.records import (
 
 MultiItems: TypeAlias = tuple[tuple[Op, Record], ...]
 
-#: The header before each op and each result: type, done, err.
-MULTI_HEADER = struct.Struct(">i?i")
-#: The end marker after the last op or result.
-MULTI_END = MULTI_HEADER.pack(Op.ERROR, True, -1)
 _FLAGS_WITHOUT_TTL = range(CreateFlags.PERSISTENT, CreateFlags.PERSISTENT_WITH_TTL)
 
 _WRITES: Mapping[int, type[Record]] = {

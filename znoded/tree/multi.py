@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode, Refused
-from znoded.jute.multi import MULTI_END, MULTI_HEADER
+from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_int
 from znoded.tree.acl import READ

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, TypeAlias
 
 from znoded.jute.errors import ErrorCode
-from znoded.jute.multi import MULTI_END, MULTI_HEADER
+from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, encode_int, encode_strings
 from znoded.jute.records import ACL_VECTOR

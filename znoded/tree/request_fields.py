@@ -10,7 +10,7 @@ import struct
 from functools import lru_cache
 from typing import Any, TypeAlias
 
-from znoded.jute.multi import MULTI_HEADER
+from znoded.jute.multi_header import MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ACL_VECTOR

@@ -8,8 +8,9 @@ import pytest
 from kazoo.exceptions import AuthFailedError, ConnectionLoss
 
 from tests.cli.running import Znoded
+from znoded.cli.connection.admin_access import when_available
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.repeats import wait_for_reconnect, when_available
+from znoded.cli.connection.repeats import wait_for_reconnect
 from znoded.cli.connection.zk_client import WINDOW, Connection, pipelined
 from znoded.jute.ops import Op
 

@@ -8,7 +8,8 @@ import pytest
 
 from tests.cli.in_memory import START_MS
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree.moment import Moment, parse_moment, point_of
+from znoded.cli.subtree.moment import Moment, parse_moment
+from znoded.cli.subtree.revisions import point_of
 
 NOW = datetime(2026, 3, 1, 13, 10, tzinfo=UTC)
 

@@ -2,8 +2,8 @@
 
 from tests.cli.scene import acl, short
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.plan import EMPTY_STAT, with_counters
-from znoded.cli.subtree.tree_reader import Znode
+from znoded.cli.subtree.plan import with_counters
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode
 from znoded.cli.subtree.writes import Action
 from znoded.tree.acl import digest_id
 

@@ -10,18 +10,11 @@ from kazoo.security import ACL, Id
 from tests.cli.scene import acl, short
 from tests.cli.subtree.states import ADDRESS, ANNS_LOGIN, AS_ANN, node
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree.access_rights import (
-    Rights,
-    grants_more,
-    has_no_other_readers,
-    intersection,
-    is_open,
-    stored_acl,
-    without_hashes,
-)
+from znoded.cli.subtree.access_rights import Rights, stored_acl
+from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, intersection, is_open, without_hashes
 from znoded.cli.subtree.acl_text import entry_text, lacks_hash, parse_arguments, parse_entries, parse_entry
 from znoded.cli.subtree.new_acls import new_parent
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.jute.ops import Op, Perm
 from znoded.tree.acl import SUPER
 

@@ -11,7 +11,7 @@ from tests.cli.scene import acl, dump, facts
 from tests.cli.subtree.states import EPHEMERAL, HIDDEN, node, state
 from znoded.cli.subtree import dump_format, limits
 from znoded.cli.subtree.dump_format import BadDump, Dump, Entry, parse_dump, read_dump, temporary_dump, write_dump
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 
 MAX_COUNTER = 2**31 - 1
 

@@ -7,7 +7,7 @@ from tests.cli.running import Znoded, connected
 from tests.cli.scene import ANN, BOB, dump, entries, short
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.lock.lock_acl import lock_acl
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.jute.ops import Op
 

@@ -7,7 +7,8 @@ from kazoo.exceptions import NoNodeError
 
 from tests.cli.scene import facts
 from tests.cli.subtree.states import AS_ANN, CONTAINER, EPHEMERAL, HIDDEN, TTL_MS, changes, counted, node, state, writes
-from znoded.cli.subtree.plan import Refusal, compare, plan_writes, with_counters
+from znoded.cli.subtree.plan import compare, plan_writes, with_counters
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.undo_plan import is_unfinished, only_deleted
 
 

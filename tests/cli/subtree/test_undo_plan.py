@@ -12,7 +12,8 @@ from tests.cli.scene import acl
 from tests.cli.subtree.states import AS_ANN, EPHEMERAL, HIDDEN, changes, counted, node, state, writes
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, only_arguments, parse_footprint, value_checksum
-from znoded.cli.subtree.plan import Refusal, compare, plan_writes
+from znoded.cli.subtree.plan import compare, plan_writes
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.undo_plan import undo_difference
 
 REVISION = 50

@@ -13,8 +13,8 @@ from tests.cli.running import Znoded
 from tests.cli.znodes.subtree_commands import meanwhile, state, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from znoded.cli.subtree.dump_format import parse_dump, temporary_dump
-from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
-from znoded.cli.subtree.tree_reader import Znode
+from znoded.cli.subtree.refusal import Refusal
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode
 from znoded.cli.znodes import source_directory
 from znoded.cli.znodes.exclusions import Exclusions
 

@@ -6,7 +6,7 @@ from tests.cli.scene import dump
 from tests.cli.znodes.deep_paths import DeepPaths
 from znoded.cli.subtree import limits
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 
 
 @pytest.mark.parametrize(

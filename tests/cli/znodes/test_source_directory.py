@@ -7,7 +7,7 @@ import pytest
 from tests.cli.scene import facts
 from tests.cli.znodes.subtree_commands import write_files
 from znoded.cli.subtree import limits
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.znodes import source_directory
 from znoded.cli.znodes.exclusions import Exclusions
 

@@ -28,7 +28,7 @@ from tests.support.pki import PASSWORD, Pki
 from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.subtree.dump_format import BadDump, read_dump
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.common.feature_level import UpgradeNeeded
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer

@@ -9,7 +9,7 @@ from dataclasses import replace
 from tests.methods.replay import hostile, malformed
 from tests.methods.replay.generator import Generator
 from znoded.common.feature_level import CURRENT, Level
-from znoded.jute.multi import MULTI_END, MULTI_HEADER
+from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.records import (

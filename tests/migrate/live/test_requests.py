@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.jute.factory import i4, i8, string
 from tests.server.harness import OPEN_ACL
 from znoded.jute.errors import ErrorCode
-from znoded.jute.multi import MULTI_END
+from znoded.jute.multi_header import MULTI_END
 from znoded.jute.ops import Op
 from znoded.migrate.live.requests import Abilities, to_request
 from znoded.tree.commands import ATTACH, Command

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import wait
 from contextlib import suppress
 from functools import cached_property, partial
+from http import HTTPStatus
+from typing import TypeVar
 
 import click
 
@@ -24,9 +26,12 @@ from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.tls_settings import Store, TlsSettings
 from znoded.cli.connection.zk_client import Connection, NamedBy
 from znoded.cli.output import session_text
+from znoded.cli.retries import Retrier
 from znoded.common.addresses import Address
 from znoded.common.kazoo_types import KazooLike
 from znoded.process.threads import in_background
+
+T = TypeVar("T")
 
 
 class AdminAccess:
@@ -106,3 +111,14 @@ class AdminAccess:
             timeout_s=connection.timeout_s,
             user_chose_tls=connection.uses_tls or "https:" in (connection.admin_urls or ""),
         )
+
+
+def when_available(connection: Connection, request: Callable[[], T]) -> T:
+    """Return the result of an admin read, retrying until the timeout while it gets a 503, as during an election."""
+    retrier = Retrier(timeout_s=connection.timeout_s)
+    while True:
+        try:
+            return request()
+        except AdminError as error:
+            if error.status != HTTPStatus.SERVICE_UNAVAILABLE or not retrier.pause():
+                raise

@@ -19,7 +19,7 @@ from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
 from znoded.cli.connection.listener_factory import ListenerFactory
 from znoded.cli.connection.servers import OtherCluster, Server, parse_server
-from znoded.cli.connection.zk_client import NamedBy as NamedBy
+from znoded.cli.connection.zk_client import NamedBy
 from znoded.cli.output import warn
 from znoded.common.addresses import Address, is_loopback
 from znoded.process.threads import in_background

@@ -6,20 +6,16 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from http import HTTPStatus
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from kazoo import exceptions
 
-from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.bursts import Burst, Reply, Request
 from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, ERRORS
 from znoded.cli.connection.session_factory import STATE_POLL_S
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.retries import Retrier
 from znoded.common.kazoo_types import KazooLike
-
-T = TypeVar("T")
 
 #: How many times a request is resent after lost connections.
 MAX_REPEATS = 5
@@ -96,17 +92,6 @@ def wait_for_reconnect(connection: Connection, client: KazooLike) -> None:
     while not client.connected:
         if client.client_state in ("AUTH_FAILED", "CLOSED") or not retrier.pause():
             raise exceptions.ConnectionLoss
-
-
-def when_available(connection: Connection, request: Callable[[], T]) -> T:
-    """Return the result of an admin read, retrying until the timeout while it gets a 503, as during an election."""
-    retrier = Retrier(timeout_s=connection.timeout_s)
-    while True:
-        try:
-            return request()
-        except AdminError as error:
-            if error.status != HTTPStatus.SERVICE_UNAVAILABLE or not retrier.pause():
-                raise
 
 
 # ---- the size of transactions

@@ -11,13 +11,13 @@ import click
 
 from znoded.admin.responses.endpoint import Endpoint
 from znoded.admin.responses.znodes import CHANGES, SubtreeChangePage, ZnodeFields
+from znoded.cli.connection.admin_access import when_available
 from znoded.cli.connection.admin_client import AdminClient
-from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
-from znoded.cli.subtree.moment import BeyondHistory, history_reach
 from znoded.cli.subtree.past_tree import PastTree, znode_of
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
+from znoded.cli.subtree.revisions import BeyondHistory, history_reach
 from znoded.cli.subtree.tree_reader import Znode, path_hint
 from znoded.cli.suggestions import similar_name
 

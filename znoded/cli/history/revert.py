@@ -17,10 +17,10 @@ from kazoo.handlers.threading import KazooTimeoutError
 
 from znoded.admin.responses.znodes import COUNTERS
 from znoded.cli.backup.source import BackupSource, source_options
+from znoded.cli.connection.admin_access import when_available
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, RequestFailed, errors_for
 from znoded.cli.connection.options import connection_options, given_flags, path_argument
-from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
@@ -28,12 +28,14 @@ from znoded.cli.subtree.change import ALLOW_REUSE, Change, check_far_counters, r
 from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
-from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, Point, history_reach, point_of
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType
 from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
-from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, Refusal, State, compare, with_counters
+from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, State, compare, with_counters
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
 from znoded.cli.subtree.present import Present, read_paths, read_subtree, require_outside_system
+from znoded.cli.subtree.refusal import Refusal
+from znoded.cli.subtree.revisions import BeyondHistory, Point, history_reach, point_of
 from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, missing_levels, path_hint
 from znoded.cli.subtree.undo import Undo, command_line, print_command
 from znoded.cli.subtree.undo_plan import only_deleted, undo_difference

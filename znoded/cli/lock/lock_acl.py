@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kazoo.security import READ_ACL_UNSAFE
 
-from znoded.cli.subtree.access_rights import Rights, is_open
-from znoded.cli.subtree.new_acls import CREATE_FIRST, inherited_acl, surroundings
-from znoded.cli.subtree.plan import Refusal, hides_hashes
+from znoded.cli.subtree.acl_comparison import hides_hashes, is_open
+from znoded.cli.subtree.parent_acl import CREATE_FIRST, inherited_acl, surroundings
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree
-from znoded.tree.acl import DELETE, READ
+from znoded.jute.ops import Perm
+
+if TYPE_CHECKING:
+    from znoded.cli.subtree.access_rights import Rights
 
 
 def lock_acl(tree: LiveTree, path: str) -> list[Any]:
@@ -20,9 +23,15 @@ def lock_acl(tree: LiveTree, path: str) -> list[Any]:
     """
     missing, above = surroundings(tree, tree.connection.server_path(path))
     if not missing and above and (not above.acl or hides_hashes(above)):
-        return [*READ_ACL_UNSAFE, *Rights.of(tree.connection, tree.client).own_entries()]
+        return [*READ_ACL_UNSAFE, *_rights(tree).own_entries()]
     acl = inherited_acl([*missing, path][0], above, CREATE_FIRST)
-    if missing and not is_open(acl) and Rights.of(tree.connection, tree.client).missing(acl, READ | DELETE):
+    if missing and not is_open(acl) and _rights(tree).missing(acl, Perm.READ | Perm.DELETE):
         reason = f"{missing[0]}: permission denied: with its parent's ACL, this identity could not use the lock"
         raise Refusal(reason, f"give --auth with an identity that may read and delete there, or {CREATE_FIRST}")
     return acl
+
+
+def _rights(tree: LiveTree) -> Rights:
+    from znoded.cli.subtree.access_rights import Rights  # slow to import, and only some ACLs need it
+
+    return Rights.of(tree.connection, tree.client)

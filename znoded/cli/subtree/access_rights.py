@@ -1,4 +1,4 @@
-"""Client-side permission checks and ACL comparisons. An ACL here is a sequence of Kazoo's `ACL` entries."""
+"""Client-side permission checks. An ACL here is a sequence of Kazoo's `ACL` entries."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from kazoo.exceptions import UnimplementedError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.subtree.acl_comparison import ANYONE
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.login_schemes import AUTH, DIGEST, IP, WORLD, scheme_of
 from znoded.jute.ops import Op, Perm
@@ -16,8 +17,6 @@ from znoded.jute.primitives import Reader
 from znoded.jute.records import Acl, WhoAmIReply
 from znoded.recipes.connection import send_request
 from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_id
-
-_ANYONE = Id(WORLD.text, "anyone")
 
 
 class Rights:
@@ -69,7 +68,7 @@ class Rights:
         address.
         """
         if SUPER in self._identities:
-            return [ACL(0, _ANYONE)]  # an ACL cannot be empty
+            return [ACL(0, ANYONE)]  # an ACL cannot be empty
         ids = [Id(scheme.decode(), name.decode(errors="replace")) for scheme, name in self._identities]
         logins = [ACL(int(Perm.ALL), each) for each in ids if each.scheme != IP.text]
         return logins or [ACL(int(Perm.ALL) & ~READ, each) for each in ids]
@@ -78,43 +77,6 @@ class Rights:
 def stored_acl(acl: Sequence[Any]) -> Acls:
     """Convert a Kazoo ACL to the server's representation."""
     return tuple(Acl(entry.perms, entry.id.scheme.encode(), (entry.id.id or "").encode()) for entry in acl)
-
-
-def is_open(acl: Sequence[Any]) -> bool:
-    """Return whether an ACL grants all permissions to world:anyone."""
-    return _granted(acl, _ANYONE) == Perm.ALL
-
-
-def without_hashes(acl: Sequence[Any]) -> set[tuple[int, str, str]]:
-    """Return an ACL as a set of (perms, scheme, id) without password hashes, which only ADMIN may read."""
-    return {
-        (perms, scheme, name.partition(":")[0] if scheme_of(scheme.encode()).has_hash else name or "")
-        for perms, (scheme, name) in acl
-    }
-
-
-def has_no_other_readers(acl: Sequence[Any], other: Sequence[Any]) -> bool:
-    """Return whether every identity that `acl` allows to read is also allowed to read by `other`."""
-    return all(_granted(other, entry.id) & READ for entry in acl if entry.perms & READ)
-
-
-def grants_more(acl: Sequence[Any], other: Sequence[Any]) -> bool:
-    """Return whether `acl` grants any identity a permission that `other` does not."""
-    return any(entry.perms & ~_granted(other, entry.id) for entry in acl)
-
-
-def intersection(acl: Sequence[Any], other: Sequence[Any]) -> list[Any]:
-    """Return an ACL with only the permissions that both ACLs grant."""
-    ids = dict.fromkeys(entry.id for entry in (*acl, *other))
-    return [ACL(perms, each) for each in ids if (perms := _granted(acl, each) & _granted(other, each))]
-
-
-def _granted(acl: Sequence[Any], identity: Any) -> int:
-    perms = 0
-    for entry in acl:
-        if entry.id in (identity, _ANYONE):
-            perms |= entry.perms
-    return perms
 
 
 def who_am_i(connection: Connection, client: KazooLike, record: bytes = b"") -> list[tuple[bytes, bytes]]:

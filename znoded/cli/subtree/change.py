@@ -12,9 +12,10 @@ import click
 from kazoo.handlers.threading import KazooTimeoutError
 
 from znoded.cli.output import stacked, warn
-from znoded.cli.subtree.plan import Difference, Refusal, plan_writes, with_counters
+from znoded.cli.subtree.plan import Difference, plan_writes, with_counters
 from znoded.cli.subtree.plan_text import warn_of_stop
 from znoded.cli.subtree.present import Present
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.undo import Undo
 from znoded.cli.subtree.writer import Writer

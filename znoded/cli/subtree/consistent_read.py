@@ -14,7 +14,7 @@ from znoded.cli.retries import Retrier
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import GET_ACL, LiveTree, TreeReader, Znode, stat_in
 from znoded.jute.stat import Stat
 

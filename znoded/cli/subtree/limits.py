@@ -5,6 +5,8 @@ Every level of a path is a znode with a path of its own, so the work grows with 
 
 from __future__ import annotations
 
+from znoded.cli.subtree.refusal import Refusal
+
 #: For a source directory. Resolving a link there takes a system call for each level.
 MAX_DEPTH = 1_000
 MAX_IMPLIED_CHARACTERS = 16_000_000
@@ -31,8 +33,6 @@ def require_length(root: str, count: int) -> None:
 
 
 def _refuse(path: str, reason: str, advice: str) -> None:
-    from znoded.cli.subtree.plan import Refusal  # a top-level import slows `lock`'s start by a third
-
     raise Refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", advice)
 
 

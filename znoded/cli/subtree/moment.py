@@ -1,27 +1,21 @@
-"""Parses a point in the history as users type it (a revision, a time or an age), and resolves it to a revision."""
+"""Parses a point in the history as users type it (a revision, a time or an age). No I/O."""
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Any, Literal, NamedTuple
 
 import click
 
-from znoded.admin.responses.znodes import REVISION, RevisionLookup
-from znoded.cli.connection.admin_client import AdminClient
-from znoded.cli.output import time_text, warn
 from znoded.common.units import duration_ms
 
 FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (90s, 10m)"
-_MAX_LONG = (1 << 63) - 1
+MAX_LONG = (1 << 63) - 1
 _UNITS = {"s": "seconds?|secs", "m": "minutes?|mins", "h": "hours?|hrs?", "d": "days?"}
-_TIME_OF_DAY = re.compile(
-    r"(?:(today|yesterday) (?:at )?)?(\d{1,2})((?::\d\d){1,2}(?:[.,]\d+)?)? ?([ap]m)? ?(z|[+-][\d:]+)?"
-)
+_TIME_OF_DAY = r"(?:(today|yesterday) (?:at )?)?(\d{1,2})((?::\d\d){1,2}(?:[.,]\d+)?)? ?([ap]m)? ?(z|[+-][\d:]+)?"
 #: Time formats, without the zone name: those of `date`, git, systemd, HTTP and web server logs, and handwritten ones.
 _TIME_FORMATS = (
     "%a %b %d %H:%M:%S %Y",
@@ -38,10 +32,6 @@ _TIME_FORMATS = (
 )
 #: The time formats of journalctl and syslog.
 _WITHOUT_YEAR = ("%b %d %H:%M:%S", "%b %d %H:%M:%S.%f", "%b %d %H:%M")
-
-
-class BeyondHistory(click.ClickException):
-    """The history does not reach back far enough."""
 
 
 class Moment(NamedTuple):
@@ -72,7 +62,7 @@ def parse_moment(text: str, now: datetime) -> Moment | None:
     with suppress(ValueError):
         return Moment("revision", int(text, 16 if text.startswith("0x") else 10))
     if (age_ms := _age_ms(text)) is not None:
-        return Moment("age_ms", min(age_ms, _MAX_LONG))
+        return Moment("age_ms", min(age_ms, MAX_LONG))
     with suppress(ValueError, OverflowError, OSError):
         return Moment("time_ms", max(0, round(_parse_time(text, now).timestamp() * 1000)))
     return None
@@ -90,7 +80,7 @@ def _parse_time(text: str, now: datetime) -> datetime:
     if text.startswith("@"):
         return datetime.fromtimestamp(float(text[1:]), UTC)
     text, zone = _without_zone_name(text)
-    if match := _TIME_OF_DAY.fullmatch(text):
+    if match := re.fullmatch(_TIME_OF_DAY, text):
         day, hour, rest, half, offset = match.groups(default="")
         if half and 1 <= int(hour) <= 12:
             hour = str(int(hour) % 12 + 12 * (half == "pm"))
@@ -134,69 +124,3 @@ def _latest(candidates: list[datetime], now: datetime) -> datetime:
     times = sorted((each.replace(fold=fold) for each in candidates for fold in (0, 1)), key=datetime.timestamp)
     passed = [each for each in times if each.timestamp() <= now.timestamp() + 60]
     return passed[-1] if passed else times[0]
-
-
-class Point(NamedTuple):
-    """A `Moment` resolved to a revision. `when` is its time as text to print after the revision, or empty."""
-
-    revision: int
-    time_ms: int | None = None
-    when: str = ""
-
-
-def point_of(admin: AdminClient, moment: Moment) -> Point:
-    """Look up the revision and time that `moment` means. Raises ClickException for a time outside the history."""
-    if moment.kind == "revision":
-        reply = admin.json(REVISION.with_query(f"until={min(max(moment.number, 0), _MAX_LONG)}"))
-        if (until_ms := reply["until_ms"]) is None:
-            return Point(moment.number)
-        return Point(moment.number, until_ms, f" (the state until {_time_and_age(until_ms, reply['now_ms'])})")
-    reply = admin.json(REVISION.with_query(f"{moment.kind}={moment.number}"))
-    if reply["revision"] is None:
-        requested = _in_both_zones(reply["time_ms"])
-        if reply["time_ms"] > reply["now_ms"]:
-            raise click.ClickException(
-                f"{requested} is in the future: the server's time is {time_text(reply['now_ms'])}"
-            )
-        raise BeyondHistory(f"{requested} is too long ago: {_reach_text(reply)}")
-    return Point(reply["revision"], reply["time_ms"], f" ({_time_and_age(reply['time_ms'], reply['now_ms'])})")
-
-
-@contextmanager
-def revision_at(admin: AdminClient, moment: Moment) -> Iterator[int]:
-    """Yield the revision that `--at` means. If given as a time or age, report it when the block ends or fails."""
-    if moment.kind == "revision":
-        yield moment.number
-        return
-    point = point_of(admin, moment)
-    resolved = f"at revision {point.revision}{point.when}"
-    try:
-        yield point.revision
-    except click.ClickException as error:
-        raise click.ClickException(f"{error.message} [{resolved}]") from error
-    warn(resolved)
-
-
-def _time_and_age(time_ms: int, now_ms: int) -> str:
-    minutes, seconds = divmod(max(now_ms - time_ms, 0) // 1000, 60)
-    age = f"{minutes // 60}h{minutes % 60}m{seconds}s".removeprefix("0h").removeprefix("0m")
-    return f"{_in_both_zones(time_ms)}, {age} ago"
-
-
-def _in_both_zones(time_ms: int) -> str:
-    """Format a time in UTC, and also in the local zone if that differs, since typed times default to local."""
-    with suppress(ValueError, OverflowError, OSError):
-        local = datetime.fromtimestamp(time_ms // 1000, UTC).astimezone()
-        if local.utcoffset():
-            return f"{time_text(time_ms)} = {local.isoformat()} local time"
-    return time_text(time_ms)
-
-
-def history_reach(admin: AdminClient) -> str:
-    """Return a phrase that says how far back the member's history reaches. Raises AdminError."""
-    return _reach_text(admin.json(REVISION))
-
-
-def _reach_text(reply: RevisionLookup) -> str:
-    since = time_text(reply["oldest_time_ms"] + 999)  # rounded up, so that it is valid as input
-    return f"the history reaches back to {since}, revision {reply['oldest_revision']}"

@@ -7,22 +7,22 @@ from itertools import filterfalse
 from typing import Any
 
 import click
-from kazoo.exceptions import NoAuthError
 from kazoo.security import ACL, OPEN_ACL_UNSAFE
 
-from znoded.cli.connection.kazoo_errors import failure
-from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, is_open
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, hides_hashes, is_open
 from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.parent_acl import CREATE_FIRST, inherited_acl
 from znoded.cli.subtree.paths import parent_path
-from znoded.cli.subtree.plan import EMPTY_STAT, Refusal, State, hides_hashes
+from znoded.cli.subtree.plan import State
 from znoded.cli.subtree.plan_text import warn_of_names
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_levels
+from znoded.cli.subtree.refusal import Refusal
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode
 from znoded.jute.ops import Perm
 from znoded.tree.acl import CREATE, DELETE, READ
 
 #: Path -> the ACL that a command's source gives to that znode, parents first. An empty ACL means that it gives none.
 SourceAcls = Mapping[str, Sequence[Any]]
-CREATE_FIRST = "create it first, with `znoded create --acl`"
 WIDEN = "--widen-acls"
 
 widen_option = click.option(
@@ -43,32 +43,6 @@ def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
         advice = f"{CREATE_FIRST}, or give --auth with any digest login"
         raise Refusal(f"the ACL above {path} cannot be read", advice)
     return Znode(path, EMPTY_STAT, b"", acl)
-
-
-def surroundings(tree: LiveTree, full_path: str) -> tuple[list[str], Znode | None]:
-    """Return the missing levels of `full_path`, parents first, and the deepest level that exists, with its ACL.
-
-    All paths include the chroot, which may be missing too. Raises RequestFailed if the path's tenant has moved.
-    """
-    with tree.without_chroot() as whole:
-        whole.sync()  # a follower may lack the latest ACL
-        missing: list[str] = []
-        if not (found := next(whole.read_acls([full_path]), None)):
-            missing += missing_levels(whole, full_path)
-            found = next(whole.read_acls([parent_path(missing[0]) if missing else full_path]), None)
-        if found and not found.stat:
-            denied = failure(found.path, NoAuthError())
-            if (explained := whole.explain_move(denied)) is not denied:
-                raise explained
-        return missing, found
-
-
-def inherited_acl(path: str, above: Znode | None, advice: str) -> list[Any]:
-    """Return the ACL of `above` for the new znode `path`. Raises Refusal if this identity cannot read all of it."""
-    if above is None or not above.acl or hides_hashes(above):
-        reason = f"{path}: permission denied: it would get its parent's ACL, which this identity may not read whole"
-        raise Refusal(reason, f"give --auth with an identity that has the admin permission there, or {advice}")
-    return list(above.acl)
 
 
 def acls_for_new(

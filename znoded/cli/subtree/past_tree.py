@@ -15,8 +15,8 @@ from kazoo.security import ACL, Id
 
 from znoded.admin.responses.endpoint import Endpoint
 from znoded.admin.responses.znodes import CHILDREN, SUBTREE, ZNODE, AclEntry, PackedZnodes, StatFields, ZnodeFields
+from znoded.cli.connection.admin_access import when_available
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.paths import is_within, tree_order
 from znoded.cli.subtree.tree_reader import PAGE_CHILDREN, TreeReader, Znode

@@ -5,16 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
 from typing import Any, TypeVar
 
-import click
 from kazoo.exceptions import NoNodeError
 
-from znoded.cli.output import printable
-from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection, without_hashes
-from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_comparison import has_no_other_readers, hides_hashes, intersection, without_hashes
 from znoded.cli.subtree.paths import parent_path
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.common.lock_queue import sequence_of
@@ -26,16 +24,7 @@ from znoded.tree.znode import created_count
 T = TypeVar("T")
 #: A subtree's znodes by path, parents first. The children of an unreadable znode are missing.
 State = Mapping[str, Znode]
-#: The placeholder Stat of a znode that does not exist yet.
-EMPTY_STAT = Stat(*[0] * len(Stat._fields))
 AUTH_ADVICE = "give --auth with an identity that may, or --data-dir to be the superuser"
-
-
-class Refusal(click.ClickException):
-    """An error found before the first write, so that nothing has been changed."""
-
-    def __init__(self, reason: str, advice: str = "") -> None:
-        super().__init__(printable(f"{reason}; nothing was changed" + (f"; {advice}" if advice else "")))
 
 
 def stat_of(znode: Znode) -> Stat:
@@ -155,16 +144,6 @@ def without_subtrees(state: Mapping[str, T], tops: Container[str]) -> dict[str, 
 def is_same(now: Znode, then: Znode) -> bool:
     """Return whether two states are of one znode, which was not deleted and created again between them."""
     return (stat_of(now).czxid, stat_of(now).ctime) == (stat_of(then).czxid, stat_of(then).ctime)
-
-
-def hides_hashes(znode: Znode) -> bool:
-    """Return whether the server masked the password hashes in the znode's ACL."""
-    return any(map(_is_masked, znode.acl))
-
-
-@lru_cache(256)
-def _is_masked(entry: Any) -> bool:
-    return lacks_hash(entry) and bool(entry.id.id.endswith(":x"))
 
 
 def _acls_differ(now: Znode, then: Znode) -> bool:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Callable, Sequence
+from itertools import takewhile
+from operator import eq
 
 from znoded.cli.output import (
     PREVIEW_CHARACTERS,
@@ -119,7 +120,7 @@ def _acl(znode: Znode) -> list[str]:
 def _values_text(now: bytes | None, then: bytes | None) -> str:
     """Format a value change as `old -> new`. Long texts start just before their first difference."""
     texts = [as_text(value or b"") or "" for value in (now, then)]
-    same = len(os.path.commonprefix(texts))
+    same = sum(takewhile(bool, map(eq, *texts)))
     if same > PREVIEW_CHARACTERS // 2:
         now, then = (f"...{text[same - PREVIEW_CHARACTERS // 4 :]}".encode() for text in texts)
     return " -> ".join(preview(value) or "(empty)" for value in (now, then))

@@ -16,7 +16,7 @@ from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.consistent_read import ALLOW_INCONSISTENT, read_unchanged, shows_more
 from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Znode, missing_levels
 from znoded.cli.subtree.walk import Walk
 from znoded.common.kazoo_types import KazooLike

@@ -9,8 +9,7 @@ import click
 
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import Command, Connection
-from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
-from znoded.cli.subtree.past_tree import PastTree
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType
 from znoded.cli.subtree.tree_reader import LiveTree, typo_hints
 
 
@@ -22,6 +21,9 @@ def reader_options(command: Command) -> Command:
     @wraps(command)
     def with_tree(connection: Connection, at: Moment | None, **others: Any) -> int | None:
         if at is not None:
+            from znoded.cli.subtree.past_tree import PastTree  # only the past needs the HTTP client
+            from znoded.cli.subtree.revisions import revision_at
+
             history = connection.admin
             with revision_at(history, at) as revision:
                 past = PastTree(connection, history, revision)

@@ -15,7 +15,6 @@ from kazoo.protocol.serialization import read_acl
 
 from znoded.cli.connection.bursts import Reply
 from znoded.cli.connection.kazoo_errors import ERRORS, RequestFailed, errors_for, failure
-from znoded.cli.connection.move_notices import explain_move
 from znoded.cli.connection.repeats import BURST_READS, read_replies, repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import session_text, warn
@@ -31,6 +30,8 @@ PAGE_CHILDREN = 10_000
 MAX_TYPOS = 10
 
 EXISTS, GET_DATA, GET_ACL, GET_CHILDREN2 = map(int, (Op.EXISTS, Op.GET_DATA, Op.GET_ACL, Op.GET_CHILDREN2))
+#: The placeholder Stat of a znode that does not exist yet.
+EMPTY_STAT = Stat(*[0] * len(Stat._fields))
 _NO_WATCH = b"\0"
 _NO_ACL: Sequence[Any] = ()
 _STAT_AT = -STAT.size
@@ -69,6 +70,10 @@ class TreeReader(Protocol):
 
     def children(self, path: str) -> list[str]:
         """Return the sorted names of a znode's children. Raises NoNodeError, NoAuthError or ClickException."""
+
+    def read_ahead(self, root: str) -> None:
+        """Announce that the whole subtree at `root` will be read in depth-first order."""
+        return
 
     def listings(self, paths: Sequence[str]) -> Iterator[Listing]:
         """Yield the children of each of `paths`."""
@@ -151,6 +156,8 @@ class LiveTree(TreeReader):
 
     def explain_move(self, failed: RequestFailed) -> RequestFailed:
         """Return a clearer error if a tenant move caused the failure, or else `failed`."""
+        from znoded.cli.connection.move_notices import explain_move
+
         return explain_move(self.client, failed, self.connection.chroot, self.connection.timeout_s)
 
     def result(self, send: Callable[[], Any]) -> Any:

@@ -14,17 +14,17 @@ from itertools import filterfalse, groupby
 
 from kazoo.security import OPEN_ACL_UNSAFE
 
-from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import FLAGS, given_flags
-from znoded.cli.connection.zk_client import Connection
+from znoded.cli.connection.zk_client import Connection, NamedBy
 from znoded.cli.output import warn
-from znoded.cli.subtree.access_rights import Rights, has_no_other_readers
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_comparison import has_no_other_readers, hides_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments
 from znoded.cli.subtree.history_limit import HistoryLimit, deletion_bytes, revert_bytes
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
-from znoded.cli.subtree.plan import Difference, State, hides_hashes, stat_of
+from znoded.cli.subtree.plan import Difference, State, stat_of
 from znoded.cli.subtree.present import Present
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, intersection, is_open
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, intersection, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
 from znoded.cli.subtree.new_acls import new_parent
 from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
-from znoded.cli.subtree.plan import Difference, Refusal, State, compare, is_same, stat_of
+from znoded.cli.subtree.plan import Difference, State, compare, is_same, stat_of
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.tree.acl import CREATE, DELETE
 from znoded.tree.znode import created_count

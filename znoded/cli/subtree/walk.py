@@ -9,7 +9,6 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.progress import count_progress
-from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM
 from znoded.cli.subtree.tree_reader import Listing, TreeReader, Znode
 
@@ -59,7 +58,7 @@ class Walk:
 
     def __iter__(self) -> Iterator[tuple[Znode, list[str]]]:
         """Yield each znode with the names of all its children. At the depth limit, the list of names is empty."""
-        if isinstance(self._tree, PastTree) and self._depth is None:
+        if self._depth is None:
             self._tree.read_ahead(self._root)
         root = next(self._tree.read([self._root], full=self._full), None)
         if root is None:

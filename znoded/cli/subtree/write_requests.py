@@ -18,7 +18,7 @@ from znoded.cli.connection.bursts import Request
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.tree_reader import stat_in
 from znoded.cli.subtree.writes import CREATE, DELETE, SET_ACL, STEP, Write
-from znoded.jute.multi import MULTI_END, MULTI_HEADER
+from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import INT, encode_buffer, encode_int, encode_long, encode_ustring
 from znoded.jute.stat import STAT, Stat, make_stat

@@ -23,13 +23,13 @@ from znoded.cli.connection.repeats import BatchSize, wait_for_reconnect
 from znoded.cli.output import printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.retries import Retrier
-from znoded.cli.subtree.access_rights import without_hashes
+from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.frame_limit import SMALL_BYTES, FrameLimit
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint
 from znoded.cli.subtree.write_requests import Encoder, combined, decode_results, size_in_multi
 from znoded.cli.subtree.writes import CREATE, DELETE, SET_ACL, SET_VALUE, STEP, Action, Plan, Write
-from znoded.jute.multi import MULTI_HEADER
+from znoded.jute.multi_header import MULTI_HEADER
 from znoded.jute.stat import Stat
 from znoded.tree.znode import created_count
 

@@ -17,8 +17,8 @@ from znoded.cli.connection.move_notices import NOTICES_ROOT, is_notice, notice_t
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import Command, Connection, pipelined
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
-from znoded.cli.subtree.access_rights import is_open
-from znoded.cli.subtree.new_acls import CREATE_FIRST, inherited_acl
+from znoded.cli.subtree.acl_comparison import is_open
+from znoded.cli.subtree.parent_acl import CREATE_FIRST, inherited_acl
 from znoded.cli.subtree.tree_reader import LiveTree, is_missing, similar_path, typo_hints
 from znoded.cli.tenants.move import forget, move, name_argument
 from znoded.common.kazoo_types import KazooLike

@@ -22,7 +22,7 @@ from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
 from znoded.cli.subtree.new_acls import WIDEN, acls_for_new, kept_acls, readable_whole, widen_option
 from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
-from znoded.cli.subtree.plan import EMPTY_STAT, Difference, Refusal, State, compare, stat_of, without_subtrees
+from znoded.cli.subtree.plan import Difference, State, compare, stat_of, without_subtrees
 from znoded.cli.subtree.plan_text import (
     difference_fields,
     print_changed_lines,
@@ -31,7 +31,8 @@ from znoded.cli.subtree.plan_text import (
     warn_of_names,
 )
 from znoded.cli.subtree.present import Present, missing_parents, read_paths, require_outside_system
-from znoded.cli.subtree.tree_reader import Znode, report_denied
+from znoded.cli.subtree.refusal import Refusal
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode, report_denied
 from znoded.cli.subtree.undo import change_undo
 from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions

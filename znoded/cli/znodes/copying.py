@@ -9,15 +9,17 @@ from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, stacked, warn
-from znoded.cli.subtree.access_rights import is_open, without_hashes
+from znoded.cli.subtree.acl_comparison import is_open, without_hashes
 from znoded.cli.subtree.change import ALLOW_REUSE, Change, sequence_options, with_near_counters
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import CREATE_FIRST, kept_acls, new_parent, readable_whole, widen_option
+from znoded.cli.subtree.new_acls import kept_acls, new_parent, readable_whole, widen_option
+from znoded.cli.subtree.parent_acl import CREATE_FIRST
 from znoded.cli.subtree.paths import is_within
-from znoded.cli.subtree.plan import AUTH_ADVICE, EMPTY_STAT, Difference, Refusal, State, compare, stat_of, with_counters
+from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import print_difference
 from znoded.cli.subtree.present import Present, missing_parents, require_outside_system, warn_if_forbidden
-from znoded.cli.subtree.tree_reader import Znode, report_denied, typo_hints
+from znoded.cli.subtree.refusal import Refusal
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode, report_denied, typo_hints
 from znoded.cli.subtree.undo import Undo, change_undo
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
 from znoded.common.units import counted

@@ -9,8 +9,9 @@ from znoded.cli.connection.kazoo_errors import RequestFailed, failure
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
-from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType
 from znoded.cli.subtree.past_tree import PastTree
+from znoded.cli.subtree.revisions import revision_at
 from znoded.cli.subtree.sizes import Query, fetch_sizes
 from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, typo_hints
 from znoded.cli.subtree.walk import Walk

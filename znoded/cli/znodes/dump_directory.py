@@ -17,9 +17,10 @@ from unicodedata import normalize
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.retries import Retrier
-from znoded.cli.subtree.access_rights import has_no_other_readers
+from znoded.cli.subtree.acl_comparison import has_no_other_readers
 from znoded.cli.subtree.paths import child_path, parent_path, with_ancestors
-from znoded.cli.subtree.plan import Refusal, State, stat_of, without_subtrees
+from znoded.cli.subtree.plan import State, stat_of, without_subtrees
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.znodes.source_directory import (
     DENIED,
     EXCLUDED,

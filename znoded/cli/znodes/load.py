@@ -18,25 +18,20 @@ from znoded.cli.connection.kazoo_errors import errors_for, failure
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import WINDOW, Connection
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
-from znoded.cli.subtree.access_rights import (
-    Rights,
-    grants_more,
-    has_no_other_readers,
-    intersection,
-    is_open,
-    without_hashes,
-)
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, intersection, is_open, without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.change import check_far_counters, sequence_options
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import CREATE_FIRST, WIDEN, acls_for_new, kept_acls, surroundings, widen_option
+from znoded.cli.subtree.new_acls import WIDEN, acls_for_new, kept_acls, widen_option
+from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import State, stat_of
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
-from znoded.cli.znodes.writing import create_path
+from znoded.cli.znodes.parents import create_path
 from znoded.common.lock_queue import sequence_of
 from znoded.common.login_schemes import AUTH, DIGEST
 from znoded.common.units import counted

@@ -2,30 +2,24 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import nullcontext
 
 import click
-from kazoo.exceptions import BadVersionError, NoNodeError, NotEmptyError
+from kazoo.exceptions import NoNodeError
 
-from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import json_option, print_json, print_table, warn
-from znoded.cli.subtree.access_rights import Rights, is_open
-from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path, tree_order
-from znoded.cli.subtree.plan import EMPTY_STAT, Refusal
-from znoded.cli.subtree.present import warn_if_forbidden
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint, typo_hints
-from znoded.cli.subtree.undo import deletion_undo
+from znoded.cli.output import json_option, print_json, warn
+from znoded.cli.subtree.paths import SYSTEM, is_within, tree_order
+from znoded.cli.subtree.refusal import Refusal
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, LiveTree, Znode, path_hint, typo_hints
 from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.writing import version_option
 from znoded.common.units import counted
-from znoded.jute.ops import Perm
 
 
 @click.command()
@@ -60,13 +54,19 @@ def rm(
         znodes = [Znode(paths[0], EMPTY_STAT)] if is_single and not (force or dry_run) else _read(tree, paths, force)
         if recursive:
             znodes = _with_descendants(tree, znodes)
-        undo = None if is_single else deletion_undo(tree, znodes, None if paths[1:] else paths[0])
+        undo = None
+        if not is_single:
+            from znoded.cli.subtree.undo import deletion_undo  # slow to import, and one znode gets no undo
+
+            undo = deletion_undo(tree, znodes, None if paths[1:] else paths[0])
         for path in (path for path, stat, *_ in znodes if not stat and (dry_run or not is_single)):
             warn(f"{path} cannot be read: if it has no children it is deleted, and this identity cannot bring it back")
         writes = tuple(Write(Action.DELETE, znode, REFUSALS, version=version) for znode in reversed(znodes))
         writer = Writer(tree, Plan(writes, repeats=0 if is_single else MAX_REPEATS))
         if dry_run:
-            _print_plan(tree, writer.plan, recursive, as_json)
+            from znoded.cli.znodes.removal_preview import print_plan
+
+            print_plan(tree, writer.plan, recursive, as_json)
             return 0
         with undo.around(writer) if undo else nullcontext():
             writer.run("deleting")
@@ -100,29 +100,3 @@ def _with_descendants(tree: LiveTree, znodes: Sequence[Znode]) -> list[Znode]:
             tops.append(znode)
     walk = Walk(tree, "/", system=False, label="reading")
     return [znode for znode, _ in walk.starting_at(tops) if znode.path != "/"]
-
-
-def _print_plan(tree: LiveTree, plan: Plan, recursive: bool, as_json: bool) -> None:
-    """Print the paths that `rm` would delete, and warn of deletions that the server would reject.
-
-    A path that an ACL seems to protect is still listed, since a server may be configured to ignore ACLs.
-    """
-    paths, deleted_children = [], Counter[str]()
-    for write in plan.writes:
-        path, stat = write.znode.path, write.znode.stat
-        if stat and not recursive and stat.num_children > deleted_children[path]:
-            warn(failure(path, NotEmptyError()).message)
-        elif stat and write.version not in (-1, stat.version):
-            warn(failure(path, BadVersionError()).message)
-        else:
-            paths.append(path)
-            deleted_children[parent_path(path)] += 1
-    parents = tree.read(sorted(deleted_children), full=True)
-    if guarded := [each for each in parents if each.stat and not is_open(each.acl)]:
-        rights = Rights.of(tree.connection, tree.client)
-        for parent in guarded:
-            warn_if_forbidden(rights, parent, Perm.DELETE)
-    if as_json:
-        print_json({"would_delete": paths})
-    else:
-        print_table((), ([path] for path in paths))

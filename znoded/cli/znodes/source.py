@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from znoded.cli.subtree.access_rights import has_no_other_readers
+from znoded.cli.subtree.acl_comparison import has_no_other_readers
 from znoded.cli.subtree.dump_format import Entry
 from znoded.cli.subtree.paths import parent_path, with_ancestors
 from znoded.cli.subtree.plan import State, without_subtrees

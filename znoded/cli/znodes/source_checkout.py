@@ -11,7 +11,7 @@ from collections.abc import Collection, Set
 from contextlib import suppress
 from pathlib import Path
 
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.common.input_files import read_text
 
 GIT = ".git"

@@ -14,7 +14,7 @@ from znoded.cli.retries import FIRST_PAUSE_S, Retrier
 from znoded.cli.subtree.dump_format import Entry
 from znoded.cli.subtree.limits import Expansion, require_depth, require_length
 from znoded.cli.subtree.paths import tree_order
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.source import Source
 from znoded.cli.znodes.source_checkout import GIT, GITMODULES, NOT_CHECKED_OUT, UNCOMMITTED, Checkout

@@ -1,4 +1,4 @@
-"""`znoded create` and `set`, and the creation of missing parents."""
+"""`znoded create` and `set`. They import the `Writer` only to create missing parents."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import BinaryIO
 
 import click
-from kazoo.exceptions import NodeExistsError, NoNodeError
+from kazoo.exceptions import NoNodeError
 from kazoo.protocol.states import KazooState
 
 from znoded.cli.connection.kazoo_errors import RequestFailed, errors_for
@@ -21,11 +21,9 @@ from znoded.cli.retries import Retrier
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import CREATE_FIRST, inherited_acl, surroundings
+from znoded.cli.subtree.parent_acl import inherited_acl, surroundings
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint, stat_fields, typo_hints
-from znoded.cli.subtree.writer import ConcurrentChange, Writer
-from znoded.cli.subtree.writes import Action, Plan, Write
 from znoded.jute.stat import Stat
 
 #: The largest value that a server can be configured to accept. Stops a wrong input file from filling the memory.
@@ -90,6 +88,8 @@ def create(
         client.add_listener(lambda state: is_lost.set() if state == KazooState.LOST else None)
         tree = LiveTree(connection, client)
         if parents:
+            from znoded.cli.znodes.parents import create_path
+
             create_path(tree, full_parent)
         try:
             if not acl:
@@ -112,22 +112,6 @@ def create(
             while not is_lost.wait(SIGNAL_CHECK_S):
                 pass
             raise click.ClickException(f"{printable(created)} is gone: the session expired")
-
-
-def create_path(tree: LiveTree, full_path: str, value: bytes | None = b"") -> bool:
-    """Create a znode and its missing ancestors, with the ACL above them. Return whether the znode is new.
-
-    `full_path` includes the chroot. Raises Refusal if that ACL cannot be read.
-    """
-    missing, above = surroundings(tree, full_path)
-    if not missing:
-        return False
-    acl = inherited_acl(missing[0], above, CREATE_FIRST)
-    with tree.without_chroot() as whole:
-        znodes = (Znode(path, None, value if path == full_path else b"", acl) for path in missing)
-        writer = Writer(whole, Plan(tuple(Write(Action.CREATE, znode, (NodeExistsError,)) for znode in znodes)))
-        writer.run("creating")
-    return full_path in writer.changed
 
 
 @click.command("set")
@@ -161,6 +145,9 @@ def set_(
             except NoNodeError:
                 if not may_create:
                     raise
+            from znoded.cli.subtree.writer import ConcurrentChange
+            from znoded.cli.znodes.parents import create_path
+
             require_target(full_path := connection.server_path(path))
             if create_path(tree, full_path, content):
                 stat = next(tree.read([path]), Znode(path, None)).stat

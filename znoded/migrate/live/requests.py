@@ -12,7 +12,8 @@ from typing import NamedTuple
 from znoded.common.login_schemes import AUTH
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.fields import Record
-from znoded.jute.multi import MULTI_END, MultiRequest
+from znoded.jute.multi import MultiRequest
+from znoded.jute.multi_header import MULTI_END
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import JuteError, Reader, encode_int, encode_ustring, readable
 from znoded.jute.records import (

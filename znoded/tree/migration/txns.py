@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
-from znoded.jute.multi import MULTI_END, MULTI_HEADER
+from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer, encode_int, encode_ustring

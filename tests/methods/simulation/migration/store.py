@@ -9,7 +9,8 @@ from typing import NamedTuple
 from tests.jute.factory import i4, i8, string, strings
 from tests.server.harness import OPEN_ACL
 from znoded.jute.errors import ErrorCode
-from znoded.jute.multi import MULTI_END, MULTI_HEADER, MultiRequest
+from znoded.jute.multi import MultiRequest
+from znoded.jute.multi_header import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import CreateRequest, DeleteRequest, SetDataRequest
