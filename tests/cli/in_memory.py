@@ -222,7 +222,7 @@ class AdminStream(Stream):
         """Return the answer. As with a socket, an error comes when it is read: `HTTPResponse` relies on that."""
         try:
             return io.BufferedReader(io.BytesIO(self._answer()))
-        except OSError as error:
+        except BaseException as error:
             return Mock(**{"readline.side_effect": error})
 
     def _answer(self):
