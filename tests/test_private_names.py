@@ -62,6 +62,20 @@ PRIVATE_NAMES = {
 }
 #: Those that Kazoo's own test harness uses, and so the stand-in for it.
 HARNESS_NAMES = {"_call", "_CONNECTION_DROP", "_SESSION_EXPIRED"}
+#: Those of Kazoo that the commands' bursts use. In `recipes`, they would add its imports to the start of every command.
+BURSTS = PACKAGE / "cli" / "connection" / "bursts.py"
+BURST_NAMES = {
+    "_call",
+    "_connection",
+    "_pending",
+    "_read",
+    "_read_header",
+    "_read_socket",
+    "_socket",
+    "_submit",
+    "_write",
+    "_xid",
+}
 #: Public in spite of the underscore, in the standard library.
 STANDARD = {"_asdict", "_exit", "_fields", "_make", "_replace", "_value2member_map_"}
 
@@ -94,7 +108,7 @@ def inherited_names(path, name):
 
 def uses(package):
     """The private names that a package imports, inherits, or uses without defining them."""
-    paths = package.rglob("*.py") if package.is_dir() else [package]
+    paths = set(package.rglob("*.py")) - {BURSTS} if package.is_dir() else [package]
     trees = {path: ast.parse(path.read_text()) for path in paths}
     ours = set(STANDARD)
     for node in (node for tree in trees.values() for node in ast.walk(tree)):
@@ -133,6 +147,12 @@ def test_the_list_is_complete_and_each_library_is_known_to_one_package():
     } | {("_CONNECTION_DROP", "recipes"), ("_call", "recipes")}
     packages = [path for path in PACKAGE.iterdir() if path.is_dir() or path.suffix == ".py"]
     assert {(name, package.name) for package in packages for name in uses(package)} == listed
+
+
+def test_the_bursts_use_only_their_listed_names_and_kazoo_has_them():
+    used = private(re.findall(r"(?:client|connection)\.(\w+)", BURSTS.read_text()))
+    assert used == BURST_NAMES
+    assert used <= names_defined_in("kazoo.client") | names_defined_in("kazoo.protocol.connection")
 
 
 @pytest.mark.parametrize("module", PRIVATE_NAMES)
