@@ -96,7 +96,10 @@ def granted_timeout_ms(client: KazooLike) -> int | None:
     which costs two writes.
     """
     for query in (_from_conf, _from_trial_session):
-        with suppress(Exception), closing(_connect(client)) as connection:  # any error counts as no answer
+        with (
+            suppress(Exception),
+            closing(connect_again(client, client._session_timeout / 1000)) as connection,
+        ):  # any error counts as no answer
             if timeout_ms := query(connection, int(client._session_timeout)):
                 return timeout_ms
     return None
@@ -129,10 +132,11 @@ def _from_trial_session(connection: socket.socket, wanted_ms: int) -> int | None
     return timeout_ms if timeout_ms > 0 else None
 
 
-def _connect(client: KazooLike) -> socket.socket:
+def connect_again(client: KazooLike, timeout_s: float) -> socket.socket:
+    """Open another socket to the server that the client is connected to."""
     connected = client._connection._socket
     peer = connected.getpeername()[:2]
-    return connect(client, getattr(connected, "server_hostname", None) or peer[0], peer, client._session_timeout / 1000)
+    return connect(client, getattr(connected, "server_hostname", None) or peer[0], peer, timeout_s)
 
 
 def connect(client: KazooLike, host: str, address: tuple[str, int], timeout_s: float) -> socket.socket:

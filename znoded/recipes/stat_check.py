@@ -15,7 +15,7 @@ from kazoo.protocol.serialization import GetData, multiheader_struct, stat_struc
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.word_client import response_chunks
 from znoded.recipes.connection import send_request
-from znoded.recipes.session import connect
+from znoded.recipes.session import connect_again
 
 #: Fewer znodes are not worth the connection that asks for the server's version.
 MIN_BATCHED = 8
@@ -124,10 +124,7 @@ def _server_version(client: KazooLike) -> tuple[int, ...]:
     Trying a multiRead instead would make an older server drop the connection, which the application's locks may share.
     """
     with suppress(Exception):  # any error counts as no answer
-        connected = client._connection._socket
-        peer = connected.getpeername()[:2]
-        host = getattr(connected, "server_hostname", None) or peer[0]
-        with closing(connect(client, host, peer, VERSION_TIMEOUT_S)) as stream:
+        with closing(connect_again(client, VERSION_TIMEOUT_S)) as stream:
             response = b"".join(response_chunks(stream, b"srvr", VERSION_TIMEOUT_S))
         if found := re.match(rb"Zookeeper version: (\d+)\.(\d+)", response):
             return int(found[1]), int(found[2])
