@@ -72,7 +72,8 @@ def _colour(znode: Znode) -> str:
 @reader_options
 def tree_(tree: TreeReader, path: str, depth: int | None, values: bool, as_json: bool) -> int:
     """Show a subtree. In a pipe it prints one full path per line."""
-    walk = Walk(tree, path, full=values, depth=depth, label="reading" if as_json else "")
+    is_silent = as_json or (sys.stdout.seekable() and not is_terminal())  # a bar would garble a pager's screen
+    walk = Walk(tree, path, full=values, depth=depth, label="reading" if is_silent else "")
     if as_json:
         print_json([_fields(znode, values) for znode, _ in walk])
     elif is_terminal():
