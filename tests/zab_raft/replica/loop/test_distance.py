@@ -58,7 +58,7 @@ def waits_for_commit(cell: Cell) -> bool:
 
 @pytest.mark.parametrize(
     ("round_trip_ms", "fsync_ms", "waits"),
-    [(10, 1, False), (30, 1, False), (30, 8, False), (30, 12, True), (30, 50, True), (4, 2, True)],
+    [(10, 1, False), (30, 1, False), (30, 6, False), (30, 9, True), (30, 50, True), (4, 2, True)],
 )
 def test_a_leader_waits_for_commits_unless_they_take_much_longer_than_its_fsync(
     cell: Cell, monkeypatch: pytest.MonkeyPatch, round_trip_ms: int, fsync_ms: int, waits: bool

@@ -13,7 +13,7 @@ from math import inf
 from znoded.zab_raft.core.node import Node
 
 #: A leader is far if a commit takes more than this many times as long as the batch costs.
-FAR_RATIO = 3
+FAR_RATIO = 4
 #: The majority of this many timed batches decides, so that one stall changes nothing.
 SAMPLES = 5
 
