@@ -29,7 +29,7 @@ MEMORY_MB ?= 700
 RETENTIONS ?= 700
 CONSUMERS ?= kafka hbase hadoop solr clickhouse spark zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
-NEWEST := .cache/python-3.14
+NEWEST := .cache/python-3.15
 # Many tests wait for servers, so there are more workers than processors. A file's tests share a worker and its servers.
 SPARE_WORKERS := 1
 ci-tests servers interop releases: SPARE_WORKERS := 2
@@ -127,7 +127,7 @@ $(NODE)/node_modules: $(NODE)/package-lock.json
 
 newest-python:
 	if command -v micromamba >/dev/null && ! [ -e $(NEWEST)/installed ]; then \
-		micromamba create --quiet --yes --prefix $(CURDIR)/$(NEWEST) --channel conda-forge python=3.14 pip && \
+		micromamba create --quiet --yes --prefix $(CURDIR)/$(NEWEST) --channel conda-forge python=3.15 pip && \
 		$(NEWEST)/bin/python -m pip install --quiet --constraint constraints.txt fastcrc lmdb && touch $(NEWEST)/installed; fi
 
 helm:
