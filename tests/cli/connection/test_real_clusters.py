@@ -108,7 +108,7 @@ def test_long_commands_go_on_after_a_lost_connection(server, znoded, monkeypatch
     assert "wide" not in znoded.json("ls")
 
 
-@pytest.mark.parametrize("op", [Op.AUTH, Op.CREATE2, Op.SET_ACL, Op.MULTI], ids=lambda op: op.name)
+@pytest.mark.parametrize("op", [Op.AUTH, Op.CREATE, Op.SET_ACL, Op.MULTI], ids=lambda op: op.name)
 def test_a_load_goes_on_after_each_kind_of_lost_answer(server, znoded, op):
     guarded = dump_of({"path": "/a", "acl": ["world:anyone:r"], "next_sequence": 3}, {"path": "/a/b", "value": "v"})
     with Proxy(server.port) as proxy:
