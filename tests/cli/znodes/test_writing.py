@@ -70,7 +70,7 @@ def test_set_create_does_not_guess_an_acl_that_it_cannot_read(scene):
 
 
 def test_set_create_wins_a_race_with_a_creator_and_ends_if_the_znode_keeps_vanishing(scene):
-    scene.server.before(Op.CREATE2, lambda: scene.put({"/a": "theirs"}))
+    scene.server.before(Op.CREATE, lambda: scene.put({"/a": "theirs"}))
     assert (scene.run("set", "--create", "/a", "mine").status, scene.state()) == (0, {"/a": "mine"})
     scene.server.before(Op.SET_DATA, NoNodeError, times=ALWAYS)
     assert scene.refusal("set", "--create", "/a", "again") == ["/a"]
