@@ -155,3 +155,24 @@ def test_a_resuming_browser_gets_a_temporary_error_as_an_event(api: ApiHarness):
     head, _, body = client.transport.value().partition(b"\r\n\r\n")
     assert head.startswith(b"HTTP/1.1 200")
     assert body.startswith(b'event: error\ndata: {"type":"error","error":{"code":"not_leader"')
+
+
+@pytest.mark.parametrize(("method", "status"), [("GET", "200 OK"), ("HEAD", "405 Method Not Allowed")])
+def test_a_response_has_each_header_once_and_a_body_unless_it_answers_a_head(api: ApiHarness, method, status):
+    client = api.dial()
+    client.channel.dataReceived(f"{method} /v1/get?key=/ HTTP/1.1\r\nConnection: close\r\n\r\n".encode())
+    api.settle()
+    head, _, body = client.transport.value().decode().partition("\r\n\r\n")
+    first, *lines = head.split("\r\n")
+    headers = dict(each.split(": ") for each in lines)
+    assert (first, len(headers), bool(body)) == (f"HTTP/1.1 {status}", len(lines), method == "GET")
+    assert int(headers.pop("Content-Length")) == len(body) or not body
+    assert headers.pop("Date").endswith(" GMT")
+    assert headers.pop("Server").startswith("Twisted")
+    assert headers == {
+        "Content-Type": "application/json",
+        "X-Content-Type-Options": "nosniff",
+        "Cache-Control": "no-store",
+        "Connection": "close",
+        **({"Allow": "POST, GET"} if method == "HEAD" else {}),
+    }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import binascii
 from typing import Any, TypeAlias
 
 from znoded.jute.ops import Perm
@@ -29,7 +30,7 @@ def item_of(path: bytes, node: bytes, with_value: bool = True) -> Fields:
         "mod_revision": mzxid,
         "create_time_ms": ctime,
         "mod_time_ms": mtime,
-        "session": session_id_of(owner),
+        "session": session_id_of(owner) if owner else None,
     }
 
 
@@ -47,7 +48,7 @@ def contender_fields(path: bytes, node: bytes, with_value: bool) -> Fields:
 
 def value_of(node: bytes) -> str:
     """Return a znode's data in base64. Null data becomes an empty string."""
-    return base64.b64encode(data_of(node)).decode()
+    return binascii.b2a_base64(data_of(node), newline=False).decode()
 
 
 def text_of(path: bytes) -> str:

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import base64
+import binascii
 from collections.abc import Mapping
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Any
 
 Fields = Mapping[str, Any]
+
+_item_metadata = itemgetter("version", "create_revision", "mod_revision", "create_time_ms", "mod_time_ms", "session")
 
 
 def encoded(value: bytes) -> str:
@@ -17,7 +21,7 @@ def encoded(value: bytes) -> str:
 
 def decoded(value: str | None) -> bytes:
     """Decode a base64 value from JSON. None becomes empty bytes."""
-    return base64.b64decode(value or "")
+    return binascii.a2b_base64(value or "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +39,7 @@ class Item:
 
     @classmethod
     def of(cls, fields: Fields) -> Item:
-        return cls(**{**fields, "value": decoded(fields["value"])})
+        return cls(fields["key"], decoded(fields["value"]), *_item_metadata(fields))
 
 
 @dataclass(frozen=True, slots=True)

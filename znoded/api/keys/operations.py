@@ -30,6 +30,7 @@ PAST = "past"
 #: A page ends when its keys and values reach this size. It is scaled down on members with little memory.
 PAGE_BYTES = 4 * 1024 * 1024
 
+_EPHEMERAL, _SEQUENTIAL = int(CreateFlags.EPHEMERAL), int(CreateFlags.PERSISTENT_SEQUENTIAL)
 _RELATIONS = {"=": Relation.EQUAL, "!=": Relation.NOT_EQUAL, "<": Relation.LESS, ">": Relation.GREATER}
 _TARGETS = {target.name.lower(): target for target in Target}
 _KINDS = {kind.name.lower(): kind for kind in Kind}
@@ -219,8 +220,7 @@ def _compare(fields: Fields) -> Compare:
 
 
 def _op(fields: Fields) -> TxnOp:
-    flags = CreateFlags.EPHEMERAL * fields.get("ephemeral", False)
-    flags |= CreateFlags.PERSISTENT_SEQUENTIAL * fields.get("sequential", False)
+    flags = _EPHEMERAL * fields.get("ephemeral", False) | _SEQUENTIAL * fields.get("sequential", False)
     return TxnOp(
         _KINDS[fields["op"]],
         fields["key"].encode(),

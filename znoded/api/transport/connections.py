@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Protocol
 
 from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+from twisted.web.http import datetimeToString
+from twisted.web.server import version
 
 from znoded.api.calls import Form, Source, call_bytes
 from znoded.api.transport.sink import StreamSink
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedChannel, LimitedRequest, Refusal
+
+_HEAD = b"%s %d %s\r\n%s%sContent-Length: %d\r\n\r\n"
+_JSON_HEADERS = b"Content-Type: application/json\r\nX-Content-Type-Options: nosniff\r\nCache-Control: no-store\r\n"
+
+
+@lru_cache(1)
+def _common_headers(now_s: int) -> bytes:
+    return b"Server: %s\r\nDate: %s\r\n" % (version, datetimeToString(now_s))
 
 
 class FrameReceiver(Protocol):
@@ -111,10 +124,15 @@ class ApiRequest(LimitedRequest):
         clientproto: bytes
         transport: Any
 
-    def process(self) -> None:
+    def dispatch(self) -> None:
+        """Call the API directly. Twisted's search for a resource would cost as much as a read."""
         headers = (value for _, values in self.requestHeaders.getAllRawHeaders() for value in values)
         self.size_bytes = call_bytes(self.uri, self.body, *headers)
-        super().process()
+        site = self.site = self.channel.site
+        try:
+            site.resource.render(self)
+        except Exception:
+            self.processingFailed(Failure())  # type: ignore[no-untyped-call]
 
     def on_end(self, callback: Callable[[], object]) -> None:
         self.notifyFinish().addBoth(lambda _result: callback())
@@ -126,18 +144,21 @@ class ApiRequest(LimitedRequest):
         if self.is_gone:
             return
         self.setResponseCode(status)
-        if form is None:
-            self.setHeader(b"content-type", b"application/json")
-            self.setHeader(b"x-content-type-options", b"nosniff")
-            self.setHeader(b"cache-control", b"no-store")
-        else:
+        if form is not None:
             self._set_stream_headers(form)
-        self.setHeader(b"content-length", b"%d" % len(body))
-        self.write(body)
+        headers = self.responseHeaders.getAllRawHeaders()
+        own = b"".join([b"%s: %s\r\n" % (name, value) for name, values in headers for value in values])
+        common = _common_headers(int(time.time())) + (_JSON_HEADERS if form is None else b"")
+        head = _HEAD % (self.clientproto, status, self.code_message, common, own, len(body))
+        self.startedWriting = 1  # Twisted's `write` would validate each constant header again
+        self.channel.write(head)  # type: ignore[no-untyped-call]
+        self.write(b"" if self.method == b"HEAD" else body)
         self.finish()
 
     def begin(self, form: Form, stream: Source, unread: Unread) -> None:
         self._set_stream_headers(form)
+        self.setHeader(b"server", version)
+        self.setHeader(b"date", datetimeToString())
         stream.open(StreamSink(self, stream, unread))
 
     def _set_stream_headers(self, form: Form) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
-from functools import partial
+from functools import cached_property, lru_cache, partial
 from io import BytesIO
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote_to_bytes
@@ -46,6 +46,7 @@ class Target(NamedTuple):
     host: bytes
 
 
+@lru_cache(32)
 def parse_target(target: bytes) -> Target:
     """Parse a target without its query. Raises InvalidTarget.
 
@@ -188,7 +189,7 @@ class LimitedChannel(HTTPChannel):
         """The unparsed target of the request being received. The request object gets it only after the body."""
         return self._path
 
-    @property
+    @cached_property
     def host(self) -> str:
         """The client's IP address, in the form that ACLs use."""
         transport: Any = self.transport
@@ -384,6 +385,10 @@ class LimitedRequest(Request):
             return
         if host:  # RFC 9112, 3.2.2: the URL's host overrides the Host header
             self.requestHeaders.setRawHeaders(b"host", [host])
+        self.dispatch()
+
+    def dispatch(self) -> None:
+        """Hand the request, whose target is valid, to the site's resource."""
         super().process()  # type: ignore[no-untyped-call]
 
     def write(self, data: bytes) -> None:

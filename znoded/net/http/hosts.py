@@ -8,6 +8,7 @@ carries the attacker's domain, so such requests can be rejected.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from functools import lru_cache
 from ipaddress import ip_address
 
 LOCALHOST = "localhost"
@@ -57,6 +58,7 @@ def name_of(host: bytes) -> str:
     return text.partition(":")[0].rstrip(".")
 
 
+@lru_cache(64)
 def _is_address(name: str) -> bool:
     try:
         ip_address(name)
@@ -65,6 +67,7 @@ def _is_address(name: str) -> bool:
     return True
 
 
+@lru_cache(64)
 def is_loopback(address: str) -> bool:
     """Return whether `address` is a loopback IP address. Host names, even localhost, return False."""
     return _is_address(address) and ip_address(address.removeprefix("::ffff:")).is_loopback
