@@ -21,6 +21,7 @@ def hang_up(request):
 def test_a_read_is_retried_after_any_failure_of_the_member_and_a_write_only_if_nothing_was_done(world):
     not_done = [refusal(code) for code in ("not_leader", "stopping", "busy", "placement_unknown")]
     broken = [reset, hang_up, (502, b"<html>"), (503, {"message": "no upstream"}), (500, []), (200, b"<html>")]
+    broken += [(200, b'{"key": "\xff"}')]
     for answers, of_read, of_write in [
         (not_done, ("ab", type(None)), ("ab", int)),
         (broken, ("ab", type(None)), ("a", Unavailable)),

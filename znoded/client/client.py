@@ -11,6 +11,8 @@ from typing import Any, Self
 from urllib.parse import urlencode
 from weakref import WeakSet
 
+import msgspec
+
 from znoded.client.calls import Call
 from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
@@ -23,7 +25,20 @@ from znoded.client.retries import MAX_PAUSE_S, Retrier, cause_of
 from znoded.client.sessions import KEEP_ALIVES, Session
 from znoded.client.sockets import drop_inherited
 from znoded.client.txn import Acl, Txn
-from znoded.client.values import Child, Children, Event, Events, Fields, Item, Leader, Page, Progress, decoded, encoded
+from znoded.client.values import (
+    Child,
+    Children,
+    Event,
+    Events,
+    Fields,
+    Item,
+    Leader,
+    Page,
+    Progress,
+    decoded,
+    encoded,
+    items_of,
+)
 from znoded.common.forks import Origin
 
 #: The timeout of one attempt. A working member responds sooner, if only with an error.
@@ -151,7 +166,7 @@ class Client:
         """Read one page of the subtree at `prefix`, starting after the key `after`."""
         fields = {"prefix": prefix, "limit": limit, "keys_only": keys_only, **_read_options(revision, serializable)}
         response = await self.call("range", {**fields, **({"after": after} if after else {})})
-        return Page(tuple(map(Item.of, response["items"])), response["more"], response["revision"])
+        return Page(items_of(response["items"]), response["more"], response["revision"])
 
     async def all(self, prefix: str, *, revision: int | None = None) -> Page:
         """Read the whole subtree at `prefix`, fetching all pages at the same revision."""
@@ -463,8 +478,8 @@ async def _read_response(call: Call) -> Fields | ApiError:
     if call.status != 200:
         return _parse_error(call.status, body)
     try:
-        content: dict[str, Any] = json.loads(body)
-    except ValueError as error:
+        content: dict[str, Any] = msgspec.json.decode(body)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise ProtocolError("the response is not JSON") from error
     return content
 

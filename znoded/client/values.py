@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import base64
 import binascii
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from operator import itemgetter
 from typing import Any
 
-Fields = Mapping[str, Any]
+import msgspec
 
-_item_metadata = itemgetter("version", "create_revision", "mod_revision", "create_time_ms", "mod_time_ms", "session")
+Fields = Mapping[str, Any]
 
 
 def encoded(value: bytes) -> str:
@@ -39,7 +38,12 @@ class Item:
 
     @classmethod
     def of(cls, fields: Fields) -> Item:
-        return cls(fields["key"], decoded(fields["value"]), *_item_metadata(fields))
+        return items_of([fields])[0]
+
+
+def items_of(items: Iterable[Fields]) -> tuple[Item, ...]:
+    """Decode the JSON objects of keys. A value that was not asked for becomes empty bytes."""
+    return msgspec.convert([each if each["value"] else {**each, "value": ""} for each in items], tuple[Item, ...])
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,12 +5,12 @@ The OpenAPI document defines the paths, methods and request fields. Anything els
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
+import msgspec
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from twisted.web.resource import Resource
@@ -189,7 +189,7 @@ class Api(Resource):
                     response = response or await run()
                 if fields.get("with_text"):
                     response = with_text(response)
-                body = json.dumps(response).encode() + b"\n"
+                body = msgspec.json.format(msgspec.json.encode(response), indent=0) + b"\n"
                 if operation == "range":
                     observe_range(load, caller, fields, len(body))
                 request.reply(200, body)
