@@ -114,6 +114,13 @@ def test_a_range_asks_for_very_many_children_sorted_and_goes_on_below_any_of_the
     assert [path for path, _ in range_at(history, b"/", revision, b"/a/x", 2)] == [b"/a/y", b"/b"]
 
 
+def test_a_range_goes_on_after_the_last_child_of_a_parent() -> None:
+    tree, client, _ = kept()
+    for path in (b"/t", b"/t/a", b"/t/a/x", b"/t/b"):
+        client.create(path)
+    assert [path for path, _ in range_at(tree.raw.history, b"/t", tree.raw.zxid, b"/t/a/y", 10)] == [b"/t/b"]
+
+
 def test_a_slice_of_a_range_ends_earlier_where_each_path_was_touched_often() -> None:
     tree, client, _ = kept()
     history = tree.raw.history

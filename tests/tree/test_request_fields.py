@@ -8,9 +8,17 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError, Reader, encode_buffer, encode_int
-from znoded.jute.records import Acl, CheckRequest, CreateRequest, CreateTtlRequest, DeleteRequest, SetDataRequest
+from znoded.jute.records import (
+    Acl,
+    CheckRequest,
+    CreateRequest,
+    CreateTtlRequest,
+    DeleteRequest,
+    SetAclRequest,
+    SetDataRequest,
+)
 from znoded.tree.acl import OPEN_ACL
-from znoded.tree.request_fields import create_fields, multi_ops, path_and_version
+from znoded.tree.request_fields import create_fields, multi_ops, path_and_version, set_acl_fields
 
 paths = st.sampled_from((b"/a", b"/a", b"/a/b", b"/a/b", b"", None))
 values = st.sampled_from((b"value", b"", None))
@@ -67,6 +75,17 @@ def test_a_write_has_the_fields_of_its_record(write):
     decode = DECODERS[type(write)]
     for record in variants(write.encode()):
         assert outcome(decode, b"abc" + record, 3) == outcome(by_record, type(write), b"abc" + record)
+
+
+@settings(max_examples=60)
+@given(st.builds(SetAclRequest, paths, acls, numbers))
+def test_a_set_acl_has_the_fields_of_its_record(write):
+    def by_acl_record(record):
+        request = SetAclRequest.decode(Reader(record))
+        return request.path, request.acl, request.version
+
+    for record in variants(write.encode()):
+        assert outcome(set_acl_fields, b"abc" + record, 3) == outcome(by_acl_record, record)
 
 
 @settings(max_examples=20)

@@ -339,9 +339,7 @@ class History:
 
     def _children(self, path: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[bytes]:
         """Return the sorted children of `path`, except those whose whole subtree sorts before `low`."""
-        children = self._tree.children.get(path)
-        if not children:
-            return iter(())
+        children = self._tree.children[path]
         if len(children) <= MAX_SORTED_CHILDREN:
             all_sorted: Sequence[bytes] = sorted(children)
         elif path in sorted_children:
