@@ -14,8 +14,11 @@ from kazoo.handlers.threading import KazooTimeoutError
 from tests.cli.in_memory import ALWAYS
 from znoded.cli.connection import bursts
 from znoded.cli.connection.bursts import Burst
+from znoded.cli.connection.kazoo_errors import RequestFailed, errors_for
 from znoded.cli.connection.repeats import BURST_BYTES, BURST_READS, MAX_REPEATS, read_replies
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.subtree.tree_reader import LiveTree
+from znoded.cli.subtree.walk import Walk
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_ustring
 
@@ -129,3 +132,23 @@ def test_reads_are_repeated_as_long_as_each_try_gets_some_replies(memory_server)
         with pytest.raises(SessionMovedError):
             list(read_replies(connection, client, reads(1)))
         assert len(memory_server.sent(Op.EXISTS)) == 1 + MAX_REPEATS
+
+
+def test_a_walk_blames_no_znode_for_a_lost_connection(memory_server):
+    with (connection := Connection(memory_server.address)).open() as client:
+        client.create("/top/leaf", makepath=True)
+        memory_server.before(Op.EXISTS, SessionMovedError, skip=1, times=ALWAYS)
+        with pytest.raises(RequestFailed, match="^/top: "), errors_for("/top"):
+            list(Walk(LiveTree(connection, client), "/top"))
+
+
+def test_a_lost_server_is_named_once(memory_server):
+    def lose_server():
+        with Connection(memory_server.address).open() as client:
+            client.stop()
+            raise ConnectionLoss
+
+    with pytest.raises(RequestFailed) as raised:
+        lose_server()
+    assert raised.value.message.startswith(f"{memory_server.address}: ")
+    assert raised.value.message.count(f"{memory_server.address}: ") == 1

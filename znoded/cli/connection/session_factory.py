@@ -180,6 +180,7 @@ class SessionFactory:
                 return failed  # as after a request that is too large
             causes = connect_causes(addresses, problems, self._tls())
             if NOT_SERVING in causes or not client.connected:
+                causes = causes.removeprefix(f"{failed.path}: ")  # an error without a path names the hosts already
                 return RequestFailed(failed.path, failed.error, causes, is_in_doubt=True)
         from znoded.cli.connection.move_notices import explain_move
 

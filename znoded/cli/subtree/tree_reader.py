@@ -11,10 +11,11 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import click
 from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError
+from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.serialization import read_acl
 
 from znoded.cli.connection.bursts import Reply
-from znoded.cli.connection.kazoo_errors import ERRORS, RequestFailed, errors_for, failure
+from znoded.cli.connection.kazoo_errors import CONNECTION_LOST, ERRORS, RequestFailed, errors_for, failure
 from znoded.cli.connection.repeats import BURST_READS, read_replies, repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import session_text, warn
@@ -59,7 +60,7 @@ Listing: TypeAlias = list[str] | NoNodeError | NoAuthError
 
 
 class TreeReader(Protocol):
-    """Read access to a live, past or backed-up tree. Its methods raise ClickException."""
+    """Read access to a live, past or backed-up tree. Its methods raise ClickException, or Kazoo's connection errors."""
 
     connection: Connection
     #: How many znodes a walk should ask for at once.
@@ -122,6 +123,8 @@ class LiveTree(TreeReader):
                     yield Znode(path, stat, value, acl)
                 elif isinstance(_refusal(first_error), NoAuthError):
                     yield Znode(path, None)
+        except (*CONNECTION_LOST, KazooTimeoutError):
+            raise  # this concerns no one znode, so the command names its own path
         except ERRORS as failed:
             raise failure(path, failed) from failed
 
