@@ -15,6 +15,7 @@ from unittest.mock import patch
 from kazoo.client import KazooClient
 
 from tests.support.server_process import ROOT
+from znoded.cli.connection.bursts import Burst
 from znoded.command import main
 
 MAIN = "import sys; from znoded.command import main; sys.exit(main())"
@@ -89,6 +90,11 @@ def connected(hosts: str, **options):
     finally:
         client.stop()
         client.close()
+
+
+def ops_of(request):
+    """Return the ops of the requests that one entry of Kazoo's queue sends."""
+    return [op for op, _ in request.requests] if isinstance(request, Burst) else [getattr(request, "type", None)]
 
 
 def line_with(process, pattern):

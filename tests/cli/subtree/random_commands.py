@@ -19,7 +19,7 @@ from kazoo.exceptions import NoChildrenForEphemeralsError, NodeExistsError, NoNo
 from kazoo.security import make_digest_acl_credential
 
 from tests.cli.names import NAMES
-from tests.cli.running import Znoded, connected
+from tests.cli.running import Znoded, connected, ops_of
 from tests.cli.subtree.undo_commands import dump_of, last_undo
 from tests.cli.znodes.tree_commands import ANN, Chrooted
 from znoded.cli.connection.zk_client import Connection
@@ -178,16 +178,18 @@ class Run:
 
     @contextmanager
     def other_writer_meanwhile(self, is_free):
-        """Let the other writer act when the command in the block has read the tree, and between its first writes."""
-        send, turns = KazooClient._call, iter(range(INTERLEAVED_WRITES))
+        """Let the other writer act before the first writes of the command in the block. Yield a list of their ops."""
+        send, writes = KazooClient._call, []
 
         def send_second(client, request, result):
-            if client is not self.client and getattr(request, "type", None) in WRITES and next(turns, None) is not None:
-                self.other_writer(is_free)
+            for op in ops_of(request):
+                if client is not self.client and op in WRITES and len(writes) < INTERLEAVED_WRITES:
+                    writes.append(op)
+                    self.other_writer(is_free)
             return send(client, request, result)
 
         with patch.object(KazooClient, "_call", send_second):
-            yield
+            yield writes
 
     def listed(self, root):
         """Return the paths in a subtree, as `find`, `tree` or `ls` print them into a pipe."""
@@ -337,9 +339,10 @@ class Run:
         after = None if case.may_be_too_large and "too large" in dry.err else case.after
         before, own = self.tree, differing(self.tree, after or self.tree)
         busy = {*own, *case.paths} - {"/"}
-        with self.other_writer_meanwhile(lambda path: is_apart(path, busy)):
+        with self.other_writer_meanwhile(lambda path: is_apart(path, busy)) as interleaved:
             done = run("--json")
         assert done.status == (dry or done).status == (after is None), (dry and dry.err, done.err)
+        assert interleaved or not own
         self.tree = without(self.tree, own) | {path: after[path] for path in own if path in after}
         self.check_tree()
         if dry and after and name == "rm":

@@ -7,9 +7,13 @@ from unittest.mock import patch
 import pytest
 from kazoo.client import KazooClient
 
-from tests.cli.running import Znoded
+from tests.cli.running import Znoded, ops_of
 from tests.cli.znodes.tree_commands import Chrooted
 from znoded.cli.subtree import limits
+
+
+def count(calls):
+    return sum(len(ops_of(call.args[1])) for call in calls.call_args_list)
 
 
 class DeepPaths(Chrooted):
@@ -42,7 +46,7 @@ class DeepPaths(Chrooted):
         dump = json.dumps({"format": "znoded-dump", "version": 1, "root": "/", "znodes": znodes}).encode()
         with patch.object(KazooClient, "_call", autospec=True, side_effect=KazooClient._call) as requests:
             znoded.ok("load", "/", stdin=dump)
-            assert requests.call_count < 250
+            assert count(requests) < 250
             requests.reset_mock()
             assert f"did you mean {'/dir' * 60}?" in znoded.fails("get", "/dirr" + "/dir" * 58 + "/dirr")
-            assert requests.call_count < 40
+            assert count(requests) < 40
