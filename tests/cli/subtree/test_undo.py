@@ -104,6 +104,17 @@ class TestWithoutHistory(Undos, RandomCommands):
     def no_admin_listener(self, memory_server):
         memory_server.has_admin = False
 
+    def test_an_undo_refuses_another_cluster_also_without_its_id_option(self, hosts, other, tmp_path):
+        for address in other.address, hosts:
+            Znoded(address).ok("create", "-p", "/twin/f", "old")
+            command = last_undo(Znoded(address)("apply", "/twin", write_files(tmp_path, {"f": b"new"})))
+        words = [*shlex.split(command)[1:], "--hosts", other.address]
+        assert "different clusters" in Znoded().fails(*words)
+        del words[(at := words.index("--cluster-id")) : at + 2]
+        assert "ran on another cluster" in Znoded().fails(*words)
+        undo(Znoded(hosts), command)
+        assert [Znoded(address).ok("get", "/twin/f") for address in (hosts, other.address)] == ["old", "new"]
+
     def test_without_an_id_a_znode_tells_the_clusters_apart(self, hosts, memory_server, other, tmp_path):
         memory_server.is_zookeeper = other.is_zookeeper = True
         for address in hosts, other.address:

@@ -15,6 +15,7 @@ TESTS = [
     "tests/zab_raft/core/test_slow_disks.py",
     "tests/zab_raft/peers/test_liveness.py",
     "tests/zab_raft/peers/test_host_names.py",
+    "tests/zab_raft/peers/test_slow_peers.py",
     "tests/proxy/test_slow_links.py",
     "tests/proxy/test_upstream.py",
 ]

@@ -16,12 +16,13 @@ from znoded.net.rate_limited_log import PERIOD_S
 from znoded.net.sender import DirectSender
 from znoded.zab_raft.causes import Cause, Reason
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
-from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, SendQueue
+from znoded.zab_raft.peers.connection import HANDSHAKE_BYTES_LIMIT, HANDSHAKE_TIMEOUT_S, PeerConnection, SendQueue
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Dialling, Hello, Purpose, Refused
 from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
+from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.refusal_log import LINES_LIMIT, RefusalLog
 
 OWN = Identity(bytes(range(16)), 1, 1, bytes(16))
@@ -72,6 +73,17 @@ def test_a_member_that_joins_during_a_handshake_postpones_it(tmp_path: Path) -> 
         dialling.receive_verdict(transport.value()[4:])
     assert refused.value.cause is Cause.NOT_JOINED_YET
     assert [(event["log_level"], event["outcome"]) for event in events] == [(LogLevel.info, "postponed")]
+
+
+def test_frames_in_the_same_read_as_the_end_of_the_handshake_arrive_whole() -> None:
+    payloads, large = [], bytes(2 * HANDSHAKE_BYTES_LIMIT)
+    connection: Any = PeerConnection(Clock())
+    connection.handshake_received = lambda _payload: connection.open(len(large), len(large), payloads.append)
+    connection.makeConnection(StringTransport())
+    hello = Dialling(Hello(Purpose.FRAMES, OWN, 2, "", Levels().versions, bytes(32)), b"").hello
+    connection.dataReceived(frame(hello) + frame(b"first") + frame(large)[:100])
+    connection.dataReceived(frame(large)[100:])
+    assert payloads == [b"first", large]
 
 
 def test_refusals_are_logged_once_a_minute_and_never_as_a_flood() -> None:

@@ -15,7 +15,7 @@ from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.errors import IsCopy
 from znoded.zab_raft.peers.join import LISTEN_S
 from znoded.zab_raft.replica.members.copy_check import MAX_REFUSED_PERIODS
-from znoded.zab_raft.replica.members.lineage import MAX_TERMS
+from znoded.zab_raft.replica.members.lineage import MAX_TERMS, Lineage
 
 
 @pytest.fixture(autouse=True)
@@ -188,9 +188,9 @@ def test_a_second_process_stops_unless_it_is_at_the_members_address(quick_path, 
     assert [type(each) for each in errors] == [IsCopy] * stops
 
 
-def forked(path, elections=0, writes_since=3, **options):
+def forked(path, elections=0, writes_since=3):
     """Members 1 and 2 go on from their snapshots while member 3 is down. Returns also the writes that they lack."""
-    cell = started(path, log_tail_bytes=0, **options)
+    cell = started(path, log_tail_bytes=0)
     snapshot(cell, 1, 2)
     for number in (2, 1, 2)[:elections]:
         cell.elect(number)
@@ -245,8 +245,9 @@ def test_a_conflict_does_not_keep_the_quorum_from_restarting_and_outlasts_many_e
     assert cell[3].journal.effects[-5:] == lost
 
 
-def test_a_conflict_with_a_leader_of_an_older_release_is_found_in_its_entries(quick_path):
-    cell, lost = forked(quick_path, level=Level.HEALING)
+def test_a_conflict_that_no_lineage_shows_is_found_in_the_leaders_entries(quick_path, monkeypatch):
+    cell, lost = forked(quick_path)
+    monkeypatch.setattr(Lineage, "conflict_with", lambda _self, _other: 0)
     cell[3].start()
     cell.run(6)
     assert cell[3].journal.effects[-5:] == lost
