@@ -49,10 +49,10 @@ def truncate_checkpoint(path: Path) -> None:
 
 
 def move(path: Path) -> None:
-    path.rename(_away(path))
+    path.rename(moved_path(path))
 
 
-def _away(path: Path) -> Path:
+def moved_path(path: Path) -> Path:
     return path.with_name(f"{path.name}-moved")
 
 
@@ -95,7 +95,7 @@ class VanishingFiles:
             watch(AWAY_S)
             for machine in machines:
                 require(machine.replica.lost_files, "no write into lost files", f"{machine.number} raises no alarm")
-                _away(machine.path).rename(machine.path)
+                moved_path(machine.path).rename(machine.path)
             began_s = float("inf")
         deadline_s = world.now_s + OVER_S
         while lost:

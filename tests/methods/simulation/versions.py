@@ -14,8 +14,10 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tests.methods.simulation.vanishing_files import moved_path
 from tests.zab_raft.core.history import require
 from znoded.common.feature_level import CURRENT, Level
 from znoded.config import Config
@@ -154,13 +156,18 @@ def _level_of(entry: Entry) -> int:
 
 def _stored_level(machine: Machine) -> int:
     """The level that the data directory requires. Only the current version replaces a damaged one."""
-    if not (machine.path / "meta").exists():
+    if not _meta_path(machine).exists():
         return Level.BASE
     return meta.level if (meta := _meta_of(machine)) else CURRENT
 
 
+def _meta_path(machine: Machine) -> Path:
+    """Return where the member's meta file is, also while a fault has moved its directory."""
+    return (machine.path if machine.path.exists() else moved_path(machine.path)) / "meta"
+
+
 def _meta_of(machine: Machine) -> Meta | None:
-    path = machine.path / "meta"
+    path = _meta_path(machine)
     try:
         return Meta.decode(path.read_bytes(), str(path))
     except (FileDamaged, FileNotFoundError):
