@@ -1,5 +1,6 @@
 """GET /znode/changes, /znode/history and /znode/revision, on a tree without a server."""
 
+import json
 import random
 from collections import Counter
 from types import SimpleNamespace
@@ -21,6 +22,7 @@ from znoded.tree.jumps import Gap, Jumps
 
 ANN = (b"digest", digest_id(b"ann:pw"))
 PRIVATE = only(*ANN)
+ANN_ENTRY = {"scheme": "digest", "id": ANN[1].decode(), "perms": 31}
 
 
 @pytest.fixture
@@ -149,7 +151,8 @@ def test_a_viewer_sees_only_what_it_could_have_found(tree, limit):
     assert tree.admin.json("/znode/changes?path=/a", user="ann:pw")[1]["has_hidden"] is False
     assert lines(listed(tree, "/a", user="ann:pw")) == lines(listed(tree, "/a"))
     for route in "history", "changes":
-        assert "digest" not in tree.admin.text(f"/znode/{route}?path=/a", user="ann:pw")[1]
+        page = tree.admin.text(f"/znode/{route}?path=/a", user="ann:pw")[1]
+        assert "digest" not in page.replace(json.dumps(ANN_ENTRY), "")  # her own ACL, but no author
         assert "digest:ann" in tree.admin.text(f"/znode/{route}?path=/a", user=SUPER)[1]
 
 
@@ -293,3 +296,28 @@ def test_of_too_many_changes_in_one_multi_the_latest_and_the_first_are_listed(tr
     tree.ann.multi(*[set_data(b"/a")] * 7)
     page = tree.admin.json("/znode/history?path=/a&limit=1")[1]
     assert ([each["previous"]["stat"]["version"] for each in page["changes"]], page["omitted"]) == ([6, 5, 0], 4)
+
+
+@pytest.mark.parametrize("route", ["history", "changes"])
+@pytest.mark.parametrize("writes_between", [0, 20])
+def test_a_change_of_an_acl_has_both_acls_but_none_that_the_caller_may_not_see(tree, route, writes_between):
+    tree.ann.create(b"/a")
+    for acl in (PRIVATE + only(b"world", b"anyone", 1), PRIVATE, OPEN):
+        tree.ann.set_acl(b"/a", acl)
+        for _ in range(writes_between):
+            tree.ann.set(b"/")
+        store(tree, tree.checkpoint)
+
+    def ids(user):
+        page = tree.admin.json(f"/znode/{route}?path=/a", user=user)[1]
+        return [
+            [" ".join(entry["id"] for entry in each[state].get("acl", ())) for state in ("previous", "current")]
+            for each in reversed(page["changes"])
+            if each["kind"] == "acl_changed"
+        ]
+
+    ann = ANN[1].decode()
+    for _ in ("while it exists", "after its deletion"):
+        assert ids(SUPER) == [["anyone", f"{ann} anyone"], [f"{ann} anyone", ann], [ann, "anyone"]]
+        assert ids("") == [["anyone", "ann:x anyone"], ["ann:x anyone", ""]]
+        tree.ann.delete(b"/a")

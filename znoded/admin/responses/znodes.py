@@ -33,7 +33,10 @@ class AclEntry(TypedDict):
 
 
 class ZnodeFields(TypedDict):
-    """A znode's state. In a list of changes it has only the value and the Stat, unless `deleted_after` is given."""
+    """A znode's state. In a list of changes it has only the value and the Stat, unless `deleted_after` is given.
+
+    Both states of an `acl_changed` also have `acl`, unless that ACL denies the caller READ or is too long to be kept.
+    """
 
     value_base64: str | None
     stat: StatFields

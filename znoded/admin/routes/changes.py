@@ -2,28 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 
 from znoded.admin.listener.route import Call
 from znoded.admin.responses.znodes import AuthorFields, ChangeRow, HistoryPage, RevisionLookup
 from znoded.admin.routes.sessions import session_text
-from znoded.admin.routes.znodes import version_fields
+from znoded.admin.routes.znodes import acl_fields, known_identities, version_fields
 from znoded.api.reads import Reads, ZnodeReader, history_errors
 from znoded.net.http.errors import RouteError
 from znoded.net.reactor.interface import wall_ms
 from znoded.tree.history.authors import decode_author
-from znoded.tree.history.block import CREATED, Block, ChangeKind
+from znoded.tree.history.block import ACL_CHANGED, CREATED, NOBODY, Block, ChangeKind, kept_acl
+from znoded.tree.history.history import Compacted, PastNode
 from znoded.tree.history.log import NEWEST
 from znoded.tree.history.rights import PastRights, Version
 from znoded.tree.history.segment import OF_CHILDREN, first_revision
+from znoded.tree.tree import Tree
 
 PAGE_CHANGES = 100
 MAX_PAGE_CHANGES = 1_000
 #: The most changes on a page. One multi can change a znode tens of thousands of times; beyond this limit, only the
 #: multi's earliest change is listed.
 MAX_LISTED = 5_000
-#: A page ends once its values total this many bytes.
+#: A page ends once its values and ACLs total this many bytes.
 PAGE_BYTES = 4 * 1024 * 1024
+#: The JSON overhead of one ACL entry.
+ACL_ENTRY_BYTES = 40
 #: A time at most this far ahead of this server's clock means "now", since the caller's clock may differ.
 CLOCK_SKEW_MS = 5_000
 
@@ -94,7 +101,7 @@ class Changes:
         before = min(before or revision + 1, revision + 1)
         with history_errors():
             rights = await reader.past_rights([(path, oldest)])
-            page = _Page(path, rights, before, limit, call.is_operator)
+            page = _Page(path, rights, before, limit, partial(change_fields, tree, call))
             touches = history.log.touches_of(path, oldest)
             for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
                 if key == NEWEST or first_revision(key) < before:
@@ -116,10 +123,12 @@ class Changes:
 class _Page:
     """Collects one page of a znode's changes, newest first. A revision is never split across pages."""
 
-    def __init__(self, path: bytes, rights: PastRights, before: int, limit: int, is_operator: bool) -> None:
+    def __init__(
+        self, path: bytes, rights: PastRights, before: int, limit: int, fields: Callable[[Block, int], ChangeRow]
+    ) -> None:
         self._path = path
         self._rights = rights
-        self._is_operator = is_operator
+        self._fields = fields
         self._limit = limit
         self._size_bytes = 0
         self._before = before
@@ -148,8 +157,8 @@ class _Page:
             if len(self.changes) == MAX_LISTED:
                 self.changes.pop()
                 self.omitted += 1
-            self._size_bytes += len(block.before(index)) + len(block.after(index))
-            self.changes.append(change_fields(block, index, self._is_operator))
+            self.changes.append(self._fields(block, index))
+            self._size_bytes += len(block.before(index)) + len(block.after(index)) + acl_bytes(self.changes[-1])
 
 
 def version_of(block: Block, index: int) -> Version:
@@ -163,17 +172,45 @@ def may_see(rights: PastRights, block: Block, index: int) -> bool:
     return rights.allow(*version_of(block, index), block.acl(index))
 
 
-def change_fields(block: Block, index: int, is_operator: bool) -> ChangeRow:
+def change_fields(tree: Tree, call: Call, block: Block, index: int) -> ChangeRow:
     """Return the change at `index` in a block of the tree's history as JSON. Only operators see who made it."""
     previous, current = block.before(index), block.after(index)
-    return {
+    row: ChangeRow = {
         "revision": block.revisions[index],
         "kind": ChangeKind(block.kinds[index]).name.lower(),
         "time_ms": block.time_ms(index),
         "previous": version_fields(previous) if previous else None,
         "current": version_fields(current) if current else None,
-        "author": author_fields(block.author(index), is_operator),
+        "author": author_fields(block.author(index), call.is_operator),
     }
+    if block.kinds[index] == ACL_CHANGED:
+        identities = call.viewer.identities
+        for fields, state in zip((row["previous"], row["current"]), _acl_states(tree, block, index), strict=False):
+            # An ACL is part of the znode's state, so one that denied the caller READ stays hidden, as at /znode.
+            if fields and kept_acl(state.acl) != NOBODY and tree.may_read(state.path, state.acl, identities):
+                fields["acl"] = acl_fields(tree, state, identities, known_identities(call))
+    return row
+
+
+def _acl_states(tree: Tree, block: Block, index: int) -> Iterator[PastNode]:
+    """Yield the znode before the change of its ACL at `index` and, if the history still has it, after the change.
+
+    A change stores only the old ACL. The new one is the old ACL of the znode's next change, or the present one.
+    """
+    path = block.paths[index]
+    yield PastNode(path, block.before(index), block.acl(index))
+    if (following := block.find_change(path, index + 1)) is not None:
+        yield PastNode(path, block.after(index), block.acl(following))
+    else:
+        with suppress(Compacted):
+            if state := tree.history.node_at(path, block.revisions[index]):
+                yield state
+
+
+def acl_bytes(row: ChangeRow) -> int:
+    """Return about how many bytes the ACLs of a change take as JSON."""
+    states = filter(None, (row["previous"], row["current"]))
+    return sum(len(entry["id"]) + ACL_ENTRY_BYTES for state in states for entry in state.get("acl", ()))
 
 
 def author_fields(stored: bytes, is_operator: bool) -> AuthorFields | None:

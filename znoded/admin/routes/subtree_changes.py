@@ -19,6 +19,7 @@ from znoded.admin.routes.changes import (
     MAX_PAGE_CHANGES,
     PAGE_BYTES,
     PAGE_CHANGES,
+    acl_bytes,
     author_fields,
     change_fields,
     may_see,
@@ -27,7 +28,6 @@ from znoded.admin.routes.changes import (
 from znoded.admin.routes.znodes import known_identities, znode_fields
 from znoded.api.reads import Reads, ZnodeReader, history_errors
 from znoded.net.http.errors import bad_request
-from znoded.tree.acl import size_bytes
 from znoded.tree.history.block import CREATED, DELETED, Block
 from znoded.tree.history.history import PastNode
 from znoded.tree.paths import parent_of
@@ -42,8 +42,6 @@ MAX_PAUSE_MS = 10_000
 MAX_COMPLETED = 64
 #: The changes that are examined in one reactor iteration.
 SLICE_CHANGES = 500
-#: The JSON overhead of one ACL entry.
-ACL_ENTRY_BYTES = 40
 
 #: A cursor: a revision, how many of its changes were listed, and the first revision of each listed mass deletion.
 _CURSOR = re.compile(rb"\d{1,19}(?:,\d{1,19}){1,%d}" % (MAX_COMPLETED + 1))
@@ -127,7 +125,7 @@ class SubtreeChanges:
 
     def _fields(self, call: Call, block: Block, index: int) -> ChangeRow:
         """Return a change as JSON. For a `deleted_after` query, add the deleted znode's ACL and container/TTL."""
-        fields, path = change_fields(block, index, call.is_operator), block.paths[index]
+        fields, path = change_fields(self._reads.tree, call, block, index), block.paths[index]
         if call.text("deleted_after"):
             deleted = PastNode(path, block.before(index), block.acl(index), block.lifetime(index))
             fields["previous"] = znode_fields(self._reads.tree, deleted, call.viewer.identities, known_identities(call))
@@ -270,11 +268,12 @@ class _Page:
             if deletions.count >= MIN_FOLDED:
                 return deletions
             entries = deletions.listed
-        entries.append((self._count, self._fields(block, index)))
+        row = self._fields(block, index)
+        entries.append((self._count, row))
         self._count += 1
-        self._size_bytes += len(block.paths[index]) + len(block.before(index)) + len(block.after(index))
-        if acl := block.acl(index):
-            self._size_bytes += size_bytes(acl) + len(acl) * ACL_ENTRY_BYTES
+        self._size_bytes += (
+            len(block.paths[index]) + len(block.before(index)) + len(block.after(index)) + acl_bytes(row)
+        )
         return deletions
 
     def _mark_full(self) -> None:

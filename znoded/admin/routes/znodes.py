@@ -76,10 +76,15 @@ def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Ide
     """Return a znode's value, Stat, ACL, container flag and TTL as JSON. The caller must have checked read access."""
     return {
         **version_fields(found.node),
-        "acl": _acl(found.acl, _may_see_hashes(tree, found, identities), known),
+        "acl": acl_fields(tree, found, identities, known),
         "container": found.kind == CONTAINER,
         "ttl_ms": found.kind or None,
     }
+
+
+def acl_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> list[AclEntry]:
+    """Return a znode's ACL as JSON, with the password hashes masked that the caller may not see."""
+    return _acl(found.acl, _may_see_hashes(tree, found, identities), known)
 
 
 def packed_znodes(
