@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 from dataclasses import asdict
 
+import msgspec
+
 from znoded.access.viewer import Viewer
+from znoded.admin.responses.migration import MigrationStatus
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE
-from znoded.migrate.checks.session_locator import Strays
+from znoded.migrate.checks.session_locator import Straggler, Strays
 from znoded.migrate.checks.survey import Report, SurveyResult
 from znoded.migrate.live.status import GUESSABLE, HIDDEN, problems_of, status_of, without_hidden_paths
 from znoded.tree.acl import SUPER
@@ -32,6 +35,12 @@ def situation(phase=Phase.FOLLOWING, leader=(), other=(), strays=(), silent=(), 
 
 def status(*phase, waived=(), **facts):
     return status_of(*situation(*phase, **facts), True, waived)
+
+
+def test_the_status_has_the_keys_and_the_types_of_its_response():
+    found = status(strays=[42], waived=[Check.SESSIONS], silent=[103])
+    found.stragglers = [Straggler("0x2a", "client:1", "zk:2181", "server.1 (zk)", 9_000, 1, ["/lock"])]
+    assert msgspec.convert(asdict(found), MigrationStatus) == asdict(found)
 
 
 def test_the_status_has_the_figures_of_the_tree_and_the_leader():

@@ -19,7 +19,6 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from znoded.access.viewer import Viewer
-from znoded.admin.responses.migration import StragglerRow
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Link
@@ -159,17 +158,6 @@ class Straggler:
     timeout_ms: int
     ephemerals_count: int
     ephemerals: list[str]
-
-    def to_json(self) -> StragglerRow:
-        return {
-            "session": self.session,
-            "address": self.address,
-            "connected_at": self.connected_at,
-            "opened_at": self.opened_at,
-            "timeout_ms": self.timeout_ms,
-            "ephemerals_count": self.ephemerals_count,
-            "ephemerals": self.ephemerals,
-        }
 
 
 def stragglers_of(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import asdict
 from typing import Any
 
 from twisted.logger import Logger
@@ -42,7 +43,7 @@ class Migration:
         viewer = _viewer_of(call)
         with refusals():
             status = await self._control.status(viewer, _waived_in_query(call))
-        return json_reply(self._control.mask_paths(viewer, status.to_json()), indent=2)
+        return json_reply(self._control.mask_paths(viewer, asdict(status)), indent=2)
 
     async def verify(self, call: Call) -> Reply:
         """Compare the cluster's tree and settings with ZooKeeper's, and report the problems found."""

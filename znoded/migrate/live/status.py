@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from znoded.access.viewer import Viewer
-from znoded.admin.responses.migration import MigrationStatus
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS, Check, Problem, judge
 from znoded.migrate.checks.old_ports import accepting
 from znoded.migrate.checks.probe import UNIDENTIFIED
@@ -81,29 +80,6 @@ class Status:
         self.blockers += judgement.blockers
         self.failed_checks |= judgement.failed
         self.waived_checks |= judgement.waived
-
-    def to_json(self) -> MigrationStatus:
-        return {
-            "phase": self.phase,
-            "zxid": self.zxid,
-            "step": self.step,
-            "next": self.next,
-            "blockers": self.blockers,
-            "warnings": self.warnings,
-            "link": self.link,
-            "link_address": self.link_address,
-            "lag_txns": self.lag_txns,
-            "sessions": self.sessions,
-            "sessions_elsewhere_count": self.sessions_elsewhere_count,
-            "sessions_elsewhere": self.sessions_elsewhere,
-            "stragglers": [each.to_json() for each in self.stragglers],
-            "last_foreign_write_ms": self.last_foreign_write_ms,
-            "open_ports": self.open_ports,
-            "stray_writes": self.stray_writes,
-            "passwords_guessable": self.passwords_guessable,
-            "failed_checks": self.failed_checks,
-            "waived_checks": self.waived_checks,
-        }
 
 
 def status_of(tree: Tree, surveyed: SurveyResult | None, is_configured: bool, waived: Collection[Check]) -> Status:
