@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 
+import msgspec
+
 from znoded.config.zoo_cfg.servers import WILDCARDS, server_line
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.ports import listen_at
@@ -33,6 +35,10 @@ class Offer:
     #: The (interface, port) of ZooKeeper's plain and TLS client listeners. An empty interface means all.
     plain: tuple[str, int] | None
     secure: tuple[str, int] | None
+
+    def __post_init__(self) -> None:
+        for line in self.lines.values():
+            server_line(line)  # raises ValueError
 
     def host_of(self, server: int) -> str:
         """Return the host in the `server.N` line for `server`; empty if it is a wildcard."""
@@ -56,31 +62,6 @@ class Status:
     has_verified: bool
     #: Whether the machine is restarting its member, or is about to.
     claims_restart: bool
-
-
-def offer_of(fields: object) -> Offer:
-    """Build an `Offer` from decoded JSON; the inverse of `asdict`. Raises ValueError."""
-    match fields:
-        case {"server": int(server), "peer_port": int(port), "lines": dict(lines), "plain": plain, "secure": secure}:
-            for line in lines.values():
-                server_line(str(line))
-            return Offer(
-                server,
-                port,
-                {str(n): str(line) for n, line in lines.items()},
-                _parse_address(plain),
-                _parse_address(secure),
-            )
-    raise ValueError("not an offer")
-
-
-def _parse_address(value: object) -> tuple[str, int] | None:
-    match value:
-        case None:
-            return None
-        case [str(interface), int(port)]:
-            return interface, port
-    raise ValueError("not an interface and a port")
 
 
 @contextmanager
@@ -112,11 +93,9 @@ def serve_status(interface: str, port: int, get_status: Callable[[], Status]) ->
 def query(host: str, port: int) -> Status | None:
     """Fetch the status of `znoded migrate run` on another machine. Return None if there is no valid response."""
     with (
-        suppress(OSError, ValueError, KeyError, TypeError, RecursionError),
+        suppress(OSError, ValueError, msgspec.ValidationError, RecursionError),
         socket.create_connection((host.strip("[]"), port), TIMEOUT_S) as connection,
         connection.makefile("rb") as stream,
     ):
-        fields = json.loads(stream.readline(MAX_LINE_BYTES))
-        has_verified, claims_restart = bool(fields["has_verified"]), bool(fields["claims_restart"])
-        return Status(offer_of(fields["offer"]), str(fields["mode"]), has_verified, claims_restart)
+        return msgspec.convert(json.loads(stream.readline(MAX_LINE_BYTES)), Status)
     return None

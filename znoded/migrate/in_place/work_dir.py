@@ -13,12 +13,14 @@ from enum import Enum
 from pathlib import Path
 from typing import BinaryIO
 
+import msgspec
+
 from znoded.common.atomic_file import atomic_file
 from znoded.config.toml_writing import to_toml
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.plan import Edit, Plan, ensemble_files, member_config
 from znoded.migrate.in_place.ports import Ports
-from znoded.migrate.in_place.rendezvous import Offer, offer_of
+from znoded.migrate.in_place.rendezvous import Offer
 from znoded.zab_raft.storage.files import Files
 
 FORMAT = 1
@@ -79,11 +81,11 @@ class WorkDir:
             if fields.pop("format") != FORMAT:
                 raise MigrationError(f"{path} was written by another version of znoded; go on with that version")
             edits = [Edit(**each | {"owner": tuple(each["owner"])}) for each in fields["edits"]]
-            parts = {"offer": offer_of(fields["offer"]), "ports": Ports(*fields["ports"]), "edits": edits}
+            parts = {"offer": msgspec.convert(fields["offer"], Offer), "ports": Ports(*fields["ports"]), "edits": edits}
             return Plan(**fields | parts | {"owner": tuple(fields["owner"])})
         except FileNotFoundError:
             return None
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
+        except (ValueError, KeyError, TypeError, AttributeError, msgspec.ValidationError) as error:
             raise MigrationError(f"{path} is corrupt; ZooKeeper's original files are in {self.path}/saved") from error
 
     def write_plan(self, plan: Plan) -> None:
@@ -100,11 +102,10 @@ class WorkDir:
         """Load each machine's ZooKeeper and peer addresses, by server id. Empty until `write_member` has saved them."""
         path = self.path / "offers.json"
         try:
-            offers = map(offer_of, json.loads(path.read_bytes()))
-            return {offer.server: offer for offer in offers}
+            return {offer.server: offer for offer in msgspec.convert(json.loads(path.read_bytes()), list[Offer])}
         except FileNotFoundError:
             return {}
-        except (ValueError, TypeError) as error:
+        except (ValueError, msgspec.ValidationError) as error:
             raise MigrationError(f"{path} is corrupt; remove it, and repeat the command on every machine") from error
 
     def write_member(self, plan: Plan, offers: Mapping[int, Offer]) -> None:
