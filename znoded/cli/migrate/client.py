@@ -16,7 +16,7 @@ from znoded.admin.responses.endpoint import Endpoint
 from znoded.admin.responses.migration import VERIFY, CheckResults, RehearsalStats, Verification, Waivers
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import admin_options
-from znoded.cli.output import failing_on, print_json
+from znoded.cli.output import failing_on, json_option, print_json
 from znoded.migrate.checks.named import CHECKS, lines_of
 from znoded.migrate.errors import RequestFailed
 
@@ -87,8 +87,10 @@ class MigrationClient:
 
 
 def migration_options(command: Callable[..., int | None]) -> Callable[..., int | None]:
-    """Add the admin connection options to a click command, and pass it a `MigrationClient` as `admin`."""
+    """Add --json, --waive and the admin options to a click command, and pass it a `MigrationClient` as `admin`."""
 
+    @json_option
+    @waive_option
     @admin_options
     @wraps(command)
     def with_client(admin: AdminClient, **others: object) -> int | None:

@@ -22,11 +22,9 @@ from znoded.cli.migrate.client import (
     migration_options,
     report,
     verdict_lines,
-    waive_option,
     waived_lines,
 )
 from znoded.cli.migrate.run import run
-from znoded.cli.output import json_option
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS
 
 SESSIONS_SHOWN = 10
@@ -45,8 +43,6 @@ migrate.add_command(run)
 
 
 @migrate.command()
-@json_option
-@waive_option
 @migration_options
 def status(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """Show the phase, the next step and what blocks it."""
@@ -92,8 +88,6 @@ def _straggler_text(straggler: StragglerRow) -> str:
 
 
 @migrate.command()
-@json_option
-@waive_option
 @migration_options
 def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int:
     """Check the tree against ZooKeeper's digest, and that each member's settings suit ZooKeeper's setup and traffic."""
@@ -104,8 +98,6 @@ def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int
 
 @migrate.command()
 @click.option("--force", is_flag=True, help="Skip the checks. Without a link, writes that only ZooKeeper has are lost.")
-@json_option
-@waive_option
 @migration_options
 def cutover(admin: MigrationClient, force: bool, as_json: bool, waive: tuple[str, ...]) -> None:
     """Make the znoded cluster commit writes itself from now on, instead of following ZooKeeper."""
@@ -115,8 +107,6 @@ def cutover(admin: MigrationClient, force: bool, as_json: bool, waive: tuple[str
 
 
 @migrate.command()
-@json_option
-@waive_option
 @migration_options
 def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """Before the cutover: send Curator clients back to ZooKeeper. Open ZooKeeper's client ports first."""
@@ -131,8 +121,6 @@ def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> No
 
 @migrate.command()
 @click.option("--discard", is_flag=True, help="Replace the cluster's tree by ZooKeeper's, after they have diverged.")
-@json_option
-@waive_option
 @migration_options
 def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[str, ...]) -> None:
     """Undo `migrate retreat`, which sent clients back to ZooKeeper. With --discard, reload ZooKeeper's tree instead."""
@@ -144,8 +132,6 @@ def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[st
 
 
 @migrate.command()
-@json_option
-@waive_option
 @migration_options
 def finish(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """End the migration. New sessions get secret passwords, so they cannot move back to ZooKeeper."""
