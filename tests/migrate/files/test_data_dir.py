@@ -1,6 +1,7 @@
 """Directories of real servers give the state those servers had; damage that ZooKeeper overlooks is refused."""
 
 import base64
+from contextlib import nullcontext
 from zlib import adler32
 
 import pytest
@@ -202,5 +203,5 @@ def test_an_import_is_refused_if_zookeeper_writes_during_it(tmp_path):
 
     (tmp_path / "log.1").write_bytes(files.log([files.txn(1, *files.create(b"/a"))]))
     with pytest.raises(MigrationError, match=f"still writing to {tmp_path}"):
-        Import(Source(str(tmp_path)), progress=write_a_new_log)
+        Import(Source(str(tmp_path)), progress=lambda *_: nullcontext(write_a_new_log))
     assert b"/b" in Import(Source(str(tmp_path))).tree.nodes

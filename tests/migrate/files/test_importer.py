@@ -1,5 +1,7 @@
 """What an import takes, says and writes, and what in the data would not work at a member."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from tests.migrate import zookeeper_files as files
@@ -64,7 +66,7 @@ def test_a_write_to_the_log_directory_during_the_import_is_noticed(quick_path):
         written(quick_path / "logs", log_of(1, opened(1))),
     )
     with pytest.raises(MigrationError, match=str(logs)):
-        Import(Source(str(data), str(logs)), lambda *_: written(logs, log_of(2, opened(2))))
+        Import(Source(str(data), str(logs)), lambda *_: nullcontext(lambda _: written(logs, log_of(2, opened(2)))))
 
 
 def test_zookeeper_may_have_writes_unless_its_files_show_that_it_has_none(quick_path, monkeypatch):

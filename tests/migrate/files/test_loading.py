@@ -1,6 +1,7 @@
 """Which sets of snapshots and logs make a whole history, and what the operator is told about the others."""
 
 import itertools
+from contextlib import nullcontext
 
 import pytest
 
@@ -191,10 +192,11 @@ def test_the_last_zxid_is_that_of_a_write_in_any_file(new):
 
 
 def test_progress_is_reported_by_file(new):
-    contents, reports = snapshot(3, state=state_after(files.create(b"/a", bytes(1_500_000)))) | log(4, 5), []
-    ZooKeeperDirectory(str(new(contents)), progress=lambda *report: reports.append(report)).load()
-    ends = [(name, len(content), len(content)) for name, content in contents.items()]
-    assert list(dict.fromkeys(reports)) == [("snapshot.3", 1 << 20, ends[0][2]), *ends]
+    contents, bars = snapshot(3, state=state_after(files.create(b"/a", bytes(1_500_000)))) | log(4, 5), {}
+    ZooKeeperDirectory(str(new(contents)), progress=lambda *bar: nullcontext(bars.setdefault(bar, []).append)).load()
+    assert list(bars) == [(name, len(content)) for name, content in contents.items()]
+    assert [sum(steps) for steps in bars.values()] == [len(content) for content in contents.values()]
+    assert bars["snapshot.3", len(contents["snapshot.3"])][0] == 1 << 20
 
 
 def test_the_rank_is_by_the_current_epoch_in_decimal_and_not_by_the_accepted_one(new):

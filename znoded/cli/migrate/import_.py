@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
-
 import click
 
 from znoded.cli.backup.restore import warn_of_neighbours
@@ -57,7 +55,7 @@ def import_(
         if data_dir is not None:
             _check_target(data_dir, zk_data_dir, log_dir)
         with interrupted_by_sigterm():
-            imported = _read(Source(zk_data_dir, log_dir, snapshot_only, ignore_digest, accept_partial))
+            imported = Import(Source(zk_data_dir, log_dir, snapshot_only, ignore_digest, accept_partial), byte_progress)
             _report(imported, settings)
             if data_dir is not None and not dry_run:
                 erase_if_unused(data_dir, OfflineTree())
@@ -76,11 +74,6 @@ def _check_target(data_dir: str, *sources: str | None) -> None:
         check_unused(data_dir)
 
 
-def _read(source: Source) -> Import:
-    with ExitStack() as held:
-        return Import(source, _FileBars(held).update)
-
-
 def _report(imported: Import, settings: Config) -> None:
     for name, value in imported.summary():
         click.echo(f"{name + ':':<11}{value}")
@@ -88,20 +81,3 @@ def _report(imported: Import, settings: Config) -> None:
         click.echo(f"note: {note}")
     for finding in findings(imported.tree, settings):
         click.echo(f"warning: {finding.text}")
-
-
-class _FileBars:
-    """Shows a progress bar for the file being read, and starts a new bar for each file."""
-
-    def __init__(self, held: ExitStack) -> None:
-        self._held = held
-        self._name = ""
-        self._done_bytes = 0
-
-    def update(self, name: str, done_bytes: int, size_bytes: int) -> None:
-        if name != self._name:
-            self._held.close()
-            self._advance = self._held.enter_context(byte_progress(name, size_bytes))
-            self._name, self._done_bytes = name, 0
-        self._advance(done_bytes - self._done_bytes)
-        self._done_bytes = done_bytes

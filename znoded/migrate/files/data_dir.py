@@ -7,7 +7,7 @@ import io
 import re
 import zlib
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
@@ -36,8 +36,8 @@ _EPOCH = re.compile(rb"\s*([0-9]{1,9})\s*")
 _OTHER_SERVER = "use the directory of another server of the ensemble, or a backup"
 _TAKE_PARTIAL = "if the logs are lost, import with --accept-partial, and the last writes may be partial"
 
-#: A progress callback. It gets the name of the current file, the bytes read so far, and the file's size.
-Progress = Callable[[str, int, int], None]
+#: Shows the progress of reading a file, given its name and size. The block gets a callback for each count of bytes.
+Progress = Callable[[str, int], AbstractContextManager[Callable[[int], None]]]
 
 
 class _LogsMissing(MigrationError):
@@ -78,7 +78,7 @@ class ZooKeeperDirectory:
         self._log = _folder(log_dir) if log_dir else self._data
         # ZooKeeper creates `version-2` at startup, so a log directory without it may be an unmounted disk.
         self._is_log_dir_known = log_dir is not None and self._log.absolute().name == FOLDER
-        self._progress = progress
+        self._progress: Progress = progress or (lambda _name, _size_bytes: nullcontext(lambda _count: None))
         self._snapshots = _files(self._data, _SNAPSHOT_NAME)
         self._logs = _files(self._log, _LOG_NAME)
         #: The zxid of the last write in a snapshot's name, ignoring elections.
@@ -318,19 +318,21 @@ class ZooKeeperDirectory:
             raise MigrationError(f"{path} does not hold a number; {_OTHER_SERVER}")
         return int(number[1])
 
-    def _open(self, path: Path) -> BinaryIO:
-        return io.BufferedReader(_ReportingFile(path, self._progress), CHUNK_BYTES)
+    @contextmanager
+    def _open(self, path: Path) -> Iterator[BinaryIO]:
+        with self._progress(path.name, path.stat().st_size) as advance, _ReportingFile(path, advance) as file:
+            yield io.BufferedReader(file, CHUNK_BYTES)
 
 
 class _ReportingFile(io.FileIO):
-    def __init__(self, path: Path, progress: Progress | None) -> None:
+    def __init__(self, path: Path, advance: Callable[[int], None]) -> None:
         super().__init__(path)
-        self._shown_name, self._size_bytes, self._progress = path.name, path.stat().st_size, progress
+        self._advance, self._shown_bytes = advance, 0
 
     def readinto(self, buffer: Any) -> int:
         count = super().readinto(buffer) or 0
-        if self._progress:
-            self._progress(self._shown_name, self.tell(), self._size_bytes)
+        self._advance(self.tell() - self._shown_bytes)  # not `count`: the reader of a torn log seeks back
+        self._shown_bytes = self.tell()
         return count
 
 
