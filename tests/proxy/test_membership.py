@@ -4,7 +4,6 @@ import pytest
 
 from tests.proxy.harness import TUNNEL, A, B, C, D, cluster, set_members
 from tests.server.harness import Client, create
-from znoded.cli.cluster.cluster_view import ProxyView
 from znoded.cli.cluster.status import _print_proxies
 from znoded.common.feature_level import CURRENT
 from znoded.jute.primitives import JuteError, Reader
@@ -77,7 +76,8 @@ def test_the_warning_comes_with_the_last_member_and_goes_with_a_new_one(net, cap
     assert warnings_at(server) == [""]
     set_members(net, server, A)
     assert warnings_at(server) == [SINGLE]
-    _print_proxies([ProxyView("edge", "host:1", "member 1", 0, 0, "0.4.0", SINGLE)])
+    row = {"name": "edge", "address": "host:1", "via": "", "member": 1, "connections": 0, "lag_ms": 0, "version": "1"}
+    _print_proxies([row | {"warning": SINGLE}])
     assert f"proxy edge: {SINGLE}" in capsys.readouterr().out
     set_members(net, server, A, B)
     assert warnings_at(server) == [""]

@@ -11,7 +11,7 @@ from http import HTTPStatus
 
 import click
 
-from znoded.admin.responses.cluster import CELLS, CLUSTER, CONF, ENVI, MEMBERS, MONITOR, PROXIES, SRVR, ClusterStatus
+from znoded.admin.responses.cluster import CLUSTER, CONF, ENVI, MEMBERS, MONITOR, PROXIES, SRVR, ClusterStatus
 from znoded.cli.cluster.address_checks import Published
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_errors import unsupported_listener
@@ -22,7 +22,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
 from znoded.common.addresses import Address, dial_address, host_of
 from znoded.status.health_warnings import ServerMetrics
-from znoded.status.rows import MemberList, MemberRow, ProxyRow, ServerRow
+from znoded.status.rows import MemberList, MemberRow, ServerRow
 
 #: Maps `srvr` labels to `mntr` keys. `srvr` is needed because ZooKeeper disables `mntr` by default.
 _SRVR_KEYS = {
@@ -85,31 +85,6 @@ class MemberView:
         with suppress(KeyError, ValueError):
             return int(self.metrics[key], 0)
         return None
-
-
-@dataclass(frozen=True, slots=True)
-class ProxyView:
-    """A proxy's state, as reported by its `upstream`, the member or proxy that it follows."""
-
-    name: str
-    address: str
-    upstream: str
-    connections: int
-    lag_ms: int
-    version: str
-    warning: str
-
-
-@dataclass(frozen=True, slots=True)
-class CellView:
-    """The state of one of the clusters (cells) behind a proxy. `problem` says why the proxy does not serve it."""
-
-    name: str
-    upstream: str | None
-    connections: int
-    tenants: int
-    znodes: int
-    problem: str | None
 
 
 @dataclass(slots=True)
@@ -288,45 +263,6 @@ def _estimate_lags(view: ClusterView) -> None:
         zxid = member.count("zxid")
         if member.lag_entries is None and newest and zxid is not None and zxid >> 32 == newest >> 32:
             member.lag_entries = max(newest - zxid, 0)
-
-
-def proxies_of(admin: AdminClient) -> list[ProxyView]:
-    """Fetch all proxies of the cluster, or the downstream proxies if `admin` is a proxy. Raises ClickException."""
-    return [
-        ProxyView(
-            each["name"],
-            each["address"],
-            _upstream(each),
-            each["connections"],
-            each["lag_ms"],
-            each["version"],
-            each["warning"],
-        )
-        for each in admin.json(PROXIES)["proxies"]
-    ]
-
-
-def cells_of(admin: AdminClient) -> list[CellView]:
-    """Fetch the clusters (cells) behind a proxy that serves several. Raises ClickException.
-
-    The list is empty for any other server, and if the URL of `admin` selects just one of those clusters.
-    """
-    response = admin.json_if_found(CELLS)
-    return [
-        CellView(
-            each["name"],
-            each["upstream"] or None,
-            each["connections"],
-            each["tenants"],
-            each["znodes"],
-            each["fault"] or None,
-        )
-        for each in (response["cells"] if response else ())
-    ]
-
-
-def _upstream(proxy: ProxyRow) -> str:
-    return str(proxy["via"] or ("this server" if proxy["member"] is None else f"member {proxy['member']}"))
 
 
 def membership_of(admin: AdminClient) -> ClusterView:

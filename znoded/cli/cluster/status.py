@@ -6,24 +6,20 @@ import math
 import os
 import time
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict
 from typing import NamedTuple
 
 import click
 from rich.filesize import decimal
 
+from znoded.admin.responses.cluster import CELLS, PROXIES
 from znoded.cli.cluster.address_checks import probe_addresses, published_at_hosts
 from znoded.cli.cluster.cluster_view import (
     FILES_LOST,
-    CellView,
     ClusterView,
     MemberView,
-    ProxyView,
     add_hosts_reasons,
-    cells_of,
     failing_hosts,
     fetch_view,
-    proxies_of,
     warn_not_serving,
 )
 from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_loss, zone_summary
@@ -38,6 +34,7 @@ from znoded.common.feature_level import LAST_RELEASE, release_name
 from znoded.common.input_files import read_text
 from znoded.common.units import counted, rough_duration
 from znoded.status.health_warnings import ServerMetrics, health_warnings
+from znoded.status.rows import CellRow, ProxyRow
 from znoded.zab_raft.causes import HANDSHAKE_FAILS
 
 
@@ -108,7 +105,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     warnings = health_warnings(view.servers, time.time())
     warnings += probe_addresses(view.published or published_at_hosts(connection)).warnings()
     leader = view.leader
-    proxies = proxies_of(admin) if admin else []
+    proxies = admin.json(PROXIES)["proxies"] if admin else []
     failed = [each for each in view.members if each.problem]
     if advice := remedy(connection, "\n".join(each.problem for each in failed if each.is_unreachable)):
         if connection.profile and not as_json and all("certificate" in each.problem for each in view.members):
@@ -117,9 +114,10 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     all_serve = (leader is not None or view.has_only_proxies) and (
         not failed or _are_outside_hosts(failed, connection, admin)
     )
-    cells = cells_of(admin) if admin and view.has_only_proxies else []
+    behind = admin.json_if_found(CELLS) if admin and view.has_only_proxies else None  # only a proxy of several clusters
+    cells = behind["cells"] if behind else []
     alarms = max(member.count("divergence_alarms") or 0 for member in view.members)
-    is_sound = all_serve and not alarms and not any(cell.problem for cell in cells)
+    is_sound = all_serve and not alarms and not any(cell["fault"] for cell in cells)
     is_healthy = is_sound and not any(map(_fault, view.members))
     exit_status = int(view.has_silent_outsider or not (is_healthy if strict else is_sound))
     source = leader if leader and leader.metrics else max(view.members, key=lambda member: len(member.metrics))
@@ -141,8 +139,8 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
             "feature_level": upgrade.level,
             "upgrade": upgrade.phase,
         }
-        servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
-        servers |= {"cells": list(map(asdict, cells))} if cells else {}
+        servers = {"members": list(map(_fields, view.members)), "proxies": list(map(_proxy_fields, proxies))}
+        servers |= {"cells": list(map(_cell_fields, cells))} if cells else {}
         print_json({**head, **totals, **sizes, **memory, **servers})
         return exit_status
     headline = _cells_headline(view.members[0], cells, is_healthy) if cells else _headline(view, is_healthy)
@@ -151,7 +149,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     print_wrapped(headline, "red" if not is_healthy else "yellow" if warnings else "green")
     if cells:
         print_fitted(CELL_HEADINGS, map(_cell_row, cells))
-        _print_reasons((cell.name, cell.problem) for cell in cells)
+        _print_reasons((cell["name"], cell["fault"]) for cell in cells)
     else:
         level = [f"feature level {upgrade.level} ({upgrade.phase})"] if upgrade.phase else []
         _print_cluster(view, totals, [*_sizes(source), *level])
@@ -297,24 +295,29 @@ def _print_reasons(reasons: Iterable[tuple[str, str | None]]) -> None:
             print_wrapped(f"{name}: {reason}")
 
 
-def _cells_headline(proxy: MemberView, cells: list[CellView], is_healthy: bool) -> str:
-    served = sum(not cell.problem for cell in cells)
+def _cells_headline(proxy: MemberView, cells: list[CellRow], is_healthy: bool) -> str:
+    served = sum(not cell["fault"] for cell in cells)
     health = "healthy" if is_healthy else "degraded" if served else "unavailable"
     return f"{health}: proxy {proxy.metrics['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
 
 
-def _cell_row(cell: CellView) -> tuple[object, ...]:
-    return cell.name, cell.upstream, cell.connections, cell.tenants, cell.znodes, _health(cell.problem)
+def _cell_row(cell: CellRow) -> tuple[object, ...]:
+    counts = cell["connections"], cell["tenants"], cell["znodes"]
+    return cell["name"], cell["upstream"] or None, *counts, _health(cell["fault"])
 
 
-def _print_proxies(proxies: list[ProxyView]) -> None:
-    clients = counted(sum(each.connections for each in proxies), "client")
+def _print_proxies(proxies: list[ProxyRow]) -> None:
+    clients = counted(sum(each["connections"] for each in proxies), "client")
     print_wrapped(f"{len(proxies)} {'proxy' if len(proxies) == 1 else 'proxies'} with {clients}")
-    rows = ((each.name, each.address, each.upstream, each.connections, each.lag_ms, each.version) for each in proxies)
-    print_fitted(PROXY_HEADINGS, rows)
+    print_fitted(PROXY_HEADINGS, map(_proxy_row, proxies))
     for each in proxies:
-        if each.warning:
-            print_wrapped(f"proxy {each.name}: {each.warning}", "yellow")
+        if each["warning"]:
+            print_wrapped(f"proxy {each['name']}: {each['warning']}", "yellow")
+
+
+def _proxy_row(proxy: ProxyRow) -> tuple[object, ...]:
+    upstream = proxy["via"] or ("this server" if proxy["member"] is None else f"member {proxy['member']}")
+    return proxy["name"], proxy["address"], upstream, proxy["connections"], proxy["lag_ms"], proxy["version"]
 
 
 def _proxy_headline(proxies: list[MemberView], is_healthy: bool) -> str:
@@ -436,4 +439,20 @@ def _fields(member: MemberView) -> dict[str, object]:
         "unfit": member.unfit or None,
         "zone": member.zone or None,
         "priority": member.priority,
+    }
+
+
+def _proxy_fields(proxy: ProxyRow) -> dict[str, object]:
+    keys = ("name", "address", "upstream", "connections", "lag_ms", "version")
+    return dict(zip(keys, _proxy_row(proxy), strict=True)) | {"warning": proxy["warning"]}
+
+
+def _cell_fields(cell: CellRow) -> dict[str, object]:
+    return {
+        "name": cell["name"],
+        "upstream": cell["upstream"] or None,
+        "connections": cell["connections"],
+        "tenants": cell["tenants"],
+        "znodes": cell["znodes"],
+        "problem": cell["fault"] or None,
     }
