@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import asdict
+from typing import cast
 
 from twisted.logger import Logger
 
@@ -134,23 +136,7 @@ def members_report(config: Config, cluster: Replica) -> MemberList | NoMemberLis
 
 
 def _member_row(status: MemberStatus, config: Config) -> MemberRow:
-    return {
-        "number": status.number,
-        "raft_id": status.raft_id,
-        "role": status.role,
-        "phase": status.phase,
-        "peer": status.peer,
-        "client": status.client,
-        "leads": status.leads,
-        "connected": status.connected,
-        "match_index": status.match_index,
-        "lag_entries": status.lag_entries,
-        "blocks": status.blocks,
-        "incarnation": status.incarnation,
-        "zone": _zone_of(status, config),
-        "priority": status.priority,
-        "unfit": status.unfit,
-    }
+    return cast(MemberRow, {**asdict(status), "zone": _zone_of(status, config)})
 
 
 def _zone_of(status: MemberStatus, config: Config) -> str:

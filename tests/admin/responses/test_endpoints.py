@@ -10,9 +10,14 @@ from znoded.admin import responses
 from znoded.admin.listener.download import Download
 from znoded.admin.listener.route import Reply
 from znoded.admin.responses.endpoint import Endpoint
+from znoded.admin.responses.znodes import StatFields
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
+from znoded.jute.stat import Stat
 from znoded.migrate.live.control import Control
 from znoded.migrate.live.routes import Migration
+from znoded.proxy.feed.wire import ProxyStatus
+from znoded.status.rows import MemberRow, ProxyRow
+from znoded.zab_raft.membership.changes import MemberStatus
 
 MODULES = [
     importlib.import_module(f"znoded.admin.responses.{each.name}") for each in pkgutil.iter_modules(responses.__path__)
@@ -35,3 +40,11 @@ def test_an_endpoint_is_a_route_whose_handler_returns_its_type(endpoint):
 def test_a_query_is_not_part_of_the_name():
     endpoint = Endpoint("GET", "/znode/history").with_query("path=/a/b")
     assert (endpoint.method, endpoint.path, endpoint.name) == ("GET", "/znode/history?path=/a/b", "history")
+
+
+def test_a_row_that_is_made_of_a_record_has_the_fields_of_that_record():
+    """These rows are cast from their records, so mypy does not compare the keys."""
+    assert tuple(get_type_hints(StatFields)) == Stat._fields
+    assert tuple(get_type_hints(ProxyRow)) == (*ProxyStatus._fields, "member")
+    added_by_cluster_report = ["not_serving", "admin_url", "client_addresses", "secure_client_addresses"]
+    assert list(get_type_hints(MemberRow)) == [*get_type_hints(MemberStatus), *added_by_cluster_report]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
+from typing import cast
 
 from znoded.admin.listener.route import Call
 from znoded.admin.responses.znodes import AclEntry, ChildrenPage, PackedZnodes, StatFields, ZnodeAtRevision, ZnodeFields
@@ -118,19 +119,8 @@ def _may_see_hashes(tree: Tree, found: PastNode, identities: Identities) -> bool
 def version_fields(node: bytes) -> ZnodeFields:
     """Return the value and Stat of an encoded znode, current or past, as JSON."""
     data, stat = Reader(node).buffer(), parsed_stat(node)
-    fields: StatFields = {
-        "czxid": stat.czxid,
-        "mzxid": stat.mzxid,
-        "ctime": stat.ctime,
-        "mtime": stat.mtime,
-        "version": stat.version,
-        "cversion": stat.cversion,
-        "aversion": stat.aversion,
-        "ephemeral_owner": session_text(stat.ephemeral_owner) if stat.ephemeral_owner else None,
-        "data_length": stat.data_length,
-        "num_children": stat.num_children,
-        "pzxid": stat.pzxid,
-    }
+    fields = cast(StatFields, stat._asdict())
+    fields["ephemeral_owner"] = session_text(stat.ephemeral_owner) if stat.ephemeral_owner else None
     return {"value_base64": None if data is None else base64.b64encode(data).decode(), "stat": fields}
 
 

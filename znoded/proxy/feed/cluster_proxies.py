@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from typing import cast
 
 from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed.wire import ProxyStatus, decode_statuses
@@ -62,17 +63,4 @@ class ClusterProxies:
 
 def listed_proxies(statuses: Iterable[ProxyStatus], member: int | None) -> list[ProxyRow]:
     """Return the rows for `/proxies`, sorted by name. `member` is the number of the member that the proxies follow."""
-    return [
-        {
-            "name": status.name,
-            "address": status.address,
-            "version": status.version,
-            "connections": status.connections,
-            "lag_ms": status.lag_ms,
-            "via": status.via,
-            "laxer": status.laxer,
-            "warning": status.warning,
-            "member": member,
-        }
-        for status in sorted(statuses)
-    ]
+    return [cast(ProxyRow, {**status._asdict(), "member": member}) for status in sorted(statuses)]
