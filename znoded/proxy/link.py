@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, SupportsBytes
+from typing import Any, NamedTuple, Protocol, SupportsBytes
 
-from twisted.internet.interfaces import IAddress
-from twisted.internet.protocol import Factory
+from twisted.internet.defer import Deferred, maybeDeferred
 
 from znoded.access.peer_credentials import peer_tls, proxy_secret
 from znoded.common.addresses import host_of
 from znoded.config import Config
 from znoded.jute.primitives import JuteError, Reader
+from znoded.net.factory import SimpleFactory
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Welcome
@@ -85,6 +85,10 @@ class Link(PeerConnection):
         """The highest protocol version (feature level) that the upstream supports, once the handshake is done."""
         return self.handshake.versions.supported
 
+    def dial(self) -> Deferred[Any]:
+        """Connect to the server. Call this once."""
+        return maybeDeferred(self._route.connect, self.address, SimpleFactory(lambda: self))
+
     def is_receiving_frame(self) -> bool:
         """Return whether more bytes of an incomplete frame have arrived since the last call."""
         before, self._checked_bytes = self._checked_bytes, self.received_bytes
@@ -138,15 +142,3 @@ class Link(PeerConnection):
 
 def _unexpected(kind: int, reader: Reader) -> None:
     raise JuteError(f"a frame of kind {kind} came before the subscription")
-
-
-class LinkFactory(Factory):
-    """A protocol factory that returns an existing `Link`, for a single connection attempt."""
-
-    noisy = False
-
-    def __init__(self, link: Link) -> None:
-        self._link = link
-
-    def buildProtocol(self, addr: IAddress | None) -> Link:
-        return self._link

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred
 
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
-from znoded.proxy.link import Link, LinkFactory, Route
+from znoded.proxy.link import Link, Route
 from znoded.proxy.reads import ReadCallback, Reads
 
 #: How long the connection stays open after the main stream was last delayed.
@@ -60,7 +60,7 @@ class ReportLink:
             self._reads = Reads(now_s)
             self._link = link = Link(self._reactor, self._route, stream.address, self)
             link.on_frame = self._received
-            self._dialling = dialling = maybeDeferred(self._route.connect, stream.address, LinkFactory(link))
+            self._dialling = dialling = link.dial()
             dialling.addCallbacks(lambda _link: None, lambda _failure: self.lost(link, ""))
 
     def stream_started(self, stream: Link) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -18,7 +18,7 @@ from znoded.common.addresses import is_wildcard
 from znoded.common.backoff import Backoff
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import Reactor
-from znoded.proxy.link import Link, LinkFactory, Route
+from znoded.proxy.link import Link, Route
 from znoded.zab_raft.membership.members import Membership
 
 
@@ -143,7 +143,7 @@ class Search:
             if address not in self._links and self._retry.get(address, (0.0,))[0] <= now_s:
                 self.dial_last(address)
                 link = self._links[address] = Link(self._reactor, self._route, address, self)
-                self._dialling[link] = dialling = maybeDeferred(self._route.connect, address, LinkFactory(link))
+                self._dialling[link] = dialling = link.dial()
                 dialling.addBoth(self._dialled, link)
                 return
 

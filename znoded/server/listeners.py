@@ -8,31 +8,17 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.interfaces import IAddress
-from twisted.internet.protocol import ServerFactory
 
 from znoded.access.tls import settings_of
 from znoded.config.schema import ClientConfig
 from znoded.net.balancers import Balancers
+from znoded.net.factory import SimpleFactory
 from znoded.net.listen import Listener, is_plain_socket, listen_all
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import ReloadingContext
 from znoded.net.tls.transport import TlsFactory
 from znoded.server.connection import ClientConnection, Host
-
-
-class ClientFactory(ServerFactory):
-    """Creates a `ClientConnection` for each accepted socket."""
-
-    noisy = False
-
-    def __init__(self, server: Host) -> None:
-        self._server = server
-
-    def buildProtocol(self, addr: IAddress | None) -> ClientConnection:
-        connection = ClientConnection(self._server)
-        connection.factory = self
-        return connection
 
 
 def label_of(kind: str, endpoint: str) -> str:
@@ -89,7 +75,8 @@ class Listeners:
             lambda: server.admission.free_slots,
             is_word,
         )
-        self._opening = partial(self._open, config, ClientFactory(server), poller, balancers, answer_probe)
+        factory = SimpleFactory(partial(ClientConnection, server))
+        self._opening = partial(self._open, config, factory, poller, balancers, answer_probe)
         return succeed(None) if self._is_withheld else self.resume()
 
     def withhold(self) -> Deferred[list[None]]:
@@ -105,7 +92,7 @@ class Listeners:
     async def _open(
         self,
         config: ClientConfig,
-        factory: ClientFactory,
+        factory: SimpleFactory,
         poller: SocketPoller,
         balancers: Balancers,
         answer_probe: Callable[[bytes], bytes],

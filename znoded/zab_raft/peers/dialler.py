@@ -9,12 +9,13 @@ from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.error import ConnectionLost, TimeoutError
-from twisted.internet.interfaces import IAddress, IOpenSSLClientConnectionCreator
+from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
 from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 
 from znoded.common.addresses import Address
 from znoded.jute.frames import frame
+from znoded.net.factory import SimpleFactory
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.causes import HANDSHAKE_FAILS, Cause, cause_of
@@ -229,7 +230,7 @@ class Dialler:
     def dial(self, purpose: Purpose, raft_id: int, number: int, address: str) -> Deferred[Dialled]:
         """Connect to a member, and fire with the connection after the handshake. The caller must `open` it at once."""
         try:
-            connecting = self._connect(address, _DialledFactory(self, purpose, raft_id, number, address))
+            connecting = self._connect(address, SimpleFactory(lambda: Dialled(self, purpose, raft_id, number, address)))
         except ValueError as error:  # not "host:port"
             return fail(error)
         return connecting.addErrback(self._not_reached, number).addCallback(lambda connection: connection.opened)
@@ -244,13 +245,3 @@ class Dialler:
             self.failed_handshakes[number] = f"{HANDSHAKE_FAILS}: {' '.join(refusal.split())}"
         else:
             self.failed_handshakes.pop(number, None)
-
-
-class _DialledFactory(Factory):
-    noisy = False
-
-    def __init__(self, *arguments: Any) -> None:
-        self._arguments = arguments
-
-    def buildProtocol(self, addr: IAddress | None) -> Dialled:
-        return Dialled(*self._arguments)
