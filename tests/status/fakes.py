@@ -104,6 +104,10 @@ class Server:
     def monotonic_ms(self) -> int:
         return 8_000
 
+    @property
+    def connection_count(self) -> int:
+        return len(self.connected)
+
     def connections(self) -> Collection[Connection]:
         return self.connected
 
@@ -124,6 +128,9 @@ class Server:
 
     def ensemble(self) -> Ensemble | None:
         return self.members
+
+    def reset_stats(self) -> None:
+        self.stats.reset()
 
     def reset_connection_stats(self) -> None:
         self.connection_stats_resets += 1

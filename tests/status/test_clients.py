@@ -49,7 +49,7 @@ def test_a_workers_connections_are_listed_as_it_would_list_them(processes):
     processes[2].connect("192.0.2.9")
     separate = [row for each in processes for row in rows(each)]
     assert rows(*processes) == separate
-    assert len(processes[0].member.clients.connections()) == len(separate) == 7
+    assert processes[0].member.clients.connection_count == len(separate) == 7
 
 
 def test_a_reset_zeroes_the_counts_of_every_connection(processes):

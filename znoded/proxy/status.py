@@ -147,7 +147,7 @@ class UpstreamStatus:
 
         `laxer` names the settings in which this proxy is less strict than its upstream.
         """
-        name, address, connections = self._identity.name, self._identity.address, len(self._state.clients.connections())
+        name, address, connections = self._identity.name, self._identity.address, self._state.clients.connection_count
         lag_ms, warning = self._upstream.liveness.lag_ms, self._upstream.addresses.warning
         own = ProxyStatus(name, address, __version__, connections, lag_ms, "", laxer, warning)
         return [own, *(each._replace(via=each.via or name) for each in self._feed.proxies())]
@@ -204,5 +204,5 @@ class UpstreamStatus:
             "lag_ms": upstream.liveness.lag_ms,
             "tenants": len(tree.tenants.by_name) if tree.tenants else 0,
             "znodes": len(tree.nodes),
-            "connections": len(self._state.clients.connections()),
+            "connections": self._state.clients.connection_count,
         }

@@ -46,16 +46,30 @@ class Clients:
 
     @property
     def stats(self) -> RequestStats:
-        return _PooledStats([self._stats, self._ended_stats, *(each.stats for each in self.reports.values())])
+        """The sum of the request statistics of all processes."""
+        total = RequestStats()
+        for part in self._stats_parts():
+            total.add(part)
+        return total
+
+    def reset_stats(self) -> None:
+        for part in self._stats_parts():
+            part.reset()
+
+    def _stats_parts(self) -> list[RequestStats]:
+        return [self._stats, self._ended_stats, *(each.stats for each in self.reports.values())]
 
     @property
     def watches(self) -> AllWatches:
         return AllWatches(self._watches, self.reports.values(), self.lists)
 
-    def connections(self) -> Collection[ConnectionView]:
+    @property
+    def connection_count(self) -> int:
+        return len(self._connections) + sum(report.connection_count for report in self.reports.values())
+
+    def connections(self) -> list[ConnectionView]:
         """Return the open client connections of all processes."""
-        count = sum(report.connection_count for report in self.reports.values())
-        return _AllConnections(self._connections, count, self.lists)
+        return list(chain(self._connections, *(each.connections for each in self.lists)))
 
     def is_secure(self, connection: Any) -> bool:
         """Return whether a connection from `connections()` uses TLS."""
@@ -166,38 +180,6 @@ class Clients:
 def _add(totals: dict[object, Metric], metrics: Iterable[Metric]) -> None:
     for metric in metrics:
         totals[metric.series] = metric + totals[metric.series] if metric.series in totals else metric
-
-
-class _PooledStats(RequestStats):
-    """The sum of several `RequestStats`. Resetting it resets each of them."""
-
-    __slots__ = ("_parts",)
-
-    def __init__(self, parts: list[RequestStats]) -> None:
-        self._parts: list[RequestStats] = []
-        super().__init__()
-        self._parts = parts
-        for part in parts:
-            self.add(part)
-
-    def reset(self) -> None:
-        super().reset()
-        for part in self._parts:
-            part.reset()
-
-
-class _AllConnections(Collection[ConnectionView]):
-    def __init__(self, own: ConnectionsView, workers_count: int, lists: list[Lists]) -> None:
-        self._own, self._workers_count, self._lists = own, workers_count, lists
-
-    def __len__(self) -> int:
-        return len(self._own) + self._workers_count
-
-    def __iter__(self) -> Iterator[ConnectionView]:
-        return chain(self._own, *(each.connections for each in self._lists))
-
-    def __contains__(self, connection: object) -> bool:
-        return any(each is connection for each in self)
 
 
 class AllWatches:

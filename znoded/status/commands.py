@@ -104,7 +104,7 @@ def _server_stats(server: ServerStatus) -> Answer:
             "avg_latency": round(stats.latency_avg_ms, 4),
             "max_latency": int(stats.latency_max_ms),
             "min_latency": int(stats.latency_min_ms),
-            "num_alive_client_connections": len(server.clients.connections()),
+            "num_alive_client_connections": server.clients.connection_count,
             "auth_failed_count": metrics.get("auth_failed_count", 0),
             "non_mtlsremote_conn_count": 0,
             "non_mtlslocal_conn_count": 0,

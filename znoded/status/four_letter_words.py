@@ -146,7 +146,7 @@ class Words:
         return _lines(reports.directory_sizes(self.server), ": ")
 
     def _srst(self) -> str:
-        self.server.clients.stats.reset()
+        self.server.clients.reset_stats()
         return "Server stats reset.\n"
 
     def _gtmk(self) -> str:

@@ -29,7 +29,7 @@ def server_summary(server: ServerStatus) -> Values:
         ),
         "Received": stats.packets_received,
         "Sent": stats.packets_sent,
-        "Connections": len(server.clients.connections()),
+        "Connections": server.clients.connection_count,
         "Outstanding": server.backend.outstanding,
         "Zxid": long_hex(server.zxid),
         "Mode": server.mode,

@@ -52,7 +52,7 @@ class ClusterView:
             "keyspace_bytes": tree.keyspace_bytes,
             "keyspace_limit_bytes": None if tree.keyspace_limit_bytes == NO_LIMIT else tree.keyspace_limit_bytes,
             "sessions": len(self._sessions),
-            "connections": len(server.clients.connections()),
+            "connections": server.clients.connection_count,
             "watches": server.clients.watches.data_count + server.clients.watches.children_count,
             "bounds_s": BOUNDS_S[:-1],
             "histograms": {name: histogram.counts for name, histogram in histograms.items()},
