@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from functools import partial
 
 from znoded.common.addresses import MAX_PORT
 from znoded.config import values
-from znoded.config.fields import key, section, section_reader
+from znoded.config.fields import key, read_section, section
 from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import Problem, Reader, shown, wrong
 
@@ -76,7 +77,7 @@ class RouteConfig:
 
 def read_cells(value: object, key: str, problems: list[Problem]) -> dict[str, FollowedCell]:
     """Parse the `[proxy.cells.NAME]` tables, one for each cluster behind a proxy. Append any errors to `problems`."""
-    cells = values.table_of(section_reader(FollowedCell), f"tables [{key}.NAME]")(value, key, problems) or {}
+    cells = values.table_of(partial(read_section, FollowedCell), f"tables [{key}.NAME]")(value, key, problems) or {}
     expected = "a name of up to 63 letters, digits, hyphens and underscores"
     problems.extend(wrong(f"{key}.{name}", shown(name), expected) for name in cells if not _CELL_NAME.fullmatch(name))
     if len(cells) > MAX_CELLS:
@@ -84,11 +85,11 @@ def read_cells(value: object, key: str, problems: list[Problem]) -> dict[str, Fo
     return dict(cells)
 
 
-def read_routes(value: object, key: str, problems: list[Problem]) -> tuple[RouteConfig, ...]:
+def read_routes(value: object, key: str, problems: list[Problem]) -> tuple[RouteConfig | None, ...]:
     """Parse the `[[proxy.routes]]` tables, appending any errors to `problems`."""
     if not isinstance(value, list) or not all(isinstance(route, dict) for route in value):
         problems.append(
             Problem(key, f"each route is a table of its own that begins with [[{key}]], in double brackets")
         )
         return ()
-    return tuple(section_reader(RouteConfig)(route, f"{key}[{index}]", problems) for index, route in enumerate(value))
+    return tuple(read_section(RouteConfig, route, f"{key}[{index}]", problems) for index, route in enumerate(value))

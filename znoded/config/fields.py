@@ -7,6 +7,7 @@ import difflib
 from collections.abc import Iterator, Mapping
 from dataclasses import field
 from enum import Enum, auto
+from functools import partial
 from typing import Any, TypeVar
 
 from znoded.config.values import Problem, Reader, shown, wrong
@@ -36,7 +37,7 @@ def section(kind: type[Any], *, optional: bool = False, proxy: OnProxy = OnProxy
 
     `proxy` says whether a proxy inherits the table.
     """
-    metadata = {"read": section_reader(kind), "proxy": proxy, "kind": kind}
+    metadata = {"read": partial(read_section, kind), "proxy": proxy, "kind": kind}
     if optional:
         return field(default=None, metadata=metadata)
     return field(default_factory=kind, metadata=metadata)
@@ -52,15 +53,6 @@ def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[str]:
             yield declared.name
         elif inner := declared.metadata.get("kind"):
             yield from (f"{declared.name}.{key}" for key in declared_as(inner, *traits))
-
-
-def section_reader(kind: type[Any]) -> Reader:
-    """Return a reader that parses a table into the dataclass `kind`."""
-
-    def read(value: object, key: str, problems: list[Problem]) -> Any:
-        return read_section(kind, value, key, problems)
-
-    return read
 
 
 def read_section(kind: type[Section], table: object, at: str, problems: list[Problem]) -> Section | None:

@@ -9,13 +9,14 @@ import os
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
+from functools import partial
 
 from znoded.common.addresses import Address, endpoint_at, is_ip_address
 from znoded.common.login_schemes import REQUIRABLE
 from znoded.common.word_traits import WORDS
 from znoded.config import values
 from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
-from znoded.config.fields import OnProxy, key, section, section_reader
+from znoded.config.fields import OnProxy, key, read_section, section
 from znoded.config.kerberos import KerberosConfig
 from znoded.config.reach import OPEN, PortAccess, port_access
 from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
@@ -249,7 +250,7 @@ class MemberConfig:
 
 def _read_members(value: object, key: str, problems: list[Problem]) -> dict[int, MemberConfig | None] | None:
     expected = f"tables [{key}.1], [{key}.2] and so on"
-    members = values.table_of(section_reader(MemberConfig), expected)(value, key, problems) or {}
+    members = values.table_of(partial(read_section, MemberConfig), expected)(value, key, problems) or {}
     invalid = [name for name in members if not (re.fullmatch("0|[1-9][0-9]{0,2}", name) and int(name) <= 254)]
     problems.extend(wrong(f"{key}.{name}", shown(name), "a number from 0 to 254") for name in invalid)
     return {int(name): member for name, member in sorted(members.items()) if name not in invalid}

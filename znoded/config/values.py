@@ -170,13 +170,7 @@ def integer(low: int, high: int, unit: str, *, zero: str | None = None) -> Reade
 
 def choice(*choices: str) -> Reader:
     """Return a reader that accepts one of the given strings."""
-
-    def convert(value: object) -> str:
-        if value in choices:
-            return str(value)
-        raise ValueError
-
-    return _reader(convert, " or ".join(f'"{each}"' for each in choices))
+    return one_of(choices, " or ".join(f'"{each}"' for each in choices))
 
 
 def log_level(value: object, key: str, problems: list[Problem]) -> Any:
@@ -369,12 +363,6 @@ def _super_digest(value: object) -> str:
     raise ValueError
 
 
-def _word(value: object) -> str:
-    if value == EVERY_WORD or value in FOUR_LETTER_WORDS:
-        return str(value)
-    raise ValueError
-
-
 def _address(value: object) -> str:
     match = re.fullmatch(rf"{HOST}:([0-9]{{1,5}})", _text(value))
     if match and 1 <= int(match[1]) <= MAX_PORT:
@@ -383,10 +371,7 @@ def _address(value: object) -> str:
 
 
 def _host_name(value: object) -> str:
-    name = _text(value).lower()
-    if re.fullmatch(r"[0-9a-z._-]{1,255}", name):
-        return name
-    raise ValueError
+    return _matching(r"[0-9a-z._-]{1,255}")(_text(value).lower())
 
 
 def _network(value: object) -> str:
@@ -441,7 +426,7 @@ optional_endpoint = _reader(_optional_endpoint, f'{ENDPOINT}, or "" for none')
 text = _reader(_text, "a non-empty string")
 password = _reader(_text, "a non-empty string", secret=True)
 super_digest = _reader(_super_digest, 'user:base64(SHA-1("user:password")), as ZooKeeper\'s superDigest', secret=True)
-word = _reader(_word, f'"*" for all, or one of {", ".join(FOUR_LETTER_WORDS)}')
+word = one_of((EVERY_WORD, *FOUR_LETTER_WORDS), f'"*" for all, or one of {", ".join(FOUR_LETTER_WORDS)}')
 secret = _reader(_secret, f"a text of {MIN_SECRET_BYTES} to {MAX_SECRET_BYTES} bytes", secret=True)
 store_file = pem_file("CERTIFICATE", or_store=True)
 readable_file = _reader(_readable_file, "the path of a file")
