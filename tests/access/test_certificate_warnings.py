@@ -11,8 +11,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
 from tests.support.pki import PASSWORD, Issued, Pki
 from znoded.access.certificate_warnings import certificate_warnings
+from znoded.common.certificates import CA_CONSTRAINTS, certificate_pem, issue, key_pem
 from znoded.config import parse
-from znoded.testing.certificates import CA_CONSTRAINTS, certificate_pem, issue, key_pem, write
+from znoded.testing.certificates import write
 
 MEMBER = "member = 2\ncluster.members.2 = {peer = 'zk1:2888', client = 'zk2:2281'}\n"
 PROXY = "proxy.upstream = ['zk9:2888']\n"

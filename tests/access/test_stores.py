@@ -15,6 +15,7 @@ from OpenSSL import crypto
 from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from znoded.access.tls import certificate_identities
+from znoded.common.certificates import certificate_pem, key_pem
 from znoded.config import ConfigError, parse
 from znoded.net.tls.contexts import TlsSettings, make_contexts
 from znoded.net.tls.key_stores import (
@@ -27,7 +28,7 @@ from znoded.net.tls.key_stores import (
     load_trusted,
     next_change,
 )
-from znoded.testing.certificates import certificate_pem, key_pem, write
+from znoded.testing.certificates import write
 from znoded.tree.acl import SUPER
 
 needs_tools = pytest.mark.skipif(not (shutil.which("keytool") and shutil.which("openssl")), reason="keytool, openssl")

@@ -7,13 +7,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from znoded.common.certificates import certificate_pem, issue
 from znoded.config import Config
 from znoded.config.schema import AdminConfig, ApiConfig, CellTlsConfig, ClientConfig, ClusterConfig, MetricsConfig
 from znoded.status.certificates import CertificateExpiry
-from znoded.testing.certificates import (
-    certificate_pem,
-    issue,
-)
 
 
 def write(path: Path, *years: int) -> None:

@@ -11,13 +11,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat, pkcs12
 
-from znoded.testing.certificates import (
-    LOOPBACK_NAMES,
-    certificate_pem,
-    issue,
-    key_pem,
-    write,
-)
+from znoded.common.certificates import certificate_pem, issue, key_pem
+from znoded.testing.certificates import LOOPBACK_NAMES, write
 
 PASSWORD = "changeit"
 

@@ -1,4 +1,4 @@
-"""Generates TLS certificates for tests, and re-exports the helpers for building custom certificates."""
+"""Generates TLS certificates for tests."""
 
 from __future__ import annotations
 
@@ -8,21 +8,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from znoded.common.certificates import (
-    BACKDATED,
-    CA_CONSTRAINTS,
-    END_CONSTRAINTS,
-    Pair,
-    certificate_pem,
-    issue,
-    key_pem,
-    renewed,
-)
-
-__all__ = [
-    "BACKDATED", "CA_CONSTRAINTS", "END_CONSTRAINTS", "LOOPBACK_NAMES", "Certificates", "Pair", "certificate_pem",
-    "issue", "key_pem", "make_certificates", "renewed", "write",
-]  # fmt: skip
+from znoded.common.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, certificate_pem, issue, key_pem
 
 LOOPBACK_NAMES = (x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1")))
 

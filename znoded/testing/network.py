@@ -31,8 +31,8 @@ class Network:
 
     def __init__(self) -> None:
         self._servers: list[asyncio.Server] = []
-        self._cuts: dict[tuple[int, int], Cut] = {}
-        self._links: set[_Link] = set()
+        self.cuts: dict[tuple[int, int], Cut] = {}
+        self.links: set[_Link] = set()
         self.delays_s: dict[tuple[int, int], float] = {}
 
     async def serve(self, member: int, port: int, target_port: int, source: int | None = None) -> None:
@@ -47,8 +47,8 @@ class Network:
 
     def cut(self, pairs: list[tuple[int, int]], how: Cut) -> None:
         """Refuse or stall (`how`) the connections of these (source, target) pairs, and lift all other cuts."""
-        self._cuts = dict.fromkeys(pairs, how)
-        for link in list(self._links):
+        self.cuts = dict.fromkeys(pairs, how)
+        for link in list(self.links):
             link.enforce()
 
     def heal(self) -> None:
@@ -59,17 +59,8 @@ class Network:
     def close(self) -> None:
         for server in self._servers:
             server.close()
-        for link in list(self._links):
+        for link in list(self.links):
             link.abort()
-
-    def cut_between(self, source: int, target: int) -> Cut | None:
-        return self._cuts.get((source, target))
-
-    def add_link(self, link: _Link) -> None:
-        self._links.add(link)
-
-    def remove_link(self, link: _Link) -> None:
-        self._links.discard(link)
 
 
 class _Link:
@@ -85,7 +76,7 @@ class _Link:
         self._port = port
         self._hello = b""
         self._handshake: asyncio.Task[None] | None = None
-        network.add_link(self)
+        network.links.add(self)
 
     def delay_s(self, end: _End) -> float:
         """Return the delay for data that was read from `end`."""
@@ -116,7 +107,7 @@ class _Link:
         """Apply the network's current cuts to this connection: abort it, stall it, or let it proceed."""
         if self._source is None:
             return
-        cut = self._network.cut_between(self._source, self._target)
+        cut = self._network.cuts.get((self._source, self._target))
         if cut is Cut.REFUSED:
             self.abort()
             return
@@ -143,10 +134,10 @@ class _Link:
         self.near.close()
         self.far.close()
         if self.near.is_lost and (self.far.is_lost or self.far.transport is None):
-            self._network.remove_link(self)
+            self._network.links.discard(self)
 
     def abort(self) -> None:
-        self._network.remove_link(self)
+        self._network.links.discard(self)
         for end in (self.near, self.far):
             if end.transport is not None:
                 end.transport.abort()

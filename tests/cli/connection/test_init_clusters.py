@@ -7,8 +7,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509 import load_pem_x509_certificate
 
 from tests.support.trial_machine import trial_machine
-from znoded.common.certificates import Pair
-from znoded.testing.certificates import certificate_pem, issue, key_pem
+from znoded.common.certificates import Pair, certificate_pem, issue, key_pem
 
 
 @pytest.fixture

@@ -7,7 +7,8 @@ import pytest
 from tests.cli.running import Znoded
 from tests.support.pki import Pki
 from tests.support.server_process import ServerProcess
-from znoded.testing.certificates import certificate_pem, issue, key_pem, write
+from znoded.common.certificates import certificate_pem, issue, key_pem
+from znoded.testing.certificates import write
 
 
 @pytest.fixture(scope="module")

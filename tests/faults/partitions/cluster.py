@@ -15,14 +15,8 @@ from cryptography import x509
 
 from tests.faults.partitions.network import Host
 from tests.support.server_process import ROOT, TWISTD
-from znoded.testing.certificates import (
-    CA_CONSTRAINTS,
-    END_CONSTRAINTS,
-    certificate_pem,
-    issue,
-    key_pem,
-    write,
-)
+from znoded.common.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, certificate_pem, issue, key_pem
+from znoded.testing.certificates import write
 
 MEMBERS = 3
 SERVERS = MEMBERS + 1

@@ -10,8 +10,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from OpenSSL import SSL
 
+from znoded.common.certificates import Pair, issue
 from znoded.net.tls.contexts import TlsSettings
-from znoded.testing.certificates import Pair, issue
 
 PEM = serialization.Encoding.PEM
 BORN = datetime.datetime(2020, 1, 1)

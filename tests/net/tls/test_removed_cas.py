@@ -12,9 +12,9 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.net.tls.certificates import client_context
 from tests.net.tls.connections import Connection, Receiver
+from znoded.common.certificates import certificate_pem, issue, key_pem
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings, make_contexts
 from znoded.net.tls.transport import TlsFactory
-from znoded.testing.certificates import certificate_pem, issue, key_pem
 
 
 def issued(name, by=None, is_ca=False, days=9):

@@ -10,11 +10,11 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.support.pki import Pki
 from tests.zab_raft.peers.loop import CELL, connect, introduce
 from znoded.command import main
+from znoded.common.certificates import issue
 from znoded.config import parse
 from znoded.member.replication import peer_port_is_open
 from znoded.net.tls.certificate_hosts import names_host
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
-from znoded.testing.certificates import issue
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, is_pinned, new_cluster_id
 from znoded.zab_raft.peers.own_line import Listing
