@@ -52,7 +52,7 @@ def test_the_cluster_report_has_the_progress_that_the_leader_of_this_term_sees(t
     def columns(*keys):
         return [tuple(map(each.get, keys)) for each in report["members"] if keys[0] in each]
 
-    assert [each["state"] for each in report["servers"]] == ["answered", "answered", "disconnected", "older", "failed"]
+    assert [each["state"] for each in report["servers"]] == ["answered", "answered", "disconnected", "failed", "failed"]
     assert columns("match_index", "lag_entries", "blocks") == progress
     assert columns("admin_url", "not_serving", "client_addresses", "secure_client_addresses") == [
         ("url1", "why1", ["h1:21"], ["tls:22"]),

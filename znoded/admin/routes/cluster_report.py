@@ -10,13 +10,12 @@ from znoded.admin.responses.cluster import ClusterStatus, WarningRow
 from znoded.common.addresses import dial_address
 from znoded.common.metrics.metric import Metric, monitor_values
 from znoded.net.reactor.interface import wall_ms
-from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, ClusterSurvey, Reply
+from znoded.status.cluster_survey import NOT_CONNECTED, ClusterSurvey, Reply
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 from znoded.status.rows import MemberList, MemberRow, ServerFacts, ServerRow
 from znoded.status.server_status import ServerStatus
 
 TOPIC = "status"
-_STATES = {TOO_OLD: "older", NOT_CONNECTED: "disconnected"}
 
 
 class _StatusReply(ServerFacts):
@@ -101,7 +100,7 @@ def _server(reply: Reply) -> ServerRow:
         }:
             own = cast(ServerFacts, {key: value for key, value in reply.answer.items() if key != "membership"})
             return {**own, "name": reply.name, "member": reply.member, "state": "answered", "error": None}
-    state, error = _STATES.get(reply.error, "failed"), reply.error or "sent an invalid answer"
+    state, error = "disconnected" if reply.error == NOT_CONNECTED else "failed", reply.error or "sent an invalid answer"
     return {"name": reply.name, "member": reply.member, "state": state, "error": error}
 
 
