@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass
 from typing import Any, NamedTuple
 
 from znoded.admin.responses.migration import RehearsalStats, ShortTimeout, WriteLoad
@@ -106,18 +106,14 @@ class Result(NamedTuple):
     metrics: RehearsalStats
 
 
-@dataclass(slots=True)
-class _Merged:
-    """Deduplicates messages from several members, and remembers which members reported each."""
-
-    members: dict[tuple[str, str], list[int]] = field(default_factory=dict)
-
-    def add(self, member: int, label: str, text: str) -> None:
-        self.members.setdefault((label, text), []).append(member)
-
-    def texts(self, member_count: int) -> Iterator[tuple[str, str]]:
-        for (label, text), members in self.members.items():
-            yield label, text if len(members) == member_count else f"member {', '.join(map(str, members))}: {text}"
+def _merged(reports: Mapping[int, Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    """Yield the label and text of each problem and note once. Name the members that report it, unless all do."""
+    reporters: dict[tuple[str, str], list[int]] = {}
+    for member, report in sorted(reports.items()):
+        for label, text in (*report["problems"], *(("", note) for note in report["notes"])):
+            reporters.setdefault((label, text), []).append(member)
+    for (label, text), members in reporters.items():
+        yield label, text if len(members) == len(reports) else f"member {', '.join(map(str, members))}: {text}"
 
 
 def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts: Mapping[int, str]) -> Result:
@@ -126,11 +122,7 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
     The result has the problems that block a cutover, harmless notes, and figures on load and clients. `hosts` maps
     session ids to client hosts.
     """
-    merged = _Merged()
-    for member, report in sorted(reports.items()):
-        for label, text in (*report["problems"], *(("", note) for note in report["notes"])):
-            merged.add(member, label, text)
-    texts = list(merged.texts(len(reports)))
+    texts = list(_merged(reports))
     problems = [Problem(CHECKS.get(label, Check.SETTINGS), text) for label, text in texts if label]
     notes = [text for label, text in texts if not label]
     refused = _most_refused(reports.values())
