@@ -151,7 +151,7 @@ class Server(Generic[BackendT]):
 
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:
         """Start streaming commands to proxies, start the back end, and serve clients. Fails with any startup error."""
-        self.feed.start(self.tenancy)
+        self.feed.start(self.tenancy.reported)
         return self.front_end.start(start_backend)
 
 

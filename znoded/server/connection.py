@@ -176,6 +176,7 @@ class ClientConnection(Protocol):
         "writes_answered", "is_logged_in", "_is_draining", "tenant", "confirming_ms", "has_backlog", "was_notified",
         "was_dropped",
     )  # fmt: skip
+    transport: Any
     #: True for the server's internal connection (`LocalConnection`), which is exempt from the connection limits.
     is_own = False
 
@@ -241,11 +242,10 @@ class ClientConnection(Protocol):
     # ---- lifecycle
 
     def connectionMade(self) -> None:
-        transport: Any = self.transport
-        peer = transport.getPeer()
+        peer = self.transport.getPeer()
         self.host: str = shown_address(getattr(peer, "host", "127.0.0.1"))
         self.port: int = getattr(peer, "port", 0)
-        self._sender: Sender = sender_for(transport, self._on_writable)
+        self._sender: Sender = sender_for(self.transport, self._on_writable)
         self.accepted_ms = self.server.monotonic_ms()
         self.add_identities(initial_identities(self.host, self.server.config.auth))
         self.server.connection_made(self)
@@ -319,8 +319,7 @@ class ClientConnection(Protocol):
     def abort(self) -> None:
         """Close the connection immediately, discarding unsent output."""
         self.state = ENDED
-        transport: Any = self.transport
-        transport.abortConnection()
+        self.transport.abortConnection()
 
     @property
     def owns_session(self) -> bool:
@@ -445,12 +444,11 @@ class ClientConnection(Protocol):
         )
 
     def _set_receiving(self, on: bool) -> None:
-        transport: Any = self.transport
         self.server.note_paused(self, not on)
         if on and not self._is_draining:
-            transport.resumeProducing()
+            self.transport.resumeProducing()
         else:
-            transport.pauseProducing()
+            self.transport.pauseProducing()
 
     def resume_reading(self) -> None:
         """Resume a paused connection if the reason for the pause is gone. Buffered input is served first."""

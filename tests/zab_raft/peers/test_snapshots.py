@@ -120,7 +120,7 @@ def test_no_large_chunk_is_lost_on_a_line_that_is_slower_than_the_disk(
     stream = leader.peers._streams[2]
     loop.run_until(lambda: stream._reading)
     (receiver,) = lagging.peers._receivers.values()
-    line = receiver._connection._transport
+    line = receiver._connection.transport
     line.pauseProducing()
     loop.run_until(lambda: not stream._reading)
     line.resumeProducing()

@@ -98,6 +98,7 @@ class LimitedChannel(HTTPChannel):
     """
 
     site: LimitedSite
+    transport: Any
     _is_counted = False
     _first_bytes = b""
     #: Input that has not been parsed yet.
@@ -139,11 +140,10 @@ class LimitedChannel(HTTPChannel):
             (scheduler.run if at_once else scheduler.defer)(self._serve_next, self.site)
         if self._is_closing:
             return
-        transport: Any = self.transport
         if self.is_blocked or len(self._input) >= READ_AHEAD_BYTES:
-            transport.pauseProducing()
+            self.transport.pauseProducing()
         else:
-            transport.resumeProducing()
+            self.transport.resumeProducing()
 
     @property
     def _can_serve(self) -> bool:
@@ -192,14 +192,12 @@ class LimitedChannel(HTTPChannel):
     @cached_property
     def host(self) -> str:
         """The client's IP address, in the form that ACLs use."""
-        transport: Any = self.transport
-        return str(getattr(transport.getPeer(), "host", "127.0.0.1")).removeprefix("::ffff:")
+        return str(getattr(self.transport.getPeer(), "host", "127.0.0.1")).removeprefix("::ffff:")
 
     @property
     def port(self) -> int:
         """The port of the client; 0 on a Unix socket."""
-        transport: Any = self.transport
-        return getattr(transport.getPeer(), "port", 0)
+        return getattr(self.transport.getPeer(), "port", 0)
 
     def log_refusal(self, status: int, code: str, path: bytes = b"") -> None:
         """Log an error response at debug level. The message and the query are omitted: they may contain secrets."""
@@ -271,8 +269,7 @@ class LimitedChannel(HTTPChannel):
     def abort(self) -> None:
         """Close the connection immediately, discarding unsent output."""
         self._is_closing = True
-        transport: Any = self.transport
-        transport.abortConnection()
+        self.transport.abortConnection()
 
     def connectionLost(self, reason: Failure = DONE) -> None:
         self._clear_unread()
@@ -289,8 +286,7 @@ class LimitedChannel(HTTPChannel):
         """Send an error response without calling a handler, and close. `why` says what is wrong with an invalid URL."""
         status, phrase, body = self.site.refused(self, refusal, why)
         head = b"HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
-        transport: Any = self.transport
-        transport.write(head % (status, phrase.encode(), len(body)) + body)
+        self.transport.write(head % (status, phrase.encode(), len(body)) + body)
         self.loseConnection()
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterator
-from typing import Any, Protocol
+from typing import Any
 
 from twisted.logger import Logger
 
@@ -43,11 +43,6 @@ MIN_INVITING_BACKLOG_BYTES = 8 << 20
 def takes_proxies(config: Config) -> bool:
     """Return whether this configuration lets proxies or worker processes connect to receive committed commands."""
     return bool(config.proxy.listen or config.client.workers or (config.cluster.members and not config.is_proxy))
-
-
-class UsageListener(Protocol):
-    def reported(self, sender: int, report: bytes) -> None:
-        """Handle another process's report of its tenants' usage."""
 
 
 class Feed(TreeObserver):
@@ -91,8 +86,9 @@ class Feed(TreeObserver):
         self._checking: Any = None
         self._is_stopped = False
 
-    def start(self, usage: UsageListener) -> None:
-        self._usage = usage
+    def start(self, on_usage: Callable[[int, bytes], None]) -> None:
+        """Pass each other process's report of its tenants' usage to `on_usage(sender, report)`."""
+        self._on_usage = on_usage
 
     @property
     def has_proxies(self) -> bool:
@@ -231,12 +227,12 @@ class Feed(TreeObserver):
 
     def usage_from_above(self, sender: int, report: bytes) -> None:
         """Record a report of tenant usage from another member or this proxy's upstream, and pass it to the proxies."""
-        self._usage.reported(sender, report)
+        self._on_usage(sender, report)
         self._pass_down(from_sender(sender, report))
 
     def usage_from_below(self, source: Downstream, report: bytes) -> None:
         """Record a report of tenant usage from the proxy `source`, and pass it to all other connected servers."""
-        self._usage.reported(0, report)  # the report itself contains its sender's id
+        self._on_usage(0, report)  # the report itself contains its sender's id
         if not self.backend.standalone:
             self.backend.send_to_members(report)
         self._pass_down(report, source)

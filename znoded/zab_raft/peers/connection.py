@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Protocol
+from typing import Any
 
 from OpenSSL import SSL
 from twisted.internet.address import UNIXAddress
-from twisted.internet.protocol import Protocol as TwistedProtocol
-from twisted.internet.protocol import connectionDone
+from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 
 from znoded.jute.frames import FrameSplitter, frame
@@ -96,15 +96,7 @@ UNACKNOWLEDGED_MS = 5_000
 BULK_UNACKNOWLEDGED_MS = 60_000
 
 
-class DelayedCall(Protocol):
-    """The part of Twisted's IDelayedCall that is used."""
-
-    def active(self) -> bool: ...
-
-    def cancel(self) -> None: ...
-
-
-class PeerConnection(TwistedProtocol):
+class PeerConnection(Protocol):
     """The base class for both ends of a peer connection: a handshake, followed by length-prefixed frames.
 
     A subclass sets `handshake`, and handles its payloads in `handshake_received`. After `open`, payloads go to
@@ -112,6 +104,7 @@ class PeerConnection(TwistedProtocol):
     the remote address, for the log. `closing` stays true after the connection has closed.
     """
 
+    transport: Any
     handshake: Accepting | Dialling
     where = "?"
     host = "?"
@@ -123,7 +116,7 @@ class PeerConnection(TwistedProtocol):
         self._reactor = reactor
         self._splitter = FrameSplitter(HANDSHAKE_BYTES_LIMIT)
         self._send_queue: SendQueue
-        self._timeout: DelayedCall | None = None
+        self._timeout: IDelayedCall | None = None
         self._is_open = False
         self._first_bytes = b""
         self.has_tls_error = False
@@ -135,8 +128,7 @@ class PeerConnection(TwistedProtocol):
         self.on_bytes: Callable[[int], None] | None = None
 
     def connectionMade(self) -> None:
-        assert self.transport is not None
-        peer: Any = self.transport.getPeer()
+        peer = self.transport.getPeer()
         self.host = str(getattr(peer, "host", peer))
         self.where = f"{self.host}:{peer.port}" if hasattr(peer, "port") else self.host
         _tune(self.transport)
@@ -215,7 +207,7 @@ class PeerConnection(TwistedProtocol):
     def push(self) -> None:
         """Flush buffered output to the socket now, without waiting for the reactor."""
         if not self.closing:
-            push(self._transport)
+            push(self.transport)
 
     def send_handshake(self, payload: bytes) -> None:
         """Frame and send a handshake payload."""
@@ -232,17 +224,13 @@ class PeerConnection(TwistedProtocol):
         if not self.closing:
             self.closing = True
             self._send_queue.close()
-            self._transport.abortConnection()
+            self.transport.abortConnection()
 
     def close_when_sent(self) -> None:
         """Reject further sends, and close the connection once the queued data has been written."""
         if not self.closing:
             self.closing = True
             self._send_queue.finish()
-
-    @property
-    def _transport(self) -> Any:
-        return self.transport
 
     def _handshake_step(self, payload: bytes) -> None:
         try:
@@ -263,7 +251,7 @@ class PeerConnection(TwistedProtocol):
 
     def _timed_out(self, timeout_s: float) -> None:
         self.refuse(f"no handshake within {timeout_s:g} s")
-        self._transport.abortConnection()  # a graceful close may be stuck on a peer that does not read
+        self.transport.abortConnection()  # a graceful close may be stuck on a peer that does not read
 
     def _stop_timeout(self) -> None:
         if self._timeout is not None and self._timeout.active():

@@ -7,18 +7,11 @@ silent, another process may take the id, so a half-open connection does not lock
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+
+from znoded.zab_raft.peers.connection import PeerConnection
 
 #: A process counts as silent after this time. A live member sends on each connection at least once a second.
 SILENT_S = 2.5
-
-
-class Connection(Protocol):
-    closing: bool
-    #: When bytes last arrived.
-    last_received_s: float
-
-    def close(self) -> None: ...
 
 
 class Holders:
@@ -26,7 +19,7 @@ class Holders:
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self._seconds = seconds
-        self._connections: dict[Connection, tuple[int, bytes]] = {}
+        self._connections: dict[PeerConnection, tuple[int, bytes]] = {}
 
     def is_rival(self, raft_id: int, process: bytes) -> bool:
         """Return whether a process other than `process` is connected under this raft id and has sent data recently."""
@@ -42,14 +35,14 @@ class Holders:
             its_id == raft_id and not each.closing and each.last_received_s > since_s for each, (its_id, _) in held
         )
 
-    def add(self, raft_id: int, process: bytes, connection: Connection) -> None:
+    def add(self, raft_id: int, process: bytes, connection: PeerConnection) -> None:
         """Register a connection with a member's `process`, and disconnect any earlier process with that raft id."""
         for each in self._rival_connections(raft_id, process):
             each.close()
         self._connections = {each: holder for each, holder in self._connections.items() if not each.closing}
         self._connections[connection] = raft_id, process
 
-    def _rival_connections(self, raft_id: int, process: bytes) -> list[Connection]:
+    def _rival_connections(self, raft_id: int, process: bytes) -> list[PeerConnection]:
         return [
             each
             for each, (its_id, its_process) in self._connections.items()

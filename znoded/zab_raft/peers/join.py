@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -23,7 +24,6 @@ from znoded.zab_raft.peers.bootstrap import (
     Wait,
     decide,
 )
-from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
@@ -65,7 +65,7 @@ class Joiner:
         self._incarnations: dict[int, bytes] = {}
         self._pending: dict[int, Deferred[Any]] = {}
         self._connections: list[Dialled] = []
-        self._call: DelayedCall | None = None
+        self._call: IDelayedCall | None = None
         #: Why the member is still waiting, as of the last round.
         self.why = ""
         #: Whether this process may take over its member number at a new address: it has no data, and in the last round

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
 from znoded.common.backoff import Backoff
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.zab_raft.causes import Cause
-from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.handshake import Refused
 from znoded.zab_raft.peers.lanes import LaneDialler, Lanes
 from znoded.zab_raft.peers.placement import Placement
@@ -61,7 +61,7 @@ class Link:
         self._backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S, random)
         self._connection: Lanes | None = None
         self._dialling: Deferred[Any] | None = None
-        self._pause: DelayedCall | None = None
+        self._pause: IDelayedCall | None = None
         #: The feature level that the member supports; 0 without a connection. No property, since each report reads it.
         self.level = 0
         self._opened_s = 0.0

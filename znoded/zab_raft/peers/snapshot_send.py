@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -17,7 +18,6 @@ from znoded.jute.primitives import JuteError
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.dialler import Dialled
 from znoded.zab_raft.peers.link import FIRST_PAUSE_S, LONGEST_PAUSE_S
 from znoded.zab_raft.peers.snapshot_wire import (
@@ -150,7 +150,7 @@ class SnapshotStream:
         self._reader: ChunkReader | None = None
         self._connection: Dialled | None = None
         self._dialling: Deferred[Any] | None = None
-        self._pause: DelayedCall | None = None
+        self._pause: IDelayedCall | None = None
         self._position = (b"", b"")  # the resume position that the receiver reported last
         self._seek: tuple[bytes, bytes] | None = None
         self._reading = False
