@@ -1,9 +1,6 @@
 """The names of the marker files by which the installer tells a member whether it may bootstrap an empty cluster.
 
 The installer embeds this module, so it imports nothing from znoded.
-
-Releases 0.6 and 0.7 ignore the markers at startup, and never remove them. But their `znoded restore` treats a data
-directory with a marker as not empty, so remove the markers before running it.
 """
 
 #: Marks a member as installed, so missing data may mean data loss. Relative to the configuration file's directory.

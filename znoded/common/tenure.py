@@ -38,26 +38,18 @@ class Tenure:
     ) -> None:
         self._survive_outage = survive_outage
         self._confirmed_s = confirmed_s
-        self._session_timeout_s = session_timeout_s
+        #: The session timeout that applied to the last answered request.
+        self.session_timeout_s = session_timeout_s
         self._granted_s = session_timeout_s
-        self._grace_s = grace_s
+        #: How long the client waits for an unresponsive cluster before it counts the lock as lost.
+        self.grace_s = grace_s
         self._contact_lost_s: float | None = None
         self._has_ended = False
 
     @property
-    def session_timeout_s(self) -> float:
-        """The session timeout that applied to the last answered request."""
-        return self._session_timeout_s
-
-    @property
-    def grace_s(self) -> float:
-        """The grace period: how long the client waits for an unresponsive cluster before it counts the lock as lost."""
-        return self._grace_s
-
-    @property
     def certain_until_s(self) -> float:
         """The time until which the lock is surely held: until the session could expire, or the client stops waiting."""
-        return min(self._confirmed_s + self._session_timeout_s, self._grace_ends_s)
+        return min(self._confirmed_s + self.session_timeout_s, self._grace_ends_s)
 
     @property
     def ends_s(self) -> float:
@@ -87,7 +79,7 @@ class Tenure:
         if self.standing(now_s) is Standing.LOST:
             return
         self._confirmed_s = max(self._confirmed_s, sent_s)
-        self._session_timeout_s = self._granted_s
+        self.session_timeout_s = self._granted_s
         if self._contact_lost_s is not None and sent_s >= self._contact_lost_s:
             self._contact_lost_s = None
 
@@ -99,7 +91,7 @@ class Tenure:
         if self.standing(now_s) is Standing.JEOPARDY:
             self._contact_lost_s = self._jeopardy_s
             self._confirmed_s = max(self._confirmed_s, sent_s)
-            self._session_timeout_s = self._granted_s
+            self.session_timeout_s = self._granted_s
 
     def set_timeout(self, session_timeout_s: float) -> None:
         """Record a renegotiated session timeout. It takes effect with the server's next confirmation."""
@@ -111,7 +103,7 @@ class Tenure:
 
     @property
     def _grace_ends_s(self) -> float:
-        return max(self._jeopardy_s, self._confirmed_s) + self._grace_s
+        return max(self._jeopardy_s, self._confirmed_s) + self.grace_s
 
     @property
     def _jeopardy_s(self) -> float:
@@ -119,4 +111,4 @@ class Tenure:
 
     @property
     def _silent_s(self) -> float:
-        return self._confirmed_s + self._session_timeout_s * JEOPARDY_FRACTION
+        return self._confirmed_s + self.session_timeout_s * JEOPARDY_FRACTION

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Generic, NamedTuple, TypeVar, final
+from typing import Any, Generic, TypeVar, final
 
 from twisted.internet.defer import Deferred, ensureDeferred, gatherResults, inlineCallbacks, succeed
 from twisted.logger import Logger
@@ -74,15 +74,6 @@ class Role:
     catch_up: Callable[[], None] | None = None
 
 
-class ClientPorts(NamedTuple):
-    """The listeners from which a server gets its client connections. Several clusters behind a proxy share them."""
-
-    listeners: Listeners
-    #: False if another cell's front end listens and polls.
-    are_own: bool
-    on_listening: Callable[[], None]
-
-
 @final
 class FrontEnd(Generic[BackendT]):
     """Builds, starts and stops the parts that serve ZooKeeper clients: handshake, requests, watches and sessions.
@@ -101,13 +92,15 @@ class FrontEnd(Generic[BackendT]):
         words: Words,
         role: Role,
         hooks: Hooks,
-        ports: ClientPorts,
+        listeners: Listeners,
+        has_own_ports: bool,
+        on_listening: Callable[[], None],
         owner: tuple[int, int],
     ) -> None:
         self.state, self.availability, self.backend, self.reactor = state, availability, backend, reactor
         self.leases, self.words, self.role, self.observers = leases, words, role, hooks.observers
         self._tick_features = hooks.tick
-        self.listeners, self._on_listening = ports.listeners, ports.on_listening
+        self.listeners, self._on_listening = listeners, on_listening
         self.tree, self.sessions, self.watches = state.tree, state.sessions, state.watches
         self.admission, self.stats, self.clients = state.admission, state.stats, state.clients
         has_delays, uplink, router = state.config.batch_delays, role.uplink, hooks.router
@@ -156,7 +149,7 @@ class FrontEnd(Generic[BackendT]):
             serve_read=_receiver(self.stats, role.catch_up, pipeline.serve),
             serve_polled=serve_polled,
         )
-        self.poller = SocketPoller(reactor, router.serve if router else serve_polled) if ports.are_own else None
+        self.poller = SocketPoller(reactor, router.serve if router else serve_polled) if has_own_ports else None
         self.unconnected = UnconnectedSessions(state, handshake, leases, expiry_log)
 
         # Timers

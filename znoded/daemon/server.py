@@ -17,7 +17,7 @@ from znoded.admin.ui.edits import Edits
 from znoded.api.backend import Backend as ApiBackend
 from znoded.api.reads import Reads
 from znoded.api.waiting import WAIT_TIMEOUT_S, Waiting
-from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
+from znoded.daemon.front_end import BackendT, FrontEnd, Role
 from znoded.migrate.live.listener import MigrationListener
 from znoded.net.backlog import backlog_of
 from znoded.net.reactor.interface import Reactor
@@ -134,7 +134,9 @@ class Server(Generic[BackendT]):
             words=words,
             role=role,
             hooks=hooks,
-            ports=ClientPorts(hosting.listeners, hosting.has_own_ports, hosting.on_listening),
+            listeners=hosting.listeners,
+            has_own_ports=hosting.has_own_ports,
+            on_listening=hosting.on_listening,
             owner=owner,
         )
         state.clients.register(partial(tenant_metrics, state.tree, self.tenancy))

@@ -50,6 +50,8 @@ def wall_us() -> int:
 class OfflineTree:
     """The tree as a state machine without clients, for offline work on stored data. Implements `OfflineMachine`."""
 
+    loose_tables = LOOSE_TABLES
+
     def __init__(self, clock_us: Callable[[], int] = wall_us) -> None:
         # Keep all history. The member trims it to the configured limits at its next start.
         self.tree = Tree(TreeOptions(history_bytes=sys.maxsize, history_retention_ms=sys.maxsize))
@@ -58,10 +60,6 @@ class OfflineTree:
     @property
     def membership(self) -> Membership:
         return Membership.decode(self.tree.membership) if self.tree.membership else Membership()
-
-    @property
-    def loose_tables(self) -> Collection[bytes]:
-        return LOOSE_TABLES
 
     @property
     def zxid(self) -> int:

@@ -31,8 +31,8 @@ RECIPES = by_name(
     Mutant(
         "lease-is-trusted-too-long",
         TENURE,
-        "self._session_timeout_s, self._grace_ends_s)",
-        "self._session_timeout_s, self._grace_ends_s) + self._session_timeout_s",
+        "self.session_timeout_s, self._grace_ends_s)",
+        "self.session_timeout_s, self._grace_ends_s) + self.session_timeout_s",
     ),
     Mutant(
         "confirmation-counts-from-its-reply",
