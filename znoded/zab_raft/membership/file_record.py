@@ -20,7 +20,7 @@ from functools import lru_cache
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership.file_changes import FileReport, Members, edited_numbers
 from znoded.zab_raft.membership.server_lines import parse_members
-from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
+from znoded.zab_raft.storage.files import Files, read_checked, with_checksum
 
 FILE_NAME = "configured"
 _HEAD = "znoded configured members\nformat 1\n"
@@ -67,10 +67,8 @@ class FileRecord:
     def read(self) -> FileReport | None:
         """Return the stored report, or None if the file does not exist. Raises DirectoryError or OSError."""
         try:
-            with open(self._path, "rb") as file:
-                return decode_report(without_checksum(file.read(), self._path))
-        except FileNotFoundError:
-            return None
+            text = read_checked(self._path)
+            return None if text is None else decode_report(text)
         except (ValueError, DirectoryError):
             raise DirectoryError(f"{self._path} is corrupt or has an unknown format") from None
 

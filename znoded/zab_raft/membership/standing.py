@@ -19,7 +19,7 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import DataDirectory
-from znoded.zab_raft.storage.files import with_checksum, without_checksum
+from znoded.zab_raft.storage.files import read_checked, with_checksum
 
 FILE_NAME = "standing"
 _HEAD = b"znoded standing\nformat 1\n"
@@ -64,15 +64,13 @@ def has_been_member(path: str) -> bool:
 
 def read_standing(path: str, cell: str | None) -> Standing | None:
     """Read the voters recorded in `DATA/standing`. None if missing, corrupt, or not of cluster `cell` (if given)."""
-    path = os.path.join(path, FILE_NAME)
     try:
-        with open(path, "rb") as file:
-            text = without_checksum(file.read(), path)
-    except (FileNotFoundError, DirectoryError):
+        text = read_checked(os.path.join(path, FILE_NAME), _HEAD)
+    except DirectoryError:
         return None
-    if not text.startswith(_HEAD):
+    if text is None:
         return None
-    its_cell, at, other_voters, pair_term, pair_committed = json.loads(text[len(_HEAD) :])
+    its_cell, at, other_voters, pair_term, pair_committed = json.loads(text)
     standing = Standing(its_cell, at, tuple(other_voters), pair_term, LogEnd(*pair_committed))
     return standing if cell in (None, its_cell) else None
 

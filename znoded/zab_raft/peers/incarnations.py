@@ -9,8 +9,7 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
+from znoded.zab_raft.storage.files import Files, read_checked, with_checksum
 
 FILE_NAME = "peers"
 FORMAT = 1
@@ -25,9 +24,9 @@ class Incarnations:
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._known: dict[int, bytes] = {}
-        if not unjoined:
-            with suppress(FileNotFoundError), open(self._path, "rb") as file:
-                self._known = _decode(file.read(), self._path)
+        if not unjoined and (text := read_checked(self._path, _HEAD.encode())):
+            lines = text.decode().splitlines()
+            self._known = {int(raft_id): bytes.fromhex(incarnation) for raft_id, incarnation in map(str.split, lines)}
 
     @property
     def known(self) -> Mapping[int, bytes]:
@@ -62,11 +61,3 @@ class Incarnations:
 def _encode(known: dict[int, bytes]) -> bytes:
     lines = [f"{raft_id} {incarnation.hex()}\n" for raft_id, incarnation in sorted(known.items())]
     return with_checksum((_HEAD + "".join(lines)).encode())
-
-
-def _decode(content: bytes, path: str) -> dict[int, bytes]:
-    text = without_checksum(content, path)
-    if not text.startswith(_HEAD.encode()):
-        raise DirectoryError(f"{path} has a format that this version does not know; start the version that wrote it")
-    lines = text[len(_HEAD) :].decode().splitlines()
-    return {int(raft_id): bytes.fromhex(incarnation) for raft_id, incarnation in map(str.split, lines)}

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from znoded.common.atomic_file import fsync_directory, replacing
 from znoded.common.platforms import UNSUPPORTED, fsync
 from znoded.jute.checksum import crc32c
-from znoded.zab_raft.errors import FileDamaged
+from znoded.zab_raft.errors import DirectoryError, FileDamaged
 
 _CHECKSUM_MARK = b"crc32c "
 
@@ -162,6 +162,18 @@ def without_checksum(content: bytes, path: str) -> bytes:
     if not mark or content[len(text) :] != _last_line(text):
         raise FileDamaged(f"{path} is damaged: its checksum does not match")
     return text
+
+
+def read_checked(path: str, head: bytes = b"") -> bytes | None:
+    """Return a small file's text between `head` and its checksum; None if it is missing. Raises DirectoryError."""
+    try:
+        with open(path, "rb") as file:
+            text = without_checksum(file.read(), path)
+    except FileNotFoundError:
+        return None
+    if not text.startswith(head):
+        raise DirectoryError(f"{path} has a format that this version does not know; start the version that wrote it")
+    return text[len(head) :]
 
 
 def _last_line(text: bytes) -> bytes:

@@ -11,8 +11,7 @@ from dataclasses import asdict, dataclass
 
 from twisted.logger import Logger
 
-from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
+from znoded.zab_raft.storage.files import Files, read_checked, with_checksum
 
 FORMAT = 1
 FILE_NAME = "renewals"
@@ -54,12 +53,8 @@ class Renewals:
         """Load the history of quorum-loss recoveries from a data directory. Raises DirectoryError if it is damaged."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
-        self._records: list[Renewal] = []
-        try:
-            with open(self._path, "rb") as file:
-                self._records = _decode(file.read(), self._path)
-        except FileNotFoundError:
-            pass
+        text = read_checked(self._path, _HEAD.encode()) or b""
+        self._records = [Renewal(**json.loads(line)) for line in text.splitlines()]
 
     def of(self, cell: str) -> Renewal | None:
         """Return the record of the `znoded recover` run that created the cluster with id `cell`, or None."""
@@ -88,10 +83,3 @@ def log_renewal(record: Renewal) -> None:
 def _encode(records: list[Renewal]) -> bytes:
     lines = [json.dumps(asdict(record)) + "\n" for record in records]
     return with_checksum((_HEAD + "".join(lines)).encode())
-
-
-def _decode(content: bytes, path: str) -> list[Renewal]:
-    text = without_checksum(content, path)
-    if not text.startswith(_HEAD.encode()):
-        raise DirectoryError(f"{path} has a format that this version does not know; start the version that wrote it")
-    return [Renewal(**json.loads(line)) for line in text[len(_HEAD) :].splitlines()]

@@ -39,7 +39,7 @@ from znoded.zab_raft.replica.members.cluster_state import ClusterState, read_clu
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
 from znoded.zab_raft.storage.directory import DataDirectory
-from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
+from znoded.zab_raft.storage.files import Files, read_checked, with_checksum
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.recovery import Recovery
 from znoded.zab_raft.storage.salvage import Promises, salvage
@@ -92,15 +92,10 @@ class Repair(NamedTuple):
 
 def read_repair(data_path: str, cell: str) -> Repair | None:
     """Read `DATA/repair`. Return None if no repair is due or in progress. Raises `DirectoryError`."""
-    path = os.path.join(data_path, FILE_NAME)
-    try:
-        with open(path, "rb") as file:
-            text = without_checksum(file.read(), path)
-    except FileNotFoundError:
+    text = read_checked(os.path.join(data_path, FILE_NAME), _HEAD)
+    if text is None:
         return None
-    if not text.startswith(_HEAD):
-        raise DirectoryError(f"{path} has a format that this version does not know; start the version that wrote it")
-    cluster, stage, reason, (term, vote, floor) = json.loads(text[len(_HEAD) :])
+    cluster, stage, reason, (term, vote, floor) = json.loads(text)
     if cluster != cell:
         return None  # `znoded recover` has made a new cluster of the directory
     return Repair(Stage(stage), reason, Promises(term, vote, LogEnd(*floor)))
