@@ -28,7 +28,6 @@ class ZnodeStat(Protocol):
     cversion: int
     aversion: int
     ephemeralOwner: int
-    numChildren: int
 
     def __iter__(self) -> Iterator[int]: ...
 
@@ -127,7 +126,6 @@ class KazooLike(Protocol):
     def get_children_async(
         self, path: str, watch: Watcher | None = ..., include_data: bool = ...
     ) -> AsyncResult[Any]: ...
-    def get_acls_async(self, path: str) -> AsyncResult[tuple[list[Any], ZnodeStat]]: ...
 
     def create_async(
         self,
