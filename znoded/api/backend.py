@@ -28,7 +28,7 @@ from znoded.tree.acl import Identities
 from znoded.tree.commands import encode_identities
 from znoded.tree.history.history import History
 from znoded.tree.tenants.writes import explain
-from znoded.tree.txn_records import NONE_FAILED, TxnReply, TxnRequest
+from znoded.tree.txn_records import NONE_FAILED, Kind, TxnReply, TxnRequest
 
 #: The overhead of a transaction's log command, in addition to the request and the caller's identities.
 COMMAND_BYTES = 64
@@ -183,6 +183,8 @@ class Backend:
                 and (why := explain(self.tree, path, value))
             ):
                 raise errors.refused_value(why, key, reply.failed)
+            if reply.err == ErrorCode.NO_NODE and ops[reply.failed].kind in (Kind.CREATE, Kind.PUT):
+                raise errors.no_such_parent(key, reply.failed)
             raise errors.of_refusal(reply.err, key, reply.failed, dict(self.tree.txn_refusals).get(written.zxid, ()))
         return Committed(reply, written.zxid)
 

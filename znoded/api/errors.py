@@ -145,9 +145,14 @@ def no_setting_right(key: str, needs: str) -> ApiError:
 
 
 def no_such_key(key: str = "") -> ApiError:
-    """Return the error for a key, or a required parent, that does not exist."""
-    action = 'Create it first; "parents": true creates missing parents.'
-    return ApiError("no_such_key", 404, "the key or its parent does not exist", action, key=key)
+    action = "Check the path. If the key may be missing, compare its create_revision with 0 in the same transaction."
+    return ApiError("no_such_key", 404, "the key does not exist", action, key=key)
+
+
+def no_such_parent(key: str, op: int) -> ApiError:
+    """Return the error for a create or a put whose key has no parent."""
+    action = 'Create the parent first, or send "parents": true.'
+    return ApiError("no_such_key", 404, "the key's parent does not exist", action, key=key, op=op)
 
 
 def no_such_key_at(key: str, revision: int, consistency: str) -> ApiError:
