@@ -67,7 +67,12 @@ class Process:
         self._loop = _AsyncioLoop(self) if loop == "asyncio" else None
         self.io = io = AsyncioIo() if self._loop else _TrackedTwistedIo(self)
         io.now_s, io.connect, self.signal = lambda: UPTIME_S + world.now_s, partial(world.connect, self), io.signal
+        io.in_thread = self._in_thread
         self.multiplexes = loop != "plain"
+
+    async def _in_thread(self, call):
+        await self.io.sleep(0.001)
+        return call()
 
     def callLater(self, delay_s, call, *arguments):
         return self.world.after(delay_s, partial(call, *arguments), self)

@@ -348,13 +348,12 @@ def test_what_the_program_failed_with_is_told_though_the_lock_cannot_be_released
         cell.result(work(None))
 
 
-@pytest.mark.parametrize("timeout_s", [-1.0, 600.1])
-def test_a_wait_that_no_member_grants_is_refused(timeout_s: float) -> None:
+def test_a_wait_that_no_member_grants_is_refused() -> None:
     cell = FakeCell(1)
     client = cell.client()
     session = session_of(cell, client)
-    with pytest.raises(ValueError, match="it must be from 0 to 600"):
-        cell.result(client.lock(session, "/lock", timeout_s=timeout_s))
+    with pytest.raises(ValueError, match="it must be 0 or more"):
+        cell.result(client.lock(session, "/lock", timeout_s=-1.0))
 
 
 def test_a_client_needs_a_member_and_a_watch_one_thing_to_follow() -> None:

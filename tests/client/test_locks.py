@@ -63,8 +63,8 @@ def test_a_wait_lasts_for_its_timeout_with_one_request(world):
         assert world.refused(world.client.lock(session, "/lock", **options), 31) == "lock_timeout"
         assert world.now_s - began_s == pytest.approx(time_s, abs=0.02)
     assert (world.queue(), world.route("lock/acquire"), world.route("lock/release")) == ([held.key], "aaaa", "")
-    for timeout_s in (-0.25, 600.5, math.nan):
-        with pytest.raises(ValueError, match=f"{timeout_s}.*600"):
+    for timeout_s in (-0.25, math.nan):
+        with pytest.raises(ValueError, match=f"{timeout_s}.*None"):
             world.hold(session, timeout_s=timeout_s)
 
 

@@ -8,7 +8,8 @@ from kazoo.security import make_digest_acl
 from tests.recipes.conftest import TOML
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
-from znoded.recipes import CachedConfig, ConfigUnavailable, cached_config, config_file, subtree
+from znoded.common import config_cache, config_file
+from znoded.recipes import CachedConfig, ConfigUnavailable, follower, subtree
 
 
 def numbers(znodes):
@@ -21,11 +22,11 @@ def config_of(client, path, **options):
 
 @pytest.fixture(autouse=True)
 def quick_retries(monkeypatch):
-    monkeypatch.setattr(cached_config, "RETRY_S", 0.05)
+    monkeypatch.setattr(follower, "RETRY_S", 0.05)
 
 
 def test_it_follows_the_whole_subtree(server, client, path, monkeypatch):
-    monkeypatch.setattr(cached_config, "RETRY_S", 10 * WAIT_TIMEOUT_S)
+    monkeypatch.setattr(follower, "RETRY_S", 10 * WAIT_TIMEOUT_S)
     client.create(f"{path}/db/host", b"a", makepath=True)
     with config_of(server.address, path) as config:
         assert config.value == {"db": b"", "db/host": b"a"}
@@ -85,7 +86,7 @@ def test_it_starts_and_runs_through_an_outage(client, proxy, path, tmp_path):
 
 
 def test_a_server_that_is_replaced_by_an_empty_one(connect, tmp_path_factory, monkeypatch):
-    monkeypatch.setattr(cached_config, "OUTAGE_S", 0.1)
+    monkeypatch.setattr(follower, "OUTAGE_S", 0.1)
     with ServerProcess(tmp_path_factory.mktemp("old"), TOML) as old:
         given = connect(old.address)
         given.create("/app", b"1")
@@ -161,7 +162,7 @@ def test_a_transaction_between_two_reads_is_seen_whole(client, path):
 
 
 def test_a_subtree_that_is_too_large_or_unreadable_keeps_the_last_value(client, path, monkeypatch):
-    monkeypatch.setattr(subtree, "MAX_BYTES", 4)
+    monkeypatch.setattr(config_cache, "MAX_BYTES", 4)
     client.create(path, b"1234")
     with config_of(client, path, on_change=lambda _: 1 / 0) as config:
         client.create(f"{path}/a", b"5")

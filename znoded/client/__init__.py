@@ -3,33 +3,44 @@
 Create one with `asyncio_io.asyncio_client` or `twisted_io.twisted_client`. All other code is plain `async` over the
 event loop interface in `io.py`. Begin at `client.py`, which builds requests and fails over between members.
 `connections.py` puts each request on a shared connection (`multiplexed.py`) or on its own (`pool.py`), and `values.py`
-decodes the response. `sessions.py`, `locks.py` and `txn.py` build on those requests.
+decodes the response. `sessions.py`, `locks.py` and `txn.py` build on those requests. `cached_config.py`,
+`discovery.py` and `registration.py` run in the background, on `follower.py`.
 """
 
+from znoded.client.cached_config import CachedConfig
 from znoded.client.client import Client
+from znoded.client.discovery import Discovery
 from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.locks import Held
+from znoded.client.registration import Registration
 from znoded.client.sessions import Session
 from znoded.client.txn import Committed, Txn
 from znoded.client.values import Child, Children, Event, Events, Item, Leader, Page, Progress
+from znoded.common.config_cache import ConfigUnavailable
 from znoded.common.forks import ForkError
+from znoded.common.instances import Instance
 from znoded.common.tenure import Standing
 
 __all__ = [
     "ApiError",
+    "CachedConfig",
     "Child",
     "Children",
     "Client",
     "Committed",
+    "ConfigUnavailable",
+    "Discovery",
     "Event",
     "Events",
     "ForkError",
     "Held",
+    "Instance",
     "Item",
     "Leader",
     "LockLost",
     "Page",
     "Progress",
+    "Registration",
     "Session",
     "Standing",
     "Txn",

@@ -81,6 +81,9 @@ class AsyncioIo:
 
         return cancel
 
+    async def in_thread(self, call: Callable[[], T]) -> T:
+        return await asyncio.to_thread(call)
+
     def signal(self) -> asyncio.Event:
         return asyncio.Event()
 

@@ -7,6 +7,8 @@ from typing import Protocol
 CONNECT_TIMEOUT_S = 3.0
 #: How long an idle connection may be reused. A member keeps it open for a minute.
 MAX_IDLE_S = 30.0
+#: How many of a request's attempts are remembered. A lock wait without a timeout may make any number.
+MAX_ATTEMPTS_KEPT = 1000
 
 
 class Call(Protocol):

@@ -3,24 +3,33 @@
 from __future__ import annotations
 
 import json
+import logging
+import math
+import os
 import random
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing, closing
-from typing import Any, Self
+from functools import partial
+from types import EllipsisType
+from typing import Any, Self, TypeVar
 from urllib.parse import urlencode
 from weakref import WeakSet
 
 import msgspec
 
-from znoded.client.calls import Call
+from znoded.client.cached_config import CachedConfig
+from znoded.client.calls import MAX_ATTEMPTS_KEPT, Call
 from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
+from znoded.client.discovery import Discovery
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
 from znoded.client.http import Lines, ProtocolError, basic
 from znoded.client.io import Io, Signal
 from znoded.client.keep_alives import KeepAlives
-from znoded.client.locks import Held, OnStanding, acquire
+from znoded.client.locks import FOREVER_S, Held, OnStanding, acquire
 from znoded.client.members import Member, Members, parse_members
+from znoded.client.pool import PlainCall
+from znoded.client.registration import Registration
 from znoded.client.retries import MAX_PAUSE_S, Retrier, cause_of
 from znoded.client.sessions import KEEP_ALIVES, Session
 from znoded.client.sockets import drop_inherited
@@ -39,14 +48,16 @@ from znoded.client.values import (
     encoded,
     items_of,
 )
+from znoded.common.config_cache import ConfigOptions, Znodes
 from znoded.common.forks import Origin
+from znoded.common.instances import Entry, Instance, InstanceParser
 
 #: The timeout of one attempt. A working member responds sooner, if only with an error.
 RESPONSE_TIMEOUT_S = 15.0
 #: The time limit for one request of a recursive delete, well below RESPONSE_TIMEOUT_S.
 DELETE_STEP_MS = 2000
-#: The longest lock wait that a member allows.
-MAX_WAIT_S = 600.0
+#: A connection that is not multiplexed has no heartbeats, so a lock wait on it is sent again after this time.
+MAX_PLAIN_WAIT_S = 600.0
 #: For a call with `within_s`: the fraction of each member's time that is reserved for backoff.
 PAUSE_SHARE = 0.2
 #: A stream that is silent for this long is broken, since the server sends a progress line every ten seconds.
@@ -60,6 +71,11 @@ URGENT = {
 }
 FORK_REMEDY = "call the client again in this process"
 
+T = TypeVar("T")
+Owned = Session | Registration | CachedConfig[Any]
+
+log = logging.getLogger("znoded.client")
+
 
 class Client:
     """A client for one cluster's HTTP API, with automatic failover between members.
@@ -71,8 +87,9 @@ class Client:
     Any number of tasks may share the client: their calls use up to three connections to a member. If a member does not
     multiplex, each lock wait and stream needs its own connection, and at most `max_plain_waits` lock waits get one.
 
-    As an async context manager, it closes its sessions and connections on exit. In a forked child it opens new
-    connections; the parent's sessions count as lost there, and calls that the parent began raise ForkError.
+    As an async context manager, it closes its sessions, registrations, caches and connections on exit. In a forked
+    child it opens new connections; the parent's sessions count as lost there, and calls that the parent began raise
+    ForkError.
 
     Every method that sends a request, here or on a returned object, raises ApiError if the request is rejected, and
     Unavailable if no member responds within `patience_s`.
@@ -107,22 +124,23 @@ class Client:
         self._keep_alives = KeepAlives(self)
         #: How many tasks wait for each lock.
         self._waiters: Counter[str] = Counter()
-        self._sessions: WeakSet[Session] = WeakSet()
+        #: What the end of an `async with` block closes.
+        self._owned: WeakSet[Owned] = WeakSet()
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        async def close(session: Session, closed: Signal) -> None:
+        async def close(owned: Owned, closed: Signal) -> None:
             try:
-                await session.close()
+                await owned.close()
             finally:
                 closed.set()
 
         try:
-            signals = {session: self.io.signal() for session in self._sessions}
-            for session, closed in signals.items():
-                self.io.spawn(close(session, closed))
+            signals = {owned: self.io.signal() for owned in self._owned}
+            for owned, closed in signals.items():
+                self.io.spawn(close(owned, closed))
             for closed in signals.values():
                 await closed.wait()
         finally:
@@ -258,7 +276,7 @@ class Client:
             survive_outage=survive_outage,
             grace_s=grace_s,
         )
-        self._sessions.add(session)
+        self._owned.add(session)
         return session
 
     async def lock(
@@ -266,20 +284,20 @@ class Client:
         session: Session,
         lock: str,
         *,
-        timeout_s: float = 30.0,
+        timeout_s: float | None = 30.0,
         value: bytes = b"",
         acl: Acl | None = None,
         shared: bool = False,
         on_standing: OnStanding | None = None,
     ) -> Held:
-        """Acquire a lock, waiting up to `timeout_s` (at most 600). If cancelled, stop queueing for the lock.
+        """Acquire a lock, waiting up to `timeout_s`. If cancelled, stop queueing for the lock.
 
+        With `timeout_s=None` it waits as long as the session lives, and queues again if its key is deleted.
         `shared` takes a read lock. `on_standing(held, standing)` is called when the lock becomes JEOPARDY (contact with
         the cluster is lost), SAFE again, or LOST. Raises ApiError with lock_timeout if the lock was not free in time,
         or with session_expired if the session may have expired. Also raises ValueError and ForkError.
         """
-        if not 0 <= timeout_s <= MAX_WAIT_S:
-            raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {MAX_WAIT_S:g}")
+        wait_s = min(_seconds(timeout_s), FOREVER_S)
         session.require_own()
         fields: dict[str, Any] = {"session": session.secret, "lock": lock, "value": encoded(value)}
         if acl is not None:
@@ -290,8 +308,15 @@ class Client:
         tries_first = self._connections.is_saturated and lock not in self._waiters
         waiters = self._waiters
         waiters[lock] += 1
+        retrier = Retrier(self.io, name=f"the acquire of {lock}")
         try:
-            return await acquire(self, session, fields, timeout_s, tries_first, on_standing)
+            while True:
+                try:
+                    return await acquire(self, session, fields, wait_s, tries_first, on_standing)
+                except ApiError as error:
+                    if error.code != "lock_lost" or wait_s < FOREVER_S:
+                        raise
+                    await retrier.pause(error)
         finally:
             waiters[lock] -= 1
             if not waiters[lock]:
@@ -304,29 +329,97 @@ class Client:
         """Return whether the lock is currently held with this fencing token."""
         return bool((await self.call("fence/check", {"lock": lock, "token": token}))["valid"])
 
+    # ---- configuration and service discovery
+
+    def cached_config(
+        self,
+        path: str,
+        *,
+        validate: Callable[[Znodes], T] | None = None,
+        cache_file: str | os.PathLike[str] | None = None,
+        on_change: Callable[[T], object] | None = None,
+        jitter_s: float = 1.0,
+        timeout_s: float = 10.0,
+    ) -> CachedConfig[T]:
+        """Return a cache of the subtree at `path`, for `async with`. The arguments are those of the recipe."""
+        config = CachedConfig(self, ConfigOptions(path, validate, cache_file, on_change, jitter_s, timeout_s))
+        self._owned.add(config)
+        return config
+
+    def discover(
+        self,
+        path: str,
+        *,
+        cache_file: str | os.PathLike[str] | None = None,
+        on_change: Callable[[tuple[Instance, ...]], object] | None = None,
+        timeout_s: float = 10.0,
+    ) -> Discovery:
+        """Return the list of the instances of the service at `path`, for `async with`. It is cached as a config is."""
+        discovery = Discovery(self, ConfigOptions(path, InstanceParser(path, log), cache_file, on_change, 0, timeout_s))
+        self._owned.add(discovery)
+        return discovery
+
+    def register(
+        self,
+        path: str,
+        address: str,
+        port: int | None = None,
+        *,
+        id: str | None = None,
+        ssl_port: int | None = None,
+        payload: object = None,
+        timeout_s: float = 10.0,
+        session_timeout_ms: int = 10_000,
+        tenant: str | None = None,
+        acl: Acl | None = None,
+    ) -> Registration:
+        """Return the registration of an instance of the service at `path`, for `async with`.
+
+        The instance is registered again after a lost session or a deletion. It replaces an earlier one with the same
+        `id`, which is "ADDRESS:PORT" by default. `payload` is stored as JSON. Raises ValueError for a bad argument.
+        """
+        entry = Entry(path, address, port, id=id, ssl_port=ssl_port, payload=payload, log=log)
+        # Only the cluster ends this session: giving it up in an outage would delist a running instance.
+        open_session = partial(self.session, session_timeout_ms, tenant=tenant, survive_outage=True, grace_s=math.inf)
+        registration = Registration(self, entry, open_session, acl, timeout_s)
+        self._owned.add(registration)
+        return registration
+
     # ---- streams
 
     async def watch(
-        self, *, key: str | None = None, prefix: str | None = None, after: int | None = None
+        self,
+        *,
+        key: str | None = None,
+        prefix: str | None = None,
+        after: int | None = None,
+        timeout_s: float | EllipsisType | None = ...,
     ) -> AsyncGenerator[Events | Progress, None]:
         """Yield the changes to `key`, or to the subtree at `prefix`, after the revision `after` (None: from now on).
 
         The watch resumes after a failover, and yields each change once, in order. Raises Unavailable, or the ApiError
         `compacted` if missed changes are no longer stored. Give exactly one of `key` and `prefix`, or get ValueError.
+        `timeout_s` is the longest outage that it waits out: by default `patience_s`, and with None any.
         """
         if (key is None) == (prefix is None):
             raise ValueError("give either key or prefix")
         query: dict[str, object] = {"key": key} if key is not None else {"prefix": prefix}
-        async with aclosing(self._resuming_stream("watch", query, after)) as lines:
+        async with aclosing(self._resuming_stream("watch", query, after, timeout_s)) as lines:
             async for line in lines:
                 if line["type"] == "events":
                     yield Events(line["revision"], tuple(map(Event.of, line["events"])))
                 else:
                     yield Progress(line["revision"])
 
-    async def observe(self, election: str) -> AsyncGenerator[Leader, None]:
-        """Yield an election's current leader, and then each change. A reconnect may repeat the same leader."""
-        async with aclosing(self._resuming_stream("election/observe", {"election": election}, None)) as lines:
+    async def observe(
+        self, election: str, *, timeout_s: float | EllipsisType | None = ...
+    ) -> AsyncGenerator[Leader, None]:
+        """Yield an election's current leader, and then each change. A reconnect may repeat the same leader.
+
+        `timeout_s` is as for `watch`.
+        """
+        query = {"election": election}
+        async with aclosing(self._resuming_stream("election/observe", query, None, timeout_s)) as lines:
             async for line in lines:
                 if line["type"] != "leader":
                     continue
@@ -335,13 +428,14 @@ class Client:
                 yield Leader(line["revision"], *fields)
 
     async def _resuming_stream(
-        self, path: str, query: Mapping[str, object], after: int | None
+        self, path: str, query: Mapping[str, object], after: int | None, timeout_s: float | EllipsisType | None
     ) -> AsyncGenerator[Fields, None]:
         """Yield the JSON lines of a streaming endpoint, reconnecting and resuming after failures.
 
         Each stream begins with a line, so a line alone is no progress: that takes a change, or a stream that lasts.
         """
-        retrier, origin = Retrier(self.io, self.patience_s, name=f"the stream {path}"), Origin()
+        patience_s = self.patience_s if timeout_s is ... else _seconds(timeout_s)
+        retrier, origin = Retrier(self.io, patience_s, name=f"the stream {path}"), Origin()
         while True:
             origin.check("this stream", FORK_REMEDY)
             member, began_s = self._members[0], self.io.now_s()
@@ -431,14 +525,15 @@ class Client:
             sent_s = self.io.now_s()
             left_s = max(began_s + queued_s + timeout_s - sent_s, 0)
             if wait_until_s is not None:
-                wait_s = max(wait_until_s - sent_s, 0)
+                wait_s = min(max(wait_until_s - sent_s, 0), FOREVER_S)
                 fields = {**fields, "timeout_ms": int(wait_s * 1000)}
-                left_s += wait_s
+                left_s += min(wait_s, MAX_PLAIN_WAIT_S) if isinstance(call, PlainCall) else wait_s
             try:
                 with closing(call):
                     call.send("POST", f"/v1/{path}", json.dumps(fields).encode())
                     if sent is not None:
                         sent.append(call)
+                        del sent[:-MAX_ATTEMPTS_KEPT]
                     response = await self.io.within(left_s, _read_response(call))
             except (OSError, ProtocolError, TimeoutError) as error:
                 if not is_repeatable:
@@ -490,6 +585,13 @@ def _parse_error(status: int, body: bytes) -> ApiError:
         return ApiError(status, json.loads(body)["error"])
     except (ValueError, LookupError, TypeError) as error:
         raise ProtocolError(f"HTTP status {status} without an API error (possibly from a proxy)") from error
+
+
+def _seconds(timeout_s: float | None) -> float:
+    """Return a timeout as a number, which is infinite for None. Raises ValueError if it is negative."""
+    if timeout_s is not None and not timeout_s >= 0:
+        raise ValueError(f"timeout_s is {timeout_s:g}; it must be 0 or more, or None for no timeout")
+    return math.inf if timeout_s is None else timeout_s
 
 
 def _read_options(revision: int | None, serializable: bool) -> dict[str, object]:

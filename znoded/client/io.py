@@ -52,5 +52,8 @@ class Io(Protocol):
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
         """Run `work` as a background task, and return a function that cancels it."""
 
+    async def in_thread(self, call: Callable[[], T]) -> T:
+        """Run a blocking `call` on another thread, and return its result."""
+
     def signal(self) -> Signal:
         """Create an unset one-shot event."""

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from znoded.client.calls import MAX_ATTEMPTS_KEPT, Call
 from znoded.client.cleanup import Cleanup
 from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.io import Signal
@@ -16,7 +17,6 @@ from znoded.client.values import Fields
 from znoded.common.tenure import Standing
 
 if TYPE_CHECKING:
-    from znoded.client.calls import Call
     from znoded.client.client import Client
     from znoded.client.sessions import Session
     from znoded.client.txn import Txn
@@ -30,6 +30,8 @@ MAY_HAVE_EXPIRED = {
     "action": "Create a new session.",
 }
 KEY_DELETED = {"code": "lock_lost", "message": "the contender's key was deleted", "action": "Acquire again."}
+#: The longest wait that a member accepts, over 30 years. It stands for a wait without a timeout.
+FOREVER_S = 1e9
 
 log = logging.getLogger("znoded.client")
 OnStanding = Callable[["Held", Standing], object]
@@ -165,20 +167,22 @@ async def acquire(
     """
     fields = {**fields, "contender": secrets.token_hex(16)}
     deadline_s = client.io.now_s() + timeout_s
+    is_patient = session.survive_outage or timeout_s == FOREVER_S
     sent: list[Call] = []
     response: Fields | None = None
     try:
         if tries_first and timeout_s:
             try:
-                response = await _request_lock(client, session, fields, client.io.now_s(), sent)
+                response = await _request_lock(client, session, fields, client.io.now_s(), is_patient, sent)
             except ApiError as error:
                 if error.code != "lock_timeout" or not _has_left_queue(error, sent):
                     raise
                 sent.clear()
-        response = response or await _request_lock(client, session, fields, deadline_s, sent)
+        response = response or await _request_lock(client, session, fields, deadline_s, is_patient, sent)
         held = Held(client, session, fields["lock"], response["key"], response["token"])
         if not await held.wait_until_safe():  # the session may have ended since the response was sent
-            raise ApiError(410, MAY_HAVE_EXPIRED) if session.is_lost else ApiError(409, KEY_DELETED)
+            status, details = (410, MAY_HAVE_EXPIRED) if session.is_lost else (409, KEY_DELETED)
+            raise ApiError(status, {**details, "lock": held.lock})
     except BaseException as error:
         if response:
             session.leave(response["key"])
@@ -203,12 +207,13 @@ def _clean_up(client: Client, session: Session, lock: str, request: Callable[[],
 
 
 async def _request_lock(
-    client: Client, session: Session, fields: Fields, deadline_s: float, sent: list[Call]
+    client: Client, session: Session, fields: Fields, deadline_s: float, is_patient: bool, sent: list[Call]
 ) -> Fields:
     """Send `lock/acquire`, and return the response. Each attempt is appended to `sent`.
 
     If an earlier, interrupted attempt reaches the server late, it displaces this one, which fails with `superseded` and
-    is resent. An HTTP proxy that repeats requests can cause that again and again.
+    is resent. An HTTP proxy that repeats requests can cause that again and again. If `is_patient`, an outage is
+    waited out for as long as the session lives.
     """
     retrier = Retrier(client.io, name=f"the acquire of {fields['lock']}")
     while True:
@@ -219,7 +224,7 @@ async def _request_lock(
                 raise
             await retrier.pause(error)
         except Unavailable as error:
-            if not session.survive_outage or session.is_lost or client.io.now_s() >= deadline_s:
+            if not is_patient or session.is_lost or client.io.now_s() >= deadline_s:
                 raise
             await retrier.pause(error, min(deadline_s, session.ends_s))
 
@@ -230,7 +235,8 @@ async def _withdraw(client: Client, session: Session, fields: Fields, sent: list
     First wait for its attempts in `sent` to end. If one of them ran after the removal, it would take the lock with no
     caller left to release it.
     """
-    if all([await call.is_withdrawn() for call in sent]) or session.origin.is_inherited:
+    has_left = all([await call.is_withdrawn() for call in sent]) and len(sent) < MAX_ATTEMPTS_KEPT
+    if has_left or session.origin.is_inherited:
         return {}
     release = {"session": session.secret, "lock": fields["lock"], "contender": fields["contender"]}
     return await client.call("lock/release", release)

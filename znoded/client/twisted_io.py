@@ -11,6 +11,7 @@ from twisted.internet.endpoints import HostnameEndpoint, connectProtocol, wrapCl
 from twisted.internet.error import ConnectingCancelledError
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 
 from znoded.client.client import Client
@@ -135,6 +136,9 @@ class TwistedIo:
         running = Deferred.fromCoroutine(work)
         running.addErrback(lambda failure: failure.trap(CancelledError) and None)
         return running.cancel
+
+    async def in_thread(self, call: Callable[[], T]) -> T:
+        return await deferToThreadPool(self._reactor, self._reactor.getThreadPool(), call)
 
     def signal(self) -> TwistedSignal:
         return TwistedSignal()

@@ -1,11 +1,11 @@
-"""Recipes for Kazoo users: locks and elections with fencing tokens, and cached configuration.
+"""Recipes for Kazoo users: locks and elections with fencing tokens, cached configuration and service discovery.
 
 They work with any ZooKeeper server, and import no server code. See docs/reference/python.md.
 
 Start at lock.py. Each acquire queues as a contender (attempt.py) and returns a lease (lease.py). keeper.py confirms
 the leases periodically, holding.py tracks whether each is still safe, and removal.py deletes the znodes at the end.
-Their requests go through dispatcher.py. cached_config.py reads with subtree.py, and saves with config_file.py.
-Every retry takes its pause from retry.py.
+Their requests go through dispatcher.py. cached_config.py reads with subtree.py. It, discovery.py, registration.py
+and an election's observers read again when follower.py says so. Every retry takes its pause from retry.py.
 """
 
 try:
@@ -13,29 +13,36 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError("znoded.recipes needs kazoo: pip install 'znoded[recipes]'", name="kazoo") from error
 
+from znoded.common.config_cache import ConfigUnavailable
 from znoded.common.forks import ForkError
+from znoded.common.instances import Instance
 from znoded.common.tenure import Standing
 from znoded.recipes.cached_config import CachedConfig
+from znoded.recipes.discovery import Discovery
 from znoded.recipes.election import FencedElection, Leader
-from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ConfigUnavailable, LeaseLost, SessionTimeoutUnknown
+from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LeaseLost, SessionTimeoutUnknown
 from znoded.recipes.guarded import GuardedTransaction
 from znoded.recipes.lease import Lease
 from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
+from znoded.recipes.registration import Registration
 
 __all__ = [
     "AcquireCancelled",
     "AcquireTimeout",
     "CachedConfig",
     "ConfigUnavailable",
+    "Discovery",
     "FencedElection",
     "FencedLock",
     "FencedReadLock",
     "FencedWriteLock",
     "ForkError",
     "GuardedTransaction",
+    "Instance",
     "Leader",
     "Lease",
     "LeaseLost",
+    "Registration",
     "SessionTimeoutUnknown",
     "Standing",
 ]

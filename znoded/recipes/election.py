@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from contextlib import closing
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
-from kazoo.exceptions import NoNodeError
+from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoNodeError, SessionExpiredError
+from kazoo.protocol.paths import normpath
 
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import GRACE_S
 from znoded.recipes.clock import Clock
-from znoded.recipes.connection import connected
+from znoded.recipes.connection import Connection, connected
 from znoded.recipes.errors import AcquireCancelled
+from znoded.recipes.follower import Follower
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.lock import FencedLock
 from znoded.recipes.names import holder
@@ -60,6 +64,7 @@ class FencedElection:
             survive_outage=survive_outage,
         )
         self._shadow: Lease | None = None
+        self._observers: set[Follower] = set()
         self._is_cancelled = False
 
     def campaign(self, timeout_s: float | None = None) -> Lease:
@@ -93,34 +98,76 @@ class FencedElection:
         return None
 
     def cancel(self) -> None:
-        """Cancel current and future campaigns. An elected leader stays elected, unless it is only a dry run.
+        """Cancel current and future campaigns, and end `observe`. An elected leader stays one, unless in a dry run.
 
         `run` does not call its `lead` function after this. To campaign again, create a new FencedElection.
         """
         self._is_cancelled = True
         self._lock.close()
+        for observer in self._observers.copy():
+            observer.stop()
         if self._shadow is not None:
             self._shadow.release()
 
     def leader(self) -> Leader | None:
         """Return the current leader, or None if there is none. The caller need not campaign. Raises KazooException."""
         with connected(self._client) as client:
-            retry, missing = Retry(), None
-            while True:
-                try:
-                    leading = holder(client.get_children(self.path))
-                except NoNodeError:
-                    return None
-                if leading is None:
-                    return None
-                try:
-                    data, stat = client.get(f"{self.path}/{leading.name}")
-                except NoNodeError:
-                    if leading != missing:  # that leader's znode was deleted after the listing
-                        retry, missing = Retry(), leading
-                    elif retry.failures < MAX_FAILURES:
-                        client.handler.sleep_func(retry.pause_s())
-                    else:
-                        raise NoNodeError(f"{self.path} lists {leading.name}, which cannot be read") from None
-                    continue
+            return self._read_leader(client, partial(_children, client), lambda request: request.get())
+
+    def observe(self) -> Generator[Leader | None, None, None]:
+        """Yield the current leader, or None if there is none, and then block until each change. `cancel` ends it.
+
+        It waits through outages and lost sessions, and skips a leader that came and went before it looked again.
+        Raises KazooException, as for an ACL or a client that was stopped.
+        """
+        follower = Follower(Connection(self._client))
+        client, reported = follower.client, list[Leader | None]()
+
+        def on_outage(error: Exception) -> None:
+            if client._stopped.is_set():
+                raise ConnectionClosedError("the KazooClient is not started")
+            log.warning("%s: still observing: %s", self.path, error)
+
+        self._observers.add(follower)
+        try:
+            if self._is_cancelled:
+                return
+            with closing(follower.rounds(normpath(f"/{self.path}").__eq__, on_outage)) as rounds:
+                for _ in rounds:
+                    try:
+                        client.sync_async(self.path)
+                        leader = self._read_leader(client, follower.children, follower.result)
+                    except (ConnectionLoss, SessionExpiredError):
+                        continue
+                    follower.succeeded()
+                    if reported != [leader]:
+                        reported = [leader]
+                        yield leader
+        finally:
+            self._observers.discard(follower)
+            follower.close()
+
+    def _read_leader(
+        self, client: KazooLike, children: Callable[[str], list[str]], result: Callable[[Any], Any]
+    ) -> Leader | None:
+        retry, missing = Retry(), None
+        while leading := holder(children(self.path)):
+            try:
+                data, stat = result(client.get_async(f"{self.path}/{leading.name}"))
+            except NoNodeError:
+                if leading != missing:  # that leader's znode was deleted after the listing
+                    retry, missing = Retry(), leading
+                elif retry.failures < MAX_FAILURES:
+                    client.handler.sleep_func(retry.pause_s())
+                else:
+                    raise NoNodeError(f"{self.path} lists {leading.name}, which cannot be read") from None
+            else:
                 return Leader((data or b"").decode(errors="replace"), stat.czxid)
+        return None
+
+
+def _children(client: KazooLike, path: str) -> list[str]:
+    try:
+        return client.get_children(path)
+    except NoNodeError:
+        return []

@@ -27,7 +27,3 @@ class LeaseLost(Exception):
 
 class SessionTimeoutUnknown(Exception):
     """The server does not report the negotiated session timeout, without which a lease's expiry cannot be computed."""
-
-
-class ConfigUnavailable(Exception):
-    """A CachedConfig has no value, or cannot read a new one."""

@@ -13,15 +13,13 @@ from typing import Any, NamedTuple
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+from znoded.common.config_cache import ConfigUnavailable, check_size
 from znoded.common.kazoo_types import KazooLike
-from znoded.recipes.errors import ConfigUnavailable
 from znoded.recipes.stat_check import Seen, StatCheck
 
-MAX_ZNODES = 10_000
-MAX_BYTES = 16 << 20
 #: How many times a read fetches the changed znodes before it gives up on a subtree that keeps changing.
 MAX_ROUNDS = 20
-#: Reads of values in flight at once, which bounds what is fetched beyond MAX_BYTES.
+#: Reads of values in flight at once, which bounds what is fetched beyond the size limit.
 WINDOW = 64
 
 
@@ -110,8 +108,7 @@ class Subtree:
                 reached[path] = znode = self._znodes[path]
                 size_bytes += len(znode.data)
                 paths += znode.children
-            if len(paths) > MAX_ZNODES or size_bytes > MAX_BYTES:
-                raise ConfigUnavailable(f"{self._root} has more than {MAX_ZNODES} znodes or {MAX_BYTES >> 20} MiB")
+            check_size(self._root, len(paths), size_bytes)
         return reached
 
     def _fetch(self, paths: list[str]) -> None:

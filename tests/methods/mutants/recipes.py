@@ -34,7 +34,10 @@ MUTANTS = [
     Mutant("guarded-write-ignores-the-lock", "guarded.py", "check(node, HELD_VERSION)", 'check("/", -1)'),
     Mutant("failed-guarded-block-commits", "guarded.py", "if failed is None:", "if True:"),
     Mutant(
-        "corrupt-cached-config-is-used", "config_file.py", ' and content["sha256"] == _checksum(content["znodes"])', ""
+        "corrupt-cached-config-is-used",
+        "../common/config_file.py",
+        ' and content["sha256"] == _checksum(content["znodes"])',
+        "",
     ),
 ]
 TESTS = [

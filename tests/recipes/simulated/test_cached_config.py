@@ -7,8 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from znoded.common import config_file
 from znoded.jute.ops import Op
-from znoded.recipes import CachedConfig, ConfigUnavailable, cached_config, config_file
+from znoded.recipes import CachedConfig, ConfigUnavailable, cached_config
 
 
 def number(znodes):

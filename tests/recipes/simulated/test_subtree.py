@@ -2,6 +2,7 @@
 
 import pytest
 
+from znoded.common import config_cache
 from znoded.recipes import ConfigUnavailable, subtree
 
 TREE = {"": b"r", "a": b"22", "a/b": b"333", "c": b""}
@@ -35,7 +36,7 @@ def test_a_subtree_that_never_rests_is_refused(client, other):
 @pytest.mark.parametrize(("limit", "size"), [("MAX_ZNODES", 4), ("MAX_BYTES", 6)])
 def test_a_subtree_may_reach_a_limit_but_not_pass_it(client, monkeypatch, limit, size):
     monkeypatch.setattr(subtree, "WINDOW", 1)
-    monkeypatch.setattr(subtree, limit, size)
+    monkeypatch.setattr(config_cache, limit, size)
     assert list(read(client).items()) == list(TREE.items())
-    monkeypatch.setattr(subtree, limit, size - 1)
+    monkeypatch.setattr(config_cache, limit, size - 1)
     pytest.raises(ConfigUnavailable, read, client).match("/app")

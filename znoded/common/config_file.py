@@ -12,10 +12,10 @@ from pathlib import Path
 
 from znoded.common.atomic_file import atomic_file
 from znoded.common.platforms import IS_POSIX
-from znoded.recipes.subtree import MAX_BYTES
 
 FORMAT = 1
-MAX_FILE_BYTES = 4 * MAX_BYTES
+#: Four times the largest subtree that is cached.
+MAX_FILE_BYTES = 64 << 20
 
 
 def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:

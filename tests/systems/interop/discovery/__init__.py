@@ -1,0 +1,1 @@
+"""Service discovery between Python and Curator."""

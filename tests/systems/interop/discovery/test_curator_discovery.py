@@ -1,0 +1,52 @@
+"""Curator's ServiceDiscovery and both Python libraries find each other's instances."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from tests.support.waiting import wait_until
+from tests.systems.interop.java_programs import VARIANTS, compile_java, maven_class_path
+from tests.systems.interop.programs import Conversation
+from znoded.client.asyncio_io import asyncio_client
+from znoded.recipes import Discovery, Instance, Registration
+from znoded.testing import Server
+
+PATH = "/services/billing"
+#: Each payload, and how Java prints it.
+PAYLOADS = [
+    (None, "null"),
+    ("text", "text"),
+    (7, "7"),
+    ({"zone": "a", "tags": [1]}, "{zone=a, tags=[1]}"),
+    ({"zone": "b", "@class": "Service$Details"}, "Details(b)"),
+]
+JAVA = Instance("j:1", "j", 1, 2, {"@class": "Service$Details", "zone": "java"})
+
+
+@pytest.fixture(params=VARIANTS)
+def java(request, parts, tmp_path):
+    curator, client = VARIANTS[request.param]
+    libraries = f"org.apache.curator:curator-x-discovery:{curator}", f"org.apache.zookeeper:zookeeper:{client}"
+    return compile_java(parts, maven_class_path(parts, *libraries), Path(__file__).parent, tmp_path)
+
+
+def test_each_side_finds_and_replaces_the_instances_of_the_other(java):
+    async def over_http():
+        async with asyncio_client(server.api_hosts) as client:
+            assert (await client.discover(PATH).start()).instances == (JAVA,)
+            async with client.register(PATH, "j", 1, payload={"from": "http"}):
+                await asyncio.to_thread(curator.say, "[billing/j:1 j 1 null {from=http}]", "^done")
+
+    with Server() as server, Conversation([*java, "Service", server.hosts]) as curator:
+        with Discovery(server.hosts, PATH) as found:
+            curator.say("[]", "^done")
+            with Registration(server.hosts, PATH, "p", 1, ssl_port=2):
+                for payload, text in PAYLOADS:  # each is a restart of that instance
+                    with Registration(server.hosts, PATH, "p", 1, payload=payload):
+                        curator.say(f"[billing/p:1 p 1 null {text}]", "^done")
+                    curator.say("[billing/p:1 p 1 2 null]", "^done")
+            curator.say("register j:1", "^done")
+            wait_until(lambda: found.instances == (JAVA,))
+        asyncio.run(over_http())
+        curator.say("[]", "^done")

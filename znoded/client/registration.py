@@ -1,0 +1,121 @@
+"""Keeps one instance of a service registered. `znoded.common.instances` describes the keys."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Self
+
+from znoded.client.errors import ApiError, Unavailable
+from znoded.client.follower import Follower, wait_for
+from znoded.client.sessions import Session
+from znoded.client.txn import Acl
+from znoded.client.values import Events
+from znoded.common.config_cache import check_seconds
+from znoded.common.instances import LEAVE_TIMEOUT_S, Entry
+
+if TYPE_CHECKING:
+    from znoded.client.client import Client
+
+#: The errors after which a registration is worth another try.
+PASSING = ("session_expired", "outcome_unknown", "rate_limited", "tenant_moving")
+
+
+class Registration:
+    """Lists an instance of a service from `start` until `close`, which `async with` calls. `Client.register` makes one.
+
+    The key belongs to a session of its own, from `open_session`, so that closing that deletes no other's key.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        entry: Entry,
+        open_session: Callable[[], Awaitable[Session]],
+        acl: Acl | None,
+        timeout_s: float,
+    ) -> None:
+        check_seconds("timeout_s", timeout_s)
+        self.instance = entry.instance
+        self._client = client
+        self._entry = entry
+        self._open_session = open_session
+        self._acl = acl
+        self._timeout_s = timeout_s
+        self._session: Session | None = None
+        self._answered = client.io.signal()
+        watch = partial(client.watch, key=entry.path, timeout_s=0)
+        self._follower = Follower(client.io, watch, self._register, self._fail)
+
+    @property
+    def is_registered(self) -> bool:
+        """Whether the client is connected, and has last seen the instance's key as its own."""
+        return self._follower.is_connected and self._entry.is_listed
+
+    @property
+    def error(self) -> Exception | None:
+        """The reason why the instance may not be listed, such as an outage or an ACL; else None."""
+        return self._entry.error
+
+    async def start(self) -> Self:
+        """Register the instance. In an outage, return after `timeout_s`, and go on trying in the background.
+
+        Raises ApiError if the server refuses the key, and ValueError if a persistent one has its name.
+        """
+        if not self._follower.is_closed:
+            return self
+        entry, self._answered = self._entry, self._client.io.signal()
+        entry.reset()
+        self._follower.start()
+        try:
+            if not await wait_for(self._client.io, self._answered, self._timeout_s):
+                entry.fail(entry.error or Unavailable(f"no answer from the cluster within {self._timeout_s:g} s"))
+            elif entry.error:
+                raise entry.error
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def close(self) -> None:
+        """Remove the instance, unless another has replaced it. In an outage that goes on in the background."""
+        self._follower.close()
+        session, self._session = self._session, None
+        if session is not None:
+            with suppress(TimeoutError):
+                await self._client.io.within(LEAVE_TIMEOUT_S, session.close())
+
+    async def __aenter__(self) -> Self:
+        return await self.start()
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def _register(self, changes: Events | None) -> int:
+        """Create the key if it is missing, or replace it in one transaction, so that the instance is never absent."""
+        entry = self._entry
+        entry.is_listed &= changes is not None
+        if self._session is None or self._session.is_lost:
+            self._session = await self._open_session()
+        session, found = self._session, await self._client.get(entry.path)
+        if entry.needs_write(int(found.session or "0", 16) if found else None, int(session.id, 16)):
+            txn = self._client.txn(session).when_create_revision(entry.path, "=", found.create_revision if found else 0)
+            if found:
+                txn.delete(entry.path)
+            try:
+                done = await txn.create(entry.path, entry.data, ephemeral=True, parents=True, acl=self._acl).commit()
+            except ApiError as error:
+                if error.code == "session_expired":
+                    await session.close()
+                raise
+            if not done.succeeded:
+                return 0  # the change that came first causes another call
+            entry.written(int(session.id, 16))
+        self._answered.set()
+        return 0
+
+    def _fail(self, error: Exception) -> None:
+        self._entry.fail(error)
+        if not isinstance(error, Unavailable) and not (isinstance(error, ApiError) and error.code in PASSING):
+            self._answered.set()

@@ -1,0 +1,183 @@
+"""Keeps one instance of a service registered. `znoded.common.instances` describes the znodes."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from typing import Any, Self
+
+from kazoo.exceptions import (
+    BadVersionError,
+    ConnectionLoss,
+    KazooException,
+    NodeExistsError,
+    NoNodeError,
+    NotReadOnlyCallError,
+    RolledBackError,
+    SessionExpiredError,
+)
+
+from znoded.common.config_cache import check_seconds
+from znoded.common.instances import LEAVE_TIMEOUT_S, Entry
+from znoded.common.kazoo_types import KazooLike
+from znoded.recipes.connection import Connection, check_client
+from znoded.recipes.follower import Follower
+from znoded.recipes.retry import Retry
+
+#: The errors that a reconnect or a watch event follows.
+_PASSING = (ConnectionLoss, SessionExpiredError, NotReadOnlyCallError, NodeExistsError, BadVersionError)
+
+log = logging.getLogger("znoded.recipes")
+
+
+class Registration:
+    """Lists an instance of the service at `path` from `start` until `close`, which a `with` block calls.
+
+    `client` is a KazooClient, which need not be connected yet, or "HOST:PORT,...". The instance is registered again
+    after a lost session or a deletion. It replaces an earlier one with the same `id`, which is "ADDRESS:PORT" by
+    default. `payload` is stored as JSON. After a fork, the registration stays with the parent.
+    """
+
+    def __init__(
+        self,
+        client: Any,
+        path: str,
+        address: str,
+        port: int | None = None,
+        *,
+        id: str | None = None,
+        ssl_port: int | None = None,
+        payload: object = None,
+        timeout_s: float = 10.0,
+    ) -> None:
+        check_client(client)
+        check_seconds("timeout_s", timeout_s)
+        self._client: KazooLike | str = client
+        self._entry = Entry(path, address, port, id=id, ssl_port=ssl_port, payload=payload, log=log)
+        self.instance = self._entry.instance
+        self._timeout_s = timeout_s
+        self._registrar: _Registrar | None = None
+
+    @property
+    def is_registered(self) -> bool:
+        """Whether the client is connected, and has last seen the instance's znode as its own."""
+        return self._registrar is not None and self._registrar.is_connected and self._entry.is_listed
+
+    @property
+    def error(self) -> Exception | None:
+        """The reason why the instance may not be listed, such as an outage or an ACL; else None."""
+        return self._entry.error
+
+    def start(self) -> Self:
+        """Register the instance. In an outage, return after `timeout_s`, and go on trying in the background.
+
+        Raises Kazoo's error if the server refuses the znode, and ValueError if a persistent one has its name.
+        """
+        if self._registrar is None or self._registrar.follower.is_closed:
+            self._entry.reset()
+            self._registrar = _Registrar(Follower(Connection(self._client)), self._entry)
+            try:
+                self._registrar.start(self._timeout_s)
+            except BaseException:
+                self.close()
+                raise
+        return self
+
+    def close(self) -> None:
+        """Remove the instance, unless another has replaced it. In an outage that goes on in the background."""
+        if self._registrar is not None:
+            self._registrar.close()
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class _Registrar:
+    """Writes a registration's znode on a background thread whenever it is missing, and deletes it at the end."""
+
+    def __init__(self, follower: Follower, entry: Entry) -> None:
+        self.follower = follower
+        self._client = follower.client
+        self._entry = entry
+        self._refusal: Exception | None = None
+        self._is_answered, self._has_left = self._client.handler.event_object(), self._client.handler.event_object()
+
+    @property
+    def is_connected(self) -> bool:
+        return self._client.connected and not self.follower.is_closed
+
+    def start(self, timeout_s: float) -> None:
+        self._client.handler.spawn(self._run)
+        if not self._is_answered.wait(timeout_s):
+            self._entry.fail(self._entry.error or TimeoutError(f"no answer from the cluster within {timeout_s:g} s"))
+        elif self._refusal:
+            raise self._refusal
+
+    def close(self) -> None:
+        if self.follower.is_closed:
+            return
+        self.follower.close()  # the end of a session of its own deletes the znode
+        if not self.follower.connection.is_own and self._client.connected:
+            self._has_left.wait(LEAVE_TIMEOUT_S)
+
+    def _run(self) -> None:
+        entry, follower = self._entry, self.follower
+        for is_reconnected in follower.rounds(entry.path.__eq__, entry.fail):
+            try:
+                if is_reconnected:
+                    entry.is_listed = False
+                    self._client.sync_async(entry.path)
+                self._register()
+            except _PASSING:
+                continue
+            except Exception as error:
+                self._refusal = error
+                entry.fail(error)
+            else:
+                follower.succeeded()
+            self._is_answered.set()
+        if not follower.connection.is_own:
+            self._leave()
+        self._has_left.set()
+
+    def _register(self) -> None:
+        """Create the znode if it is missing, or replace it in one transaction, so that the instance is never absent."""
+        client, entry, result = self._client, self._entry, self.follower.result
+        stat = result(client.exists_async(entry.path, self.follower.watch))
+        if not (session := client.client_id) or self.follower.is_closed:
+            raise ConnectionLoss
+        if not entry.needs_write(stat.ephemeralOwner if stat else None, session[0]):
+            return
+        if stat:
+            txn = client.transaction()
+            txn.delete(entry.path, stat.version)
+            txn.create(entry.path, entry.data, ephemeral=True)
+            for outcome in result(txn.commit_async()):
+                if isinstance(outcome, Exception) and not isinstance(outcome, RolledBackError):
+                    raise BadVersionError if isinstance(outcome, NoNodeError) else outcome
+        else:
+            try:
+                result(client.create_async(entry.path, entry.data, ephemeral=True))
+            except NoNodeError:  # with `makepath`, Kazoo might send the create after `_leave` has looked
+                result(client.ensure_path_async(entry.service))
+                result(client.create_async(entry.path, entry.data, ephemeral=True))
+        entry.written(session[0])
+
+    def _leave(self) -> None:
+        """Delete the znode if it is this registration's. The retries end with the session, which deletes it too."""
+        client, path, sessions, retry = self._client, self._entry.path, self._entry.sessions, Retry()
+        while sessions:
+            try:
+                with suppress(NoNodeError, SessionExpiredError):
+                    stat = client.exists_async(path).get()
+                    if stat and stat.ephemeralOwner in sessions:
+                        client.delete_async(path).get()
+                return
+            except ConnectionLoss:
+                client.handler.sleep_func(retry.pause_s())
+            except KazooException as error:
+                log.warning("%s stays listed until its session ends: %r", path, error)
+                return
