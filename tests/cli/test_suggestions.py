@@ -31,4 +31,4 @@ def test_nothing_is_suggested_for_what_resembles_no_command():
 
 
 def test_another_usage_error_stays_as_it_is():
-    assert "Missing argument 'PATH'" in Znoded()("get").err
+    assert "Missing argument 'PATH'" in Znoded()("stat").err

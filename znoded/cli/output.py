@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache, reduce
-from itertools import islice
+from itertools import groupby, islice
 from typing import Any, NamedTuple
 
 import click
@@ -54,6 +54,17 @@ def printable(text: str, keep: str = "") -> str:
     if text.isprintable():
         return text
     return "".join(each if each.isprintable() or each in keep else ascii(each)[1:-1] for each in text)
+
+
+def shell_word(word: str) -> str:
+    """Quote a word for a POSIX shell, writing unprintable characters as `printf` escapes."""
+    import shlex
+
+    parts = [(is_shown, "".join(part)) for is_shown, part in groupby(word, str.isprintable)]
+    return "".join(
+        shlex.quote(part) if is_shown else "\"$(printf '" + "".join(map("\\{:03o}".format, os.fsencode(part))) + "')\""
+        for is_shown, part in parts
+    )
 
 
 def _with_names(text: str) -> str:

@@ -1,4 +1,4 @@
-"""Suggests corrections ("Did you mean ...?") for mistyped commands and names."""
+"""Suggests corrections ("Did you mean ...?") for mistyped commands and names, and `--` before a dash."""
 
 from __future__ import annotations
 
@@ -28,14 +28,21 @@ _OTHER_NAMES = {
     "setacl": "acl",
     "start": "serve",
 }
+#: The arguments that are the user's own text, so that a dash in them need not mean an option.
+_FREE_ARGUMENTS = {"value": "a VALUE that begins with a dash", "command": "the COMMAND"}
 
 
 def with_suggestion(error: click.UsageError) -> click.UsageError:
-    """Return a "No such command" error with likely command names added. Return any other error unchanged.
+    """Add likely command names to a "No such command" error, and `--` if a value may have been taken for an option.
 
     Click suggests commands only in its latest releases, and never those that are loaded on demand.
     """
     context, typed = error.ctx, re.match(r"No such command ['\"](.*)['\"]\.$", error.message)
+    is_bad_file = isinstance(error, click.BadParameter) and error.param and error.param.name == "file"  # -foo is -f oo
+    if context and (isinstance(error, click.NoSuchOption) or is_bad_file):
+        for each in context.command.params:
+            if isinstance(each, click.Argument) and (text := _FREE_ARGUMENTS.get(str(each.name))):
+                return click.UsageError(f"{error.format_message()}\nPut -- before {text}.", context)
     if not (typed and context and isinstance(context.command, click.Group)):
         return error
     import difflib

@@ -147,12 +147,14 @@ class LockCommand(LockFixtures):
         assert is_free(client.ReadLock(path))
         assert not is_free(client.WriteLock(path))
         assert not is_free(client.Lock(path, extra_lock_patterns=["__rlock__"]))
-        with client.ReadLock(path):
+        with client.ReadLock(path, "reader"):
             assert finish(start("true", "--shared", "--wait=0"))[0] == 0
             assert finish(reader)[0] == 0
-            assert finish(start("echo ran", "--wait=0")) == (75, "", f"{path}: the lock is taken\n")
-        with client.Lock(path):
-            assert finish(start("echo ran", "--shared", "--wait=0.2"))[:2] == (75, "")
+            status, out, err = finish(start("echo ran", "--wait=0"))
+            assert (status, out, err.partition(" (")[0]) == (75, "", f"{path}: the lock is taken; it is held by reader")
+        with client.Lock(path, "writer"):
+            status, out, err = finish(start("echo ran", "--shared", "--wait=0.2"))
+            assert (status, out, "waiting for the lock; it is held by writer (session 0x" in err) == (75, "", True)
             writer = start("echo; cat")
             wait_until(lambda: any("__WRIT__" in name for name in client.get_children(path)))
         writer.stdout.readline()

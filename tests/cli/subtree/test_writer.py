@@ -314,8 +314,9 @@ def test_a_znode_that_is_created_again_after_a_lost_answer_stays(scene, start):
 def test_a_plan_without_repeats_stops_at_a_lost_connection(scene, start):
     writer = start("/a")
     scene.server.before(Op.DELETE, ConnectionDropped)
-    with pytest.raises(RequestFailed, match="may have been applied"):
+    with pytest.raises(RequestFailed) as raised:
         writer.run(deletions("/a"), repeats=0, **INDEPENDENT)
+    assert raised.value.is_in_doubt
     assert (writer.written, scene.state(), scene.server.sent(Op.SYNC)) == ({"/a"}, {"/a": "old"}, [])
 
 

@@ -220,7 +220,7 @@ class UndoCommands(Undos):
         client.create("/a/b", makepath=True)
         client.set_acls("/a", READ_ONLY)
         assert znoded("rm", "-n", "/a") == (0, b"", "/a: the znode has children\n")
-        assert "another version" in znoded("rm", "-n", "/a/b", "--version", 3).err
+        assert "version is 0," in znoded("rm", "-n", "/a/b", "--version", 3).err
         assert "/a: its ACL does not let" in znoded("rm", "-rn", "/a").err
         client.create("/c")
         for source, target, verb in ("/a/b", "/d", "delete"), ("/c", "/a/c", "create"):

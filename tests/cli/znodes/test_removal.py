@@ -24,7 +24,7 @@ def test_one_znode_is_deleted_only_at_its_version(scene):
         assert scene.refusal("rm", "/a/b", *options)
     for options in [], ["--version", 2]:
         assert scene.run("rm", "/a/b", "-n", *options) == (0, {"would_delete": ["/a/b"]}, [])
-    assert scene.run("rm", "/a/b", "-n", "--version", 1) == (0, {"would_delete": []}, ["/a/b"])
+    assert scene.run("rm", "/a/b", "-n", "--version", 1) == (0, {"would_delete": []}, ["/a/b 2 1"])
     assert scene.run("rm", "/a", "-f") == (1, {"deleted": 0}, ["/a"])
     assert (scene.run("rm", "/a/b", "--version", 2), scene.printed) == ((0, {"deleted": 1}, []), [])
     assert scene.run("rm", "/gone", "-rf") == (0, {"deleted": 0}, [])

@@ -114,7 +114,7 @@ class TestAcl:
         for options in ["--version=1", *new], ["--version=0"], ["--version=0", "-r", *new], ["--at", revision, *new]:
             assert scene.refusal("acl", "/a", *options)
         assert scene.run("acl", "/a", "--version=0", *new) == (0, {"changed": 1}, [])
-        assert scene.refusal("acl", "/a", "--version=0", *entries("all")) == ["/a"]
+        assert scene.refusal("acl", "/a", "--version=0", *entries("all")) == ["/a 1 0"]
         scene.server.before(Op.SET_ACL, ConnectionDropped)
         assert scene.refusal("acl", "/a", *entries("all")) == ["/a"]
         assert (scene.znoded("acl", "/a", *new), scene.state()) == ((0, b"", ""), {"/a": ("", "all:ra"), "/a/b": ""})

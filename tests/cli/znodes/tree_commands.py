@@ -60,7 +60,7 @@ class TreeCommands(Chrooted):
         assert znoded.ok("get", "/a/b", terminal=True) == "-\\x1b[2J[red]é\n"
         znoded.ok("set", "/a/b", "--null")
         assert (client.get("/a/b")[0], znoded.json("get", "/a/b")["value"]) == (None, None)
-        assert "another version" in znoded.fails("set", "/a/b", "x", "--version", 0)
+        assert "version is 2," in znoded.fails("set", "/a/b", "x", "--version", 0)
         assert "give a VALUE" in znoded.fails("set", "/a/b")
 
     def test_names_stay_text(self, znoded, client):

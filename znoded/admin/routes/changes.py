@@ -85,7 +85,7 @@ class Changes:
         return self._tree.history.next_change_ms(revision) or now_ms
 
     async def history(self, call: Call) -> HistoryPage:
-        """Return one page of a znode's changes, newest first."""
+        """Return one page of a znode's changes after the revision `after`, newest first."""
         path = call.znode_path()
         limit = call.number("limit", 1, MAX_PAGE_CHANGES) or PAGE_CHANGES
         before = call.number("before", 1)
@@ -98,14 +98,15 @@ class Changes:
         reader.require_role(path)
         history, revision = tree.history, tree.zxid
         oldest = max(history.oldest, tree.moves.oldest_revision(path))
+        after = max(oldest, call.number("after") or 0)
         before = min(before or revision + 1, revision + 1)
         with history_errors():
             rights = await reader.past_rights([(path, oldest)])
             page = _Page(path, rights, before, limit, partial(change_fields, tree, call))
-            touches = history.log.touches_of(path, oldest)
+            touches = history.log.touches_of(path, after)
             for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
                 if key == NEWEST or first_revision(key) < before:
-                    page.add(history.log.block(key), max(oldest, history.oldest))
+                    page.add(history.log.block(key), max(after, history.oldest))
                     if page.is_full:
                         break
                     await self._reads.pause()

@@ -56,7 +56,8 @@ class SubtreeChanges:
     async def page(self, call: Call) -> SubtreeChangePage:
         """Return one page of a subtree's changes. The parameter `cursor` is the previous page's `next`.
 
-        `fold=false` lists a mass deletion znode by znode. `deleted_after=REV` lists only later persistent deletions.
+        `fold=false` lists a mass deletion znode by znode. `deleted_after=REV` lists only later persistent deletions,
+        and `after=REV` only later changes.
         """
         reads, path = self._reads, call.znode_path()
         limit = call.number("limit", 1, MAX_PAGE_CHANGES) or PAGE_CHANGES
@@ -72,7 +73,8 @@ class SubtreeChanges:
         reader.require_role(path)
         history, revision = tree.history, tree.zxid
         start, taken, *listed = map(int, cursor.split(b",")) if cursor else (revision, 0)
-        after, has_hidden = call.number("deleted_after"), False
+        deleted_after, has_hidden = call.number("deleted_after"), False
+        after = max(deleted_after or 0, call.number("after") or 0)
         folds, fields = call.text("fold") != b"false", partial(self._fields, call)
         with history_errors():
             shown = {history.log.author_at(first): first for first in listed}
@@ -87,11 +89,11 @@ class SubtreeChanges:
             )
             for block in history.log.newest_first(path, min(start, revision) + 1):
                 if block is not None:
-                    if after is not None and block.revisions[-1] <= after:
+                    if block.revisions[-1] <= after:
                         break
-                    indexes = page.indexes(block, max(history.oldest, after or 0))
+                    indexes = page.indexes(block, max(history.oldest, after))
                     async for index, is_shown in self._verdicts(reader, path, block, indexes):
-                        is_selected = after is None or _deletes_persistent(block, index)
+                        is_selected = deleted_after is None or _deletes_persistent(block, index)
                         has_hidden |= is_selected and not is_shown
                         if is_selected and is_shown:
                             page.add(block, index)

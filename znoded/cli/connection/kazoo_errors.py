@@ -19,7 +19,7 @@ _REASONS = {
     exceptions.NoAuthError: "permission denied by an ACL or a tenant's roles; --auth gives an identity",
     exceptions.NotReadOnlyCallError: "writes are refused: the tenant is frozen for a move, or the server is read-only",
     exceptions.NotEmptyError: "the znode has children",
-    exceptions.BadVersionError: "the znode has another version than --version says",
+    exceptions.BadVersionError: "another client has changed the znode meanwhile; repeat the command",
     exceptions.NoChildrenForEphemeralsError: "an ephemeral znode cannot have children",
     exceptions.InvalidACLError: "the server rejects this ACL",
     exceptions.BadArgumentsError: "BadArguments: a bad path, a request too large, or a secret in the value",
@@ -43,11 +43,12 @@ ERRORS = (exceptions.KazooException, KazooTimeoutError)
 
 
 class RequestFailed(click.ClickException):
-    """A request about `path` failed with Kazoo's `error`. `cause` is the message without any doubt about a write."""
+    """A request about `path` failed with Kazoo's `error`. If it `is_in_doubt`, the server may have applied it."""
 
     def __init__(self, path: str, error: BaseException, reason: str, *, is_in_doubt: bool = False) -> None:
         self.cause = printable(f"{path}: {reason}")
-        super().__init__(f"{self.cause}; a write may have been applied" if is_in_doubt else self.cause)
+        super().__init__(self.cause)
+        self.is_in_doubt = is_in_doubt
         self.path = path
         self.error = error
 

@@ -20,6 +20,7 @@ from znoded.cli.connection.credentials import Logins, token_owner
 from znoded.cli.connection.defaults import DEFAULT_HOSTS, TIMEOUT_S
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
+from znoded.cli.connection.kazoo_errors import RequestFailed
 from znoded.cli.connection.kazoo_handler import FIRST_CONNECT_TIMEOUT_S
 from znoded.cli.connection.session_factory import SessionFactory
 from znoded.cli.output import printable
@@ -218,9 +219,23 @@ class Connection:
         return None
 
     def before_write(self) -> None:
-        """Raise ClickException if the command fell back to the installed server: one that is down may be meant."""
+        """Note that the command writes.
+
+        Raises ClickException if it fell back to the installed server: one that is down may be meant.
+        """
         if self.is_implied:
             raise click.ClickException(f"to change znodes of this machine's cluster, give --profile {self.profile}")
+        vars(self)["_has_writes"] = True
+
+    @contextmanager
+    def _doubting_writes(self) -> Iterator[None]:
+        """If the command writes, add to the error of an unanswered request that it may have had an effect."""
+        try:
+            yield
+        except RequestFailed as failed:
+            if failed.is_in_doubt and "_has_writes" in vars(self):
+                vars(failed)["message"] = f"{failed.cause}; a write may have been applied"
+            raise
 
     # ---- the admin listeners
 
@@ -298,7 +313,7 @@ class Connection:
         restore. Other commands fail on a new id, since the data that they have read or written may be lost.
         """
         self.check()
-        with interrupted_by_sigterm():
+        with interrupted_by_sigterm(), self._doubting_writes():
             addresses = list(at) or self.session_addresses()
             others = self.cluster.failover_addresses(self._port_kind) if any_member and not at else []
             everywhere = list(dict.fromkeys([*addresses, *others]))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TypeVar
 from urllib.parse import urlencode
@@ -37,7 +37,10 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
+from znoded.cli.subtree.acl_text import change_text, entry_texts
+from znoded.cli.subtree.moment import FORMS, MAX_LONG, Moment, MomentType
 from znoded.cli.subtree.past_tree import PastTree, znode_of
+from znoded.cli.subtree.revisions import BeyondHistory, point_of
 from znoded.cli.subtree.tree_reader import is_missing, stat_fields
 from znoded.common.units import counted
 
@@ -56,6 +59,7 @@ _CAUSES = {
 }
 #: The default number of a subtree's changes to show on a terminal, so that the newest do not scroll away.
 TERMINAL_CHANGES = 40
+_ONLY_OPERATORS = "only operators see who made a change: give --data-dir, or the superuser as --auth"
 
 
 @click.command()
@@ -68,7 +72,15 @@ TERMINAL_CHANGES = 40
     type=click.IntRange(1),
     help=f"Only the latest so many changes.  [default: all; {TERMINAL_CHANGES} of a subtree on a terminal]",
 )
-@click.option("--diff", is_flag=True, help="Show how each change altered the text.")
+@click.option("--since", type=MomentType(), help=f"Only the changes after {FORMS}.")
+@click.option(
+    "--author",
+    "authors",
+    metavar="TEXT",
+    multiple=True,
+    help="Only the changes with TEXT in their login, address or session; repeatable.",
+)
+@click.option("--diff", is_flag=True, help="Show how each change altered the text or the ACL.")
 @json_option
 @connection_options
 def history(
@@ -77,6 +89,8 @@ def history(
     recursive: bool,
     no_fold: bool,
     count: int | None,
+    since: Moment | None,
+    authors: Sequence[str],
     diff: bool,
     as_json: bool,
 ) -> int:
@@ -86,8 +100,10 @@ def history(
     """
     is_cut = count is None and recursive and is_terminal() and not as_json
     count = TERMINAL_CHANGES if is_cut else count
-    pages = _Pages(connection.admin, connection, path, min(count or PAGE_CHANGES, PAGE_CHANGES))
-    changes = islice(pages.of_subtree(not no_fold) if recursive else pages.of_znode(), count)
+    after = _revision_of(connection.admin, since) if since else 0
+    pages = _Pages(connection, path, after, PAGE_CHANGES if authors else min(count or PAGE_CHANGES, PAGE_CHANGES))
+    found = pages.of_subtree(not no_fold) if recursive else pages.of_znode()
+    changes = islice(_by_authors(found, authors) if authors else found, count)
     if as_json:
         print_json(
             [{**each, "previous": _fields(each["previous"]), "current": _fields(each["current"])} for each in changes]
@@ -100,7 +116,7 @@ def history(
         headings = ["REVISION", "TIME", "CHANGE", *["PATH"] * recursive, "VERSION", "VALUE"]
         headings += ["BY"] * (recursive or any(row[-1] for row in rows))
         print_table(headings, (row[: len(headings)] for row in rows))
-    if is_cut and (pages.shown > TERMINAL_CHANGES or pages.has_more):
+    if is_cut and pages.has_more:
         warn("there are earlier changes: -n shows more, and a pipe gets all")
     if pages.omitted:
         warn(f"{path}: {counted(pages.omitted, 'change')} not shown; one transaction changed it thousands of times")
@@ -108,26 +124,51 @@ def history(
         hidden = "some changes are" if recursive else counted(pages.hidden, "change")
         warn(f"{path}: {hidden} hidden by ACLs; --auth gives an identity")
     elif not pages.shown:
-        warn(f"{path}: no change since revision {pages.oldest}, the oldest that is kept")
+        start = after if after > pages.oldest else f"{pages.oldest}, the oldest that is kept"
+        warn(f"{path}: no change since revision {start}")
         if is_missing(PastTree(connection, pages.admin, None), path):
             warn(f"{path}: no such znode{hint_with_deleted(connection, pages.admin, path)}")
+    if since and pages.shown and after < pages.oldest and not pages.has_more:
+        warn(f"--since reaches beyond the history, which begins after revision {pages.oldest}")
     if pages.incomplete_at is not None:
         options = f"--to {pages.incomplete_at} --deleted-only"
         warn(f"`znoded revert` with {options} also brings back the znodes that were created after that revision")
     if pages.had_children and not recursive:
         warn(f"{path}: its children were deleted before it; --recursive shows the revision before that")
     if pages.hides_authors and is_terminal():
-        warn("only operators see who made a change: give --data-dir, or the superuser as --auth")
+        warn(_ONLY_OPERATORS)
     return 1 if pages.hidden else 0
 
 
-class _Pages:
-    """Fetches a path's past changes page by page, and counts those that are shown, hidden by ACLs or omitted."""
+def _revision_of(admin: AdminClient, since: Moment) -> int:
+    """Return the revision that `--since` means. For a time before the history it is 0, so that all is listed."""
+    try:
+        return min(max(point_of(admin, since).revision, 0), MAX_LONG)
+    except BeyondHistory:
+        return 0
 
-    def __init__(self, admin: AdminClient, connection: Connection, path: str, limit: int) -> None:
-        self.admin = admin
+
+def _by_authors(changes: Iterable[ChangeRow], authors: Sequence[str]) -> Iterator[ChangeRow]:
+    """Yield the changes with one of `authors` in the column BY. Raises ClickException if the server hides authors."""
+    for change in changes:
+        if _is_hidden(change["author"]):
+            raise click.ClickException(f"--author: {_ONLY_OPERATORS}")
+        if any(each in (_author_text(change["author"]) or "") for each in authors):
+            yield change
+
+
+def _is_hidden(author: AuthorFields | None) -> bool:
+    return author is not None and "session" not in author
+
+
+class _Pages:
+    """Fetches a path's changes after a revision, page by page, and counts those shown, hidden by ACLs or omitted."""
+
+    def __init__(self, connection: Connection, path: str, after: int, limit: int) -> None:
+        self.admin = connection.admin
+        self._after = after
         self._chroot = connection.chroot
-        self._query: dict[str, object] = {"path": connection.server_path(path), "limit": limit}
+        self._query: dict[str, object] = {"path": connection.server_path(path), "after": after, "limit": limit}
         self.shown = self.hidden = self.omitted = self.oldest = 0
         self.hides_authors = self.has_more = self.had_children = False
         #: The revision before the latest mass deletion that may include znodes created after that revision.
@@ -150,17 +191,21 @@ class _Pages:
         while True:
             page = self.admin.json(endpoint.with_query(urlencode(self._query)), timeout_s=SUBTREE_TIMEOUT_S)
             hidden, cursor = hidden_and_next(page)
-            self.shown += len(page["changes"])
             self.hidden += hidden
             self.omitted += page.get("omitted", 0)
-            self.oldest, self.has_more = page["oldest_revision"], cursor is not None
+            self.oldest = page["oldest_revision"]
             for change in page["changes"]:
-                author = change["author"]
-                self.hides_authors |= author is not None and "session" not in author
+                if change.get("last_revision", change["revision"]) <= self._after:  # release 0.9.0 ignores `after`
+                    cursor = None
+                    break
+                self.shown += 1
+                self.has_more = cursor is not None or change is not page["changes"][-1]
+                self.hides_authors |= _is_hidden(change["author"])
                 if change["previous"] and not change["current"]:
                     self.had_children |= change["previous"]["stat"]["cversion"] > 0
                 yield change
-            if not self.has_more:
+            if cursor is None:
+                self.has_more = False
                 return
             self._query[parameter] = cursor
 
@@ -169,7 +214,8 @@ def _fields(version: ZnodeFields | None) -> dict[str, object] | None:
     if version is None:
         return None
     znode = znode_of("", version)
-    return {**value_fields(znode.value), "stat": znode.stat and stat_fields(znode.stat)}
+    acl = {"acl": entry_texts(znode.acl)} if znode.acl else {}
+    return {**value_fields(znode.value), "stat": znode.stat and stat_fields(znode.stat), **acl}
 
 
 def _author_text(author: AuthorFields | None) -> str | None:
@@ -191,11 +237,17 @@ def _folded_text(change: ChangeRow) -> str | None:
     return f"{change['count']} znodes{where}, {existed} revision {change['revision'] - 1}"
 
 
+def _acls_text(change: ChangeRow) -> str | None:
+    if change["kind"] != "acl_changed":
+        return None
+    return change_text(*(znode_of("", each).acl if each else () for each in (change["previous"], change["current"])))
+
+
 def _row(change: ChangeRow) -> tuple[object, ...]:
     current, kind = change["current"], Coloured(change["kind"], _COLOURS.get(change["kind"], ""))
-    after = (
-        (current["stat"]["version"], preview(znode_of("", current).value)) if current else (None, _folded_text(change))
-    )
+    after: tuple[object, object] = None, _folded_text(change)
+    if current:
+        after = current["stat"]["version"], _acls_text(change) or preview(znode_of("", current).value)
     path = [change["path"]] if "path" in change else []
     return change["revision"], time_text(change["time_ms"]), kind, *path, *after, _author_text(change["author"])
 
@@ -210,6 +262,8 @@ def _print_diff(change: ChangeRow) -> None:
         author and f"by {printable(author)}",
     )
     print_line("  ".join([f"revision {change['revision']}", *filter(None, parts)]), "bold")
+    if acls := _acls_text(change):
+        print_line(printable(acls), "yellow")
     print_diff(
         *((znode_of("", each).value if each else None) or b"" for each in (change["previous"], change["current"]))
     )

@@ -36,7 +36,7 @@ from znoded.cli.subtree.plan_text import difference_fields, print_difference, su
 from znoded.cli.subtree.present import Present, read_paths, read_subtree, require_outside_system
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.revisions import BeyondHistory, Point, history_reach, point_of
-from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, missing_levels, path_hint
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, missing_hint, missing_levels
 from znoded.cli.subtree.undo import Undo, command_line, print_command
 from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
@@ -106,7 +106,7 @@ def revert(connection: Connection, **given: Any) -> None:
     connection.check()
     backup, run = None if options.backup is None else _read_backup(connection, options.backup, options), None
     try:
-        with connection.open(writes=True) as client, errors_for(options.path):
+        with connection.open(writes=not options.dry_run) as client, errors_for(options.path):
             with _before_the_first_write(connection.admin):
                 run = _Revert(LiveTree(connection, client), options, backup)
             run.carry_out()
@@ -190,7 +190,7 @@ class _Revert:
             print_difference(difference)
             print_line(_headline(difference, bool(change.plan), self._source, options))
         if not (self._then or self._now):
-            hint = path_hint(self._source.tree, path) or hint_with_deleted(connection, history, path)
+            hint = missing_hint(self._source.tree, path) or hint_with_deleted(connection, history, path)
             warn(f"{path}: no such znode{hint}")
         if options.deleted_only and options.backup is not None:
             warn("a backup lacks the values and znodes that were written after it; --to finds them in the history")

@@ -247,7 +247,7 @@ class LockHolder:
         try:
             lease = self._acquire(fenced)
             if lease is None:
-                return Outcome(NOT_ACQUIRED, f"{self.path}: the lock is taken")
+                return Outcome(NOT_ACQUIRED, f"{self.path}: the lock is taken{self._holders(client)}")
             try:
                 status = leased.run(lease)
             finally:
@@ -258,7 +258,7 @@ class LockHolder:
         except AcquireCancelled:
             return Outcome(watchdog.SIGNALLED + leased.early_signal)
         except AcquireTimeout as error:
-            cause = f": {error.__cause__}" if error.__cause__ else ""
+            cause = f": {error.__cause__}" if error.__cause__ else self._holders(client)
             cause = cause if client.connected else ": no connection to the cluster"
             return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
         except (SessionTimeoutUnknown, PathUnavailable, ChrootDenied) as error:
@@ -278,6 +278,11 @@ class LockHolder:
             if lease or not self.wait_s:
                 return lease
         return fenced.acquire(max(ends_s - time.monotonic(), 0) + HANDOVER_S)
+
+    def _holders(self, client: KazooLike) -> str:
+        from znoded.cli.lock.locks import holders_hint  # only a failure needs it
+
+        return holders_hint(LiveTree(self.connection, client), self.path) if client.connected else ""
 
     def _stopped(self, reason: str) -> Outcome:
         return Outcome(STOPPED, f"{self.path}: {reason}; the command was stopped")

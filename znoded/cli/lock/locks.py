@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import Any
 
 import click
 
+from znoded.cli.connection.kazoo_errors import ERRORS
 from znoded.cli.connection.options import path_argument
 from znoded.cli.output import (
     Coloured,
@@ -27,6 +29,8 @@ from znoded.cli.subtree.walk import Walk
 from znoded.common.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
 from znoded.recipes.names import Queue
 
+#: An error message names only so many of a lock's shared holders.
+NAMED_HOLDERS = 3
 _COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}
 
 
@@ -49,6 +53,27 @@ def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
     return report_denied(tree, walk.denied)
 
 
+def holders_hint(tree: TreeReader, path: str) -> str:
+    """Return a suffix for an error message that says who holds the lock at `path`, or "" if that is unknown."""
+    with suppress(click.ClickException, *ERRORS):
+        for _, queue in _queues(tree, {path: tree.children(path)}):
+            holders = [_holder_text(znode, state) for znode, state in queue if state != WAITS]
+            more = f" and {len(holders) - NAMED_HOLDERS} more" if holders[NAMED_HOLDERS:] else ""
+            return f"; it is held by {', '.join(holders[:NAMED_HOLDERS])}{more}" if holders else ""
+    return ""
+
+
+def _holder_text(znode: Znode, state: str) -> str:
+    owner = f"the lock-delay or leftover znode of {_owner(znode)}" if state == DELAYED else _owner(znode)
+    if znode.stat is None or not znode.stat.ephemeral_owner:
+        return owner
+    return f"{owner} (session {session_text(znode.stat.ephemeral_owner)}, queued at {time_text(znode.stat.ctime)})"
+
+
+def _owner(znode: Znode) -> str:
+    return preview(znode.value) if znode.value else Name(znode.name)
+
+
 def _queues(tree: TreeReader, children: dict[str, list[str]]) -> Iterator[tuple[str, list[tuple[Znode, str]]]]:
     """Yield the parents that are locks, each with its contenders in order and their states, even unreadable ones."""
     queues = {
@@ -68,9 +93,9 @@ def _rows(lock: str, queue: list[tuple[Znode, str]], with_waiters: bool) -> Iter
     for znode, state in queue:
         if state == WAITS and not with_waiters:
             continue
-        stat, owner = znode.stat, preview(znode.value) if znode.value else Name(znode.name)
+        stat = znode.stat
         details = (stat.czxid, time_text(stat.ctime), session_text(stat.ephemeral_owner)) if stat else (None,) * 3
-        yield lock, Coloured(state, _COLOURS[state]), owner, *details, None if state == WAITS else waiting
+        yield lock, Coloured(state, _COLOURS[state]), _owner(znode), *details, None if state == WAITS else waiting
 
 
 def _fields(lock: str, queue: list[tuple[Znode, str]]) -> dict[str, Any]:

@@ -30,6 +30,15 @@ def entry_text(entry: Any) -> str:
     return f"{entry.id.scheme}:{entry.id.id or ''}:{letters}"
 
 
+def entry_texts(acl: Iterable[Any]) -> list[str]:
+    return list(map(entry_text, acl))
+
+
+def change_text(old: Iterable[Any], new: Iterable[Any]) -> str:
+    """Format a change of an ACL as `old -> new`. An empty ACL is one that the server has not shown."""
+    return " -> ".join(",".join(entry_texts(acl)) or "(not shown)" for acl in (old, new))
+
+
 def parse_entry(text: str) -> Any:
     """Parse one ACL entry, or raise ValueError. The id may contain colons and commas, as for digest, ip and x509."""
     scheme, _, rest = text.partition(":")

@@ -19,9 +19,8 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.subtree.acl_text import entry_text
+from znoded.cli.subtree.acl_text import change_text, entry_texts
 from znoded.cli.subtree.plan import Difference
-from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.writes import Action, Plan
 from znoded.common.units import counted
 
@@ -40,7 +39,7 @@ def print_difference(difference: Difference) -> None:
         ("delete", "red", difference.deleted, lambda path: preview(now[path].value)),
         ("create", "green", difference.created, lambda path: preview(then[path].value)),
         ("value", "yellow", difference.values, lambda path: _values_text(now[path].value, then[path].value)),
-        ("acl", "yellow", difference.acls, lambda path: f"{','.join(_acl(now[path]))} -> {','.join(_acl(then[path]))}"),
+        ("acl", "yellow", difference.acls, lambda path: change_text(now[path].acl, then[path].acl)),
         ("counter", "blue", list(counters), lambda path: f"the next sequence number becomes {counters[path].stop}"),
         ("leave", "", list(difference.left), difference.left.__getitem__),
     ]
@@ -101,20 +100,20 @@ def difference_fields(difference: Difference) -> dict[str, object]:
     return {
         "delete": [{"path": path, **value_fields(now[path].value)} for path in difference.deleted],
         "create": [
-            {"path": path, **value_fields(then[path].value), "acl": _acl(then[path])} for path in difference.created
+            {"path": path, **value_fields(then[path].value), "acl": entry_texts(then[path].acl)}
+            for path in difference.created
         ],
         "value": [
             {"path": path, "from": value_fields(now[path].value), "to": value_fields(then[path].value)}
             for path in difference.values
         ],
-        "acl": [{"path": path, "from": _acl(now[path]), "to": _acl(then[path])} for path in difference.acls],
+        "acl": [
+            {"path": path, "from": entry_texts(now[path].acl), "to": entry_texts(then[path].acl)}
+            for path in difference.acls
+        ],
         "counter": [{"path": path, "to": numbers.stop} for path, numbers in difference.counters.items()],
         "leave": [{"path": path, "reason": reason} for path, reason in difference.left.items()],
     }
-
-
-def _acl(znode: Znode) -> list[str]:
-    return [entry_text(entry) for entry in znode.acl]
 
 
 def _values_text(now: bytes | None, then: bytes | None) -> str:

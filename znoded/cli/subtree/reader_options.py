@@ -20,6 +20,7 @@ def reader_options(command: Command) -> Command:
     @connection_options
     @wraps(command)
     def with_tree(connection: Connection, at: Moment | None, **others: Any) -> int | None:
+        path = others.get("path") or others["paths"][0]
         if at is not None:
             from znoded.cli.subtree.past_tree import PastTree  # only the past needs the HTTP client
             from znoded.cli.subtree.revisions import revision_at
@@ -27,9 +28,9 @@ def reader_options(command: Command) -> Command:
             history = connection.admin
             with revision_at(history, at) as revision:
                 past = PastTree(connection, history, revision)
-                with typo_hints(past, others["path"]):
+                with typo_hints(past, path):
                     return command(tree=past, **others)
-        with connection.open() as client, typo_hints(live := LiveTree(connection, client), others["path"]):
+        with connection.open() as client, typo_hints(live := LiveTree(connection, client), path):
             return command(tree=live, **others)
 
     return with_tree

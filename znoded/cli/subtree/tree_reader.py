@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import click
-from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError
+from kazoo.exceptions import EXCEPTIONS, BadVersionError, NoAuthError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.serialization import read_acl
 
@@ -253,16 +253,33 @@ def path_hint(tree: TreeReader, path: str) -> str:
     return f"; did you mean {similar}?" if (similar := similar_path(tree, path)) else ""
 
 
+def missing_hint(tree: TreeReader, path: str) -> str:
+    """Return a suffix for a "no such znode" message: when the znode was deleted, or else the `path_hint`."""
+    if not tree.connection.is_znoded:
+        return path_hint(tree, path)
+    from znoded.cli.history.deletions import deletion_hint  # only this failure needs the HTTP client
+
+    return deletion_hint(tree.connection, path) or path_hint(tree, path)
+
+
 @contextmanager
 def typo_hints(tree: TreeReader, path: str) -> Iterator[None]:
-    """Turn Kazoo errors into CLI errors about `path`, adding a "did you mean" hint if the znode does not exist."""
+    """Turn Kazoo errors into CLI errors about `path`, adding the `missing_hint` if the znode does not exist."""
     try:
         with errors_for(path):
             yield
     except RequestFailed as failed:
         if isinstance(failed.error, NoNodeError) and failed.path == path:
-            raise RequestFailed(path, failed.error, f"no such znode{path_hint(tree, path)}") from failed.error
+            raise RequestFailed(path, failed.error, f"no such znode{missing_hint(tree, path)}") from failed.error
         raise
+
+
+def wrong_version(tree: TreeReader, path: str, given: int, field: str = "version") -> RequestFailed:
+    """Return the error for a failed `--version`, with the present value of that `field` if the Stat can be read."""
+    reason = f"the znode's {field} is not {given}"
+    with suppress(click.ClickException, *ERRORS):
+        reason = f"the znode's {field} is {getattr(read_one(tree, path)[1], field)}, and --version says {given}"
+    return RequestFailed(path, BadVersionError(), reason)
 
 
 def report_denied(tree: TreeReader, paths: Sequence[str]) -> int:

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import os
-import shlex
 import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from itertools import filterfalse, groupby
+from itertools import filterfalse
 
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.options import FLAGS, given_flags
 from znoded.cli.connection.zk_client import Connection, NamedBy
-from znoded.cli.output import warn
+from znoded.cli.output import shell_word, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_comparison import has_no_other_readers, hides_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
@@ -216,7 +215,7 @@ def command_line(connection: Connection, arguments: Sequence[str], admin_url: st
         words += ["--auth", "kerberos"]
     if "admin_urls" in names and (urls := connection.admin_urls if is_by_admin and admin_url else admin_url):
         words += ["--admin", urls]
-    return subprocess.list2cmdline(words) if sys.platform == "win32" else " ".join(map(_quoted, words))
+    return subprocess.list2cmdline(words) if sys.platform == "win32" else " ".join(map(shell_word, words))
 
 
 def _pinned_id(connection: Connection) -> str:
@@ -226,15 +225,6 @@ def _pinned_id(connection: Connection) -> str:
     """
     cluster = connection.cluster
     return cluster.cluster_id if all(each.cluster_id for each in cluster.servers.values()) else cluster.pinned_id
-
-
-def _quoted(word: str) -> str:
-    """Quote a word for a POSIX shell, writing unprintable characters as `printf` escapes."""
-    parts = [(is_shown, "".join(part)) for is_shown, part in groupby(word, str.isprintable)]
-    return "".join(
-        shlex.quote(part) if is_shown else "\"$(printf '" + "".join(map("\\{:03o}".format, os.fsencode(part))) + "')\""
-        for is_shown, part in parts
-    )
 
 
 def print_command(connection: Connection, heading: str, command: str) -> None:

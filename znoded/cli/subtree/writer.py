@@ -26,7 +26,7 @@ from znoded.cli.retries import Retrier
 from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.frame_limit import SMALL_BYTES, FrameLimit
 from znoded.cli.subtree.paths import parent_path
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_hint, wrong_version
 from znoded.cli.subtree.write_requests import Encoder, combined, decode_results, size_in_multi
 from znoded.cli.subtree.writes import CREATE, DELETE, SET_ACL, SET_VALUE, STEP, Action, Plan, Write
 from znoded.jute.multi_header import MULTI_HEADER
@@ -136,7 +136,7 @@ class Writer:
         }
         for path, error in failed.items():
             if not (isinstance(error, NotEmptyError) and path in parents):
-                hint = path_hint(tree, path) if isinstance(error, NoNodeError) and len(self.plan.writes) == 1 else ""
+                hint = missing_hint(tree, path) if isinstance(error, NoNodeError) and len(self.plan.writes) == 1 else ""
                 warn(tree.explain_move(failure(path, error)).message + hint)
         return len(failed)
 
@@ -251,6 +251,9 @@ class Writer:
             elif isinstance(outcome, last.skips):
                 self.skipped[last.znode.path] = outcome
                 again = [write for write in group if write is not last]
+            elif isinstance(outcome, BadVersionError) and last.version != -1:
+                field = "aversion" if last.action is SET_ACL else "version"
+                refusals.append(wrong_version(self._tree, last.znode.path, last.version, field))
             else:
                 how = _CONFLICTS.get(type(outcome)) if self.plan.is_guarded else None
                 refusals.append(ConcurrentChange(last.znode.path, how) if how else failure(last.znode.path, outcome))

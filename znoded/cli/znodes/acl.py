@@ -9,7 +9,7 @@ import click
 from znoded.cli.connection.options import path_argument
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.output import json_option, print_json, print_table
-from znoded.cli.subtree.acl_text import entry_text, parse_arguments
+from znoded.cli.subtree.acl_text import entry_texts, parse_arguments
 from znoded.cli.subtree.reader_options import reader_options
 from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Znode, read_one, report_denied
 from znoded.cli.subtree.walk import Walk
@@ -20,7 +20,7 @@ from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 @click.command()
 @path_argument()
 @click.argument("entries", metavar="[SCHEME:ID:PERMISSIONS]...", nargs=-1)
-@click.option("-r", "--recursive", is_flag=True, help="The whole subtree.")
+@click.option("-r", "-R", "--recursive", is_flag=True, help="The whole subtree.")
 @click.option("--version", type=click.IntRange(0, 2**31 - 1), help="Set it only if the znode's aversion is this.")
 @json_option
 @reader_options
@@ -44,16 +44,16 @@ def acl(
     )
     writer = Writer(tree, Plan(writes, repeats=MAX_REPEATS if recursive else 0))
     writer.run("setting ACLs")
-    failed = writer.warn_of_skipped()
+    failed = writer.warn_of_skipped(missing_is_done=recursive)
     if as_json:
         print_json({"changed": len(writer.changed)})
-    return report_denied(tree, walk.denied) or int(bool(failed))
+    return report_denied(tree, [each for each in walk.denied if each not in writer.skipped]) or int(bool(failed))
 
 
 def _show(tree: TreeReader, path: str, recursive: bool, as_json: bool) -> int:
     walk = Walk(tree, path, full=True, label="reading")
     znodes = (znode for znode, _ in walk) if recursive else [read_one(tree, path, full=True)[0]]
-    acls = {znode.path: [entry_text(entry) for entry in znode.acl] for znode in znodes if znode.stat}
+    acls = {znode.path: entry_texts(znode.acl) for znode in znodes if znode.stat}
     if as_json:
         print_json(acls if recursive else acls[path])
     elif recursive:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, BinaryIO, TypeVar, cast
 
@@ -44,6 +45,19 @@ from znoded.common.units import counted
 from znoded.jute.stat import Stat
 
 T = TypeVar("T")
+#: The exit statuses with --exit-code, which are those of diff.
+DIFFERS, FAILED = 1, 2
+
+
+@contextmanager
+def _failure_status() -> Iterator[None]:
+    """With --exit-code, give a failure its own exit status, so that a script does not take it for a difference."""
+    try:
+        yield
+    except click.ClickException as error:
+        if click.get_current_context().params["exit_code"]:
+            vars(error)["exit_code"] = FAILED
+        raise
 
 
 @click.command()
@@ -69,7 +83,9 @@ T = TypeVar("T")
 @only_option
 @sequence_options
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
+@click.option("--exit-code", is_flag=True, help="With --dry-run: exit with 1 for a difference, and 2 for a failure.")
 @json_option
+@_failure_status()
 @connection_options
 def apply(
     connection: Connection,
@@ -88,9 +104,12 @@ def apply(
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
     dry_run: bool,
+    exit_code: bool,
     as_json: bool,
-) -> None:
+) -> int:
     """Make a subtree equal to a directory of files or to a dump. If SOURCE is `-`, read a dump from standard input."""
+    if exit_code and not dry_run:
+        raise click.UsageError("--exit-code needs --dry-run")
     prefix = path.rstrip("/")
     require_target(connection.chroot + prefix)
     if only and (prune or unwanted or globs or entries):
@@ -139,6 +158,7 @@ def apply(
         outcome: dict[str, object] = {"dry_run": dry_run, "changed": bool(change.plan), "atomic": change.is_atomic}
         outcome |= {"undo": undo and undo.command, **difference_fields(difference)}
         print_json({"path": path, **outcome, "extra": extra, "denied": denied, "ignored": content.ignored})
+    return DIFFERS if exit_code and change.plan else 0
 
 
 def _print_plan(difference: Difference, change: Change, subject: str, extra: Sequence[str]) -> None:

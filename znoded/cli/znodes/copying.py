@@ -38,7 +38,7 @@ _shared_options = stacked(
 
 
 @click.command()
-@click.option("-r", "--recursive", is_flag=True, help="Copy the whole subtree, but for its ephemerals.")
+@click.option("-r", "-R", "--recursive", is_flag=True, help="Copy the whole subtree, but for its ephemerals.")
 @widen_option
 @sequence_options
 @_shared_options

@@ -86,7 +86,7 @@ def load(
     entries = [Entry(prefix + each.path or "/", *each[1:]) for each in dump.entries if not each.is_ephemeral]
     if any(connection.server_path(each.path) == SYSTEM for each in entries):
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
-    with connection.open(writes=True) as client, errors_for(path):
+    with connection.open(writes=not dry_run) as client, errors_for(path):
         tree, rights = LiveTree(connection, client), cache(partial(Rights.of, connection, client))
         missing_chroot, root = surroundings(tree, connection.server_path("/"))
         existing = {znode.path: znode for znode in tree.read((each.path for each in entries), full=overwrite)}

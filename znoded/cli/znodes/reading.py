@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 
 import click
 
@@ -25,33 +26,40 @@ from znoded.cli.output import (
 )
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.reader_options import reader_options
-from znoded.cli.subtree.tree_reader import TreeReader, Znode, read_one, report_denied, stat_fields
+from znoded.cli.subtree.tree_reader import TreeReader, Znode, missing_hint, read_one, report_denied, stat_fields
 from znoded.cli.subtree.walk import Walk
 
 HEX_LINE_BYTES = 16
+#: Only so many missing paths of one `get` have a hint, since each takes several requests.
+MAX_HINTS = 5
 
 
 @click.command()
 @path_argument("/")
 @click.option("-l", "--long", "is_long", is_flag=True, help="Show size, children, version, time and owner.")
+@click.option("-R", "-r", "--recursive", is_flag=True, help="List the full paths of PATH and all below it.")
 @json_option
 @reader_options
-def ls(tree: TreeReader, path: str, is_long: bool, as_json: bool) -> None:
+def ls(tree: TreeReader, path: str, is_long: bool, recursive: bool, as_json: bool) -> int:
     """List the children of a znode."""
-    names = tree.children(path)
-    znodes = tree.read(child_path(path, name) for name in names if is_long)
+    walk, names = Walk(tree, path), [] if recursive else tree.children(path)
+    znodes = (each for each, _ in walk) if recursive else tree.read(child_path(path, name) for name in names if is_long)
+    key, labels = ("path", (each.path for each in znodes)) if recursive else ("name", iter(names))
     if as_json and is_long:
-        print_json([{"name": each.name, "stat": each.stat and stat_fields(each.stat)} for each in znodes])
+        print_json([{key: getattr(each, key), "stat": each.stat and stat_fields(each.stat)} for each in znodes])
     elif as_json:
-        print_json(names)
+        print_json(list(labels))
     elif is_long:
-        print_table(("NAME", "BYTES", "CHILDREN", "VERSION", "MODIFIED", "SESSION"), map(_long_row, znodes))
+        rows = (_long_row(getattr(each, key), each) for each in znodes)
+        print_table((key.upper(), "BYTES", "CHILDREN", "VERSION", "MODIFIED", "SESSION"), rows)
     else:
-        print_table((), ([Name(name)] for name in names))
+        for label in labels:
+            print_line(label)
+    return report_denied(tree, walk.denied)
 
 
-def _long_row(znode: Znode) -> tuple[object, ...]:
-    name, stat = Coloured(Name(znode.name), _colour(znode)), znode.stat
+def _long_row(label: str, znode: Znode) -> tuple[object, ...]:
+    name, stat = Coloured(Name(label), _colour(znode)), znode.stat
     if stat is None:
         return name, None, None, None, None, None
     owner = session_text(stat.ephemeral_owner)
@@ -111,17 +119,43 @@ def _fields(znode: Znode, with_value: bool) -> dict[str, object]:
 
 
 @click.command()
-@path_argument()
+@path_argument(name="paths", metavar="PATH...", nargs=-1)
 @json_option
 @reader_options
-def get(tree: TreeReader, path: str, as_json: bool) -> None:
-    """Print the value of a znode. In a pipe it prints the exact bytes."""
-    znode, _ = read_one(tree, path, full=True)
-    value = znode.value
+def get(tree: TreeReader, paths: Sequence[str], as_json: bool) -> int:
+    """Print the value of a znode. In a pipe it prints the exact bytes.
+
+    With several paths, it prints each path on a line, and then its value and a newline. --json then prints a list.
+    """
+    if paths[1:]:
+        return _get_several(tree, paths, as_json)
+    znode, _ = read_one(tree, paths[0], full=True)
     if as_json:
         print_json(_fields(znode, with_value=True))
-    elif not is_terminal():
-        sys.stdout.buffer.write(value or b"")
+    else:
+        _print_value(znode.value)
+    return 0
+
+
+def _get_several(tree: TreeReader, paths: Sequence[str], as_json: bool) -> int:
+    """Print the znodes that can be read, name the others, and return the exit status."""
+    znodes = list(tree.read(paths, full=True))
+    if as_json:
+        print_json([_fields(znode, with_value=True) for znode in znodes if znode.stat])
+    for znode in (each for each in znodes if each.stat and not as_json):
+        print_line(znode.path, "bold")
+        sys.stdout.flush()  # the value bypasses the text buffer
+        _print_value(znode.value, end=b"\n")
+    sys.stdout.flush()
+    found = {znode.path for znode in znodes}
+    for count, path in enumerate(missing := [each for each in paths if each not in found]):
+        warn(f"{path}: no such znode{missing_hint(tree, path) if count < MAX_HINTS else ''}")
+    return report_denied(tree, [znode.path for znode in znodes if not znode.stat]) or int(bool(missing))
+
+
+def _print_value(value: bytes | None, end: bytes = b"") -> None:
+    if not is_terminal():
+        sys.stdout.buffer.write((value or b"") + end)
     elif not value:
         warn("(null)" if value is None else "(empty)")
     elif (text := as_text(value)) is not None:

@@ -14,7 +14,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, warn
 from znoded.cli.subtree.paths import SYSTEM, is_within, tree_order
 from znoded.cli.subtree.refusal import Refusal
-from znoded.cli.subtree.tree_reader import EMPTY_STAT, LiveTree, Znode, path_hint, typo_hints
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, LiveTree, Znode, missing_hint, path_hint, typo_hints
 from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
@@ -24,7 +24,7 @@ from znoded.common.units import counted
 
 @click.command()
 @path_argument(name="paths", metavar="PATH...", nargs=-1)
-@click.option("-r", "--recursive", is_flag=True, help="Delete the whole subtree.")
+@click.option("-r", "-R", "--recursive", is_flag=True, help="Delete the whole subtree.")
 @click.option("-f", "--force", is_flag=True, help="A missing znode is no error.")
 @click.option("--everything", is_flag=True, help=f"Allow -r on /. {SYSTEM} stays.")
 @click.option("-n", "--dry-run", is_flag=True, help="Only print what would be deleted.")
@@ -50,7 +50,7 @@ def rm(
     is_single = len(paths) == 1 and not recursive
     if version != -1 and not is_single:
         raise click.ClickException(f"--version cannot be used with {'--recursive' if recursive else 'several paths'}")
-    with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), paths[0]):
+    with connection.open(writes=not dry_run) as client, typo_hints(tree := LiveTree(connection, client), paths[0]):
         znodes = [Znode(paths[0], EMPTY_STAT)] if is_single and not (force or dry_run) else _read(tree, paths, force)
         if recursive:
             znodes = _with_descendants(tree, znodes)
@@ -84,11 +84,10 @@ def _read(tree: LiveTree, paths: Sequence[str], force: bool) -> list[Znode]:
     if (missing := next((path for path in paths if path not in found), None)) is not None:
         if not (force or paths[1:]):
             raise NoNodeError
-        reason = f"{missing}: no such znode{(hint := path_hint(tree, missing))}"
         if not force:
-            raise Refusal(reason, "--force deletes the others")
-        if hint:
-            warn(reason)
+            raise Refusal(f"{missing}: no such znode{missing_hint(tree, missing)}", "--force deletes the others")
+        if hint := path_hint(tree, missing):
+            warn(f"{missing}: no such znode{hint}")
     return list(found.values())
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kazoo.exceptions import BadVersionError, NotEmptyError
+from kazoo.exceptions import NotEmptyError
 
 from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.output import print_json, print_table, warn
@@ -12,7 +12,7 @@ from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_comparison import is_open
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.present import warn_if_forbidden
-from znoded.cli.subtree.tree_reader import LiveTree
+from znoded.cli.subtree.tree_reader import LiveTree, wrong_version
 from znoded.cli.subtree.writes import Plan
 from znoded.jute.ops import Perm
 
@@ -28,7 +28,7 @@ def print_plan(tree: LiveTree, plan: Plan, recursive: bool, as_json: bool) -> No
         if stat and not recursive and stat.num_children > deleted_children[path]:
             warn(failure(path, NotEmptyError()).message)
         elif stat and write.version not in (-1, stat.version):
-            warn(failure(path, BadVersionError()).message)
+            warn(wrong_version(tree, path, write.version).message)
         else:
             paths.append(path)
             deleted_children[parent_path(path)] += 1

@@ -78,7 +78,7 @@ class Retries:
 
 @click.command()
 @path_argument()
-@click.option("-r", "--recursive", is_flag=True, help="Print every change in the subtree, with values.")
+@click.option("-r", "-R", "--recursive", is_flag=True, help="Print every change in the subtree, with values.")
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
 @click.option("--exec", "command", metavar="COMMAND", help="Run it now and after changes, with the value as its input.")
 @click.option("--retry", is_flag=True, help="With --exec: repeat a failed run, with a back-off, until one succeeds.")

@@ -6,28 +6,35 @@ import os
 import sys
 import threading
 from collections.abc import Sequence
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
 import click
-from kazoo.exceptions import NoNodeError
+from kazoo.exceptions import EXCEPTIONS, BadVersionError, NoNodeError, UnimplementedError
+from kazoo.protocol.serialization import Create2
 from kazoo.protocol.states import KazooState
 
+from znoded.cli.connection.bursts import Burst
 from znoded.cli.connection.kazoo_errors import RequestFailed, errors_for
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import json_option, print_json, print_line, printable, stacked, warn
 from znoded.cli.retries import Retrier
+from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.parent_acl import inherited_acl, surroundings
 from znoded.cli.subtree.paths import parent_path
-from znoded.cli.subtree.tree_reader import LiveTree, Znode, path_hint, stat_fields, typo_hints
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_hint, stat_fields, typo_hints, wrong_version
+from znoded.jute.ops import CreateFlags, Op
+from znoded.jute.primitives import encode_long
 from znoded.jute.stat import Stat
 
 #: The largest value that a server can be configured to accept. Stops a wrong input file from filling the memory.
 MAX_VALUE_BYTES = 64 << 20
+#: The protocol has 40 bits for a TTL in ms.
+MAX_TTL_S = (1 << 40) // 1000
 
 version_option = click.option(
     "--version", type=click.IntRange(-1, 2**31 - 1), default=-1, help="Only if the znode has this version."
@@ -61,6 +68,12 @@ def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | N
 @click.option("-s", "--sequential", is_flag=True, help="Append a sequence number to PATH.")
 @click.option("-e", "--ephemeral", is_flag=True, help="Keep running; the znode is deleted when this command ends.")
 @click.option(
+    "--ttl",
+    "ttl_s",
+    type=Seconds(0.001, MAX_TTL_S),
+    help="Delete it once it has been unchanged for this long, such as 90 (seconds) or 2h, and has no children.",
+)
+@click.option(
     "--acl", "entries", metavar="SCHEME:ID:PERMISSIONS", multiple=True, help="In place of the parent's ACL; repeatable."
 )
 @json_option
@@ -74,10 +87,16 @@ def create(
     parents: bool,
     sequential: bool,
     ephemeral: bool,
+    ttl_s: float | None,
     entries: Sequence[str],
     as_json: bool,
 ) -> None:
-    """Create a znode and print its path. If VALUE is `-`, read it from standard input."""
+    """Create a znode and print its path. If VALUE is `-`, read it from standard input.
+
+    Put -- before a VALUE that begins with a dash.
+    """
+    if ephemeral and ttl_s:
+        raise click.UsageError("give only one of --ephemeral and --ttl")
     path = checked_path(path + "0")[:-1] if sequential and path else checked_path(path)
     content, acl = _value(value, file, is_null), parse_arguments(entries)
     full_parent = parent_path(connection.server_path(f"{path}0" if sequential else path)) or "/"
@@ -97,10 +116,13 @@ def create(
                 if missing:
                     raise NoNodeError
                 acl = inherited_acl(path, parent, "give --acl")
-            request = client.create_async(path, content, acl, ephemeral, sequential, include_data=True)
-            created, stat = connection.result(request)
+            if ttl_s:
+                created, stat = _create_with_ttl(tree, path, content, acl, sequential, ttl_s)
+            else:
+                request = client.create_async(path, content, acl, ephemeral, sequential, include_data=True)
+                created, stat = connection.result(request)
         except NoNodeError as error:
-            advice = f"--parents creates it{path_hint(tree, path.rpartition('/')[0])}"
+            advice = f"--parents creates it{missing_hint(tree, path.rpartition('/')[0])}"
             raise RequestFailed(path, error, f"the parent {full_parent} does not exist; {advice}") from error
         if as_json:
             print_json({"path": created, "stat": stat_fields(Stat(*stat))})
@@ -112,6 +134,24 @@ def create(
             while not is_lost.wait(SIGNAL_CHECK_S):
                 pass
             raise click.ClickException(f"{printable(created)} is gone: the session expired")
+
+
+def _create_with_ttl(
+    tree: LiveTree, path: str, value: bytes | None, acl: list[Any], sequential: bool, ttl_s: float
+) -> tuple[str, Any]:
+    """Send a createTTL, for which Kazoo has no method. Return the new znode's path and Stat."""
+    connection = tree.connection
+    flags = CreateFlags.PERSISTENT_SEQUENTIAL_WITH_TTL if sequential else CreateFlags.PERSISTENT_WITH_TTL
+    full_path = connection.chroot + path if sequential else connection.server_path(path)
+    request = bytes(Create2(full_path, value, acl, flags).serialize()) + encode_long(round(ttl_s * 1000))
+    [(code, reply)] = Burst(tree.client, [(Op.CREATE_TTL, request)], connection.timeout_s)
+    if code == UnimplementedError.code:
+        setting = "tree.ttl_nodes" if connection.is_znoded else "zookeeper.extendedTypesEnabled"
+        raise RequestFailed(path, UnimplementedError(), f"the server has TTL znodes turned off; {setting} allows them")
+    if code:
+        raise EXCEPTIONS[code]()
+    created, stat = Create2.deserialize(reply, 0)
+    return created.removeprefix(connection.chroot) or "/", stat
 
 
 @click.command("set")
@@ -131,7 +171,10 @@ def set_(
     version: int,
     as_json: bool,
 ) -> None:
-    """Replace the value of a znode. VALUE - reads standard input."""
+    """Replace the value of a znode. VALUE - reads standard input.
+
+    Put -- before a VALUE that begins with a dash.
+    """
     if value is None and file is None and not is_null:
         raise click.ClickException("give a VALUE, - for standard input, --file or --null")
     if may_create and version != -1:
@@ -142,6 +185,8 @@ def set_(
             try:
                 stat: Stat | None = Stat(*connection.result(client.set_async(path, content, version)))
                 break
+            except BadVersionError as error:
+                raise wrong_version(tree, path, version) from error
             except NoNodeError:
                 if not may_create:
                     raise
