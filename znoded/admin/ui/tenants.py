@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from znoded.admin.listener.route import Answer, Call
-from znoded.admin.ui.views import tree_view
+from znoded.admin.ui.views import caseless, tree_view
 from znoded.api.items import text_of
 from znoded.api.reads import Reads, ZnodeReader
 from znoded.tenants.metrics import TenantUsage
@@ -28,14 +28,14 @@ class TenantViews:
 
         The caller must be able to learn the name: from a list of children, or from its own role in the tenant.
         """
-        tree, wanted = self.reads.tree, call.text("filter").lower()
+        tree, wanted = self.reads.tree, caseless(call.text("filter"))
         by_name = {} if tree.tenants is None else tree.tenants.by_name
         reader = ZnodeReader(self.reads, call.viewer.identities)
         may_list = reader.may_read(b"/") or reader.may_read(ROOT)
         names = sorted(
             name
             for name, tenant in by_name.items()
-            if wanted in name.lower()
+            if wanted in caseless(name)
             and reader.may_read(b"/" + name)
             and (may_list or any(tenant.policy.roles_of(reader.identities)))
         )

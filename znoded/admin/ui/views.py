@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from functools import wraps
 from typing import Protocol, TypeVar
+from unicodedata import normalize
 
 from znoded.admin.listener.route import Answer, Call
 from znoded.api import errors
@@ -64,13 +65,18 @@ def page_error(error: RouteError) -> RouteError:
     return RouteError(nested.status, error.code, str(error), error=nested.body)
 
 
+def caseless(text: bytes) -> str:
+    """Return `text` as the page's filters compare it: without case, and with one spelling for each accented letter."""
+    return normalize("NFKC", text.decode(errors="replace")).casefold()
+
+
 async def filter_paths(reads: Reads, paths: Sequence[bytes], text: bytes, start: int = 0) -> Sequence[bytes]:
-    """Return the paths for which `path[start:]` contains `text`, ignoring ASCII case. Lets other work run meanwhile."""
+    """Return the paths for which `path[start:]` contains `text`, ignoring case. Lets other work run meanwhile."""
     if not text:
         return paths
-    text = text.lower()
+    wanted = caseless(text)
     found: list[bytes] = []
     for first in range(0, len(paths), SLICE):
-        found += [path for path in paths[first : first + SLICE] if text in path[start:].lower()]
+        found += [path for path in paths[first : first + SLICE] if wanted in caseless(path[start:])]
         await reads.pause()
     return found
