@@ -23,7 +23,7 @@ def test_a_filtered_list_is_cut_and_says_how_many_more_there_are(monkeypatch):
     assert listed("locks", "path", "length", "holders", "waiting") == ([("/bX", 6, 1, 5), ("/cx", 5, 1, 4)], 3)
     lock = admin.json("/ui/api/lock?path=/a")[1]
     (holder,) = lock["queue"]
-    stat = admin.json(f"/znode?path=/a/{holder['name']}")[1]["stat"]
+    stat = admin.json(f"/znode?path={holder['path']}")[1]["stat"]
     assert (holder["token"], holder["since_ms"]) == (str(stat["czxid"]), stat["ctime"])
     assert (int(holder["session"], 16), holder["address"]) == (server.root.session_id, "127.0.0.1:50000")
     assert None not in (lock["recipe"], lock["held_since_ms"])

@@ -109,9 +109,20 @@ def test_an_unreadable_holder_has_no_value_token_or_session(member):
     member.done("txn", {"session": session, "then": [op]})
     holder, waiter = look(member, "lock", path="/job")["queue"]
     assert (holder["state"], holder["value"]) == ("holds", b64(b"me"))
-    assert waiter.keys() == {"name", "state"}
+    assert waiter.keys() == {"path", "state"}
     assert "token" in look(member, "lock", ANN, path="/job")["queue"][1]
     assert [(each["path"], each["waiting"]) for each in look(member, "locks")["locks"]] == [("/job", 1)]
+
+
+def test_a_semaphore_is_shown_only_to_those_who_may_list_its_waiters(member):
+    lease = {"op": "create", "key": f"/pool/{'a' * 32}", "value": "", "ephemeral": True}
+    member.put("/pool")
+    member.done("txn", {"session": member.session(), "then": [lease]})
+    assert look(member, "locks")["locks"] == []
+    member.done("txn", {"then": [{"op": "create", "key": "/pool-__lock__", "value": "", "acl": ONLY_ANN}]})
+    assert [(each["path"], each["holders"]) for each in look(member, "locks", ANN)["locks"]] == [("/pool", 1)]
+    assert look(member, "locks")["locks"] == []
+    assert look(member, "lock", path="/pool")["code"] == "no_auth"
 
 
 @pytest.mark.parametrize(
@@ -145,7 +156,7 @@ def test_every_view_of_a_queue_agrees(member, names, states, first):
         tokens[op["key"]] = member.done("txn", {"session": session, "then": [op]})["revision"]
 
     page, [overview] = look(member, "lock", path="/l"), look(member, "locks")["locks"]
-    assert [(each["name"], each["state"]) for each in page["queue"]] == expected
+    assert [(each["path"].removeprefix("/l/"), each["state"]) for each in page["queue"]] == expected
     assert (page["length"], page["holders"], page["waiting"]) == (len(expected), len(holding), len(waiting))
     assert overview["queue"][0]["state"] == ("holds" if holding else "delayed")
 

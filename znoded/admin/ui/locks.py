@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import Any
 
 from znoded.admin.listener.route import Answer, Call
 from znoded.admin.routes.client_addresses import ClientAddresses
+from znoded.admin.ui.semaphores import semaphore_at
 from znoded.admin.ui.tree import path_of
 from znoded.admin.ui.views import filter_paths, tree_view
 from znoded.api.items import session_id_of, text_of
 from znoded.api.locks.locks import Locks
-from znoded.api.locks.queues import Queue
 from znoded.api.reads import SLICE, Reads, ZnodeReader, first_paths
 from znoded.common.lock_queue import DELAYED, HOLDS, Contender, recipe_of
+from znoded.net.http.errors import RouteError
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import as_long
 from znoded.tree.visibility import Visibility
@@ -53,9 +55,10 @@ class LockViews:
         rows, shown = [], first_paths(visible, LOCKS_SHOWN)
         for path in shown:
             await self.reads.pause()
-            queue = await self._locks.queues.of(path)
-            if len(queue) and is_readable(path) and Visibility(tree, reader.identities).may_find(path):
-                rows.append(self._describe_lock(queue, reader, 1))
+            with suppress(RouteError):
+                lock = await self._describe_lock(path, reader, 1)
+                if lock["length"] and is_readable(path) and Visibility(tree, reader.identities).may_find(path):
+                    rows.append(lock)
         await self._add_addresses(rows)
         return {"locks": rows, "more": len(visible) - len(shown)}
 
@@ -63,10 +66,7 @@ class LockViews:
     async def lock(self, call: Call) -> Answer:
         """Return the holders and waiters of the lock at `path`."""
         reader = ZnodeReader(self.reads, call.viewer.identities)
-        path = reader.current(path_of(call)).path
-        queue = await self._locks.queues.of(path)
-        reader.current(path)  # the ACL may have changed meanwhile
-        described = self._describe_lock(queue, reader, CONTENDERS_SHOWN)
+        described = await self._describe_lock(reader.current(path_of(call)).path, reader, CONTENDERS_SHOWN)
         await self._add_addresses([described])
         return described
 
@@ -78,25 +78,34 @@ class LockViews:
         for contender, session_id in zip(shown, ids, strict=True):
             contender["address"] = found.addresses.get(session_id)
 
-    def _describe_lock(self, queue: Queue, reader: ZnodeReader, count: int) -> Answer:
+    async def _describe_lock(self, path: bytes, reader: ZnodeReader, count: int) -> Answer:
+        """Describe a lock or semaphore. Raises RouteError if it is gone, or the caller may not list its contenders."""
+        tree = self.reads.tree
+        semaphore = semaphore_at(tree, path)
+        queue = await self._locks.queues.of(semaphore.waiters if semaphore else path)
+        reader.current(path)  # the ACL may have changed meanwhile
+        if semaphore:
+            for parent in filter(tree.nodes.__contains__, (semaphore.leases, semaphore.waiters)):
+                reader.current(parent)
+            queue = semaphore.queue(tree, queue)
         paths = first_paths((contender.path for contender, _ in queue.states()), CONTENDERS_SHOWN)
         states, holders = list(islice(queue.states(), len(paths))), list(queue.holders())
-        is_shown = holders and reader.may_read(holders[0].path)
+        is_timed = holders and not semaphore and reader.may_read(holders[0].path)
         # The overview has one contender, which must be a holder if there is any.
         shown = [(holders[0], HOLDS)] if holders and count == 1 else states[:count]
         return {
             "path": text_of(queue.lock),
-            "recipe": next(filter(None, map(recipe_of, paths)), None),
+            "recipe": semaphore.recipe if semaphore else next(filter(None, map(recipe_of, paths)), None),
             "length": queue.count + sum(state == DELAYED for _, state in states),
             "holders": len(holders),
             "waiting": queue.count - len(holders),
-            "held_since_ms": self._locks.held_since_ms(holders[0]) if is_shown else None,
+            "held_since_ms": self._locks.held_since_ms(holders[0]) if is_timed else None,
             "queue": [self._contender(*each, reader) for each in shown],
         }
 
     def _contender(self, contender: Contender, state: str, reader: ZnodeReader) -> Answer:
         tree = self.reads.tree
-        shown: Answer = {"name": contender.name, "state": state}
+        shown: Answer = {"path": text_of(contender.path), "state": state}
         if not reader.may_read(contender.path):
             return shown
         node = tree.nodes[contender.path]
@@ -116,11 +125,17 @@ class LockViews:
                 found: set[bytes] = set()
                 ephemerals = self._ephemerals()
                 while part := list(islice(ephemerals, SLICE)):
-                    found.update(parent_of(path) for path in part if path and recipe_of(path))
+                    found.update(filter(None, map(self._lock_of, filter(None, part))))
                     await self.reads.pause()
                 self._cached_paths = await self.reads.sorted_in_slices(tuple(found), list)
                 self._cached_until_s = began_s + min(REUSE_FACTOR * (reactor.seconds() - began_s), 30.0)
         return self._cached_paths
+
+    def _lock_of(self, ephemeral: bytes) -> bytes | None:
+        parent = parent_of(ephemeral)
+        if semaphore := semaphore_at(self.reads.tree, parent):
+            return semaphore.path
+        return parent if recipe_of(ephemeral) else None
 
     def _ephemerals(self) -> Iterator[bytes]:
         """Yield every ephemeral's path. A session without any yields b"", so that the caller can pause regularly."""

@@ -1,6 +1,5 @@
 // The Locks tab: all locks and elections, or the queue of one.
 
-import { childOf } from "./children.js";
 import { get } from "./data.js";
 import { badge, card, empty, facts, h, href, note, pathLink, searchBox, table } from "./dom.js";
 import { bytesOf, count, duration, textOf, time } from "./format.js";
@@ -34,7 +33,7 @@ function queue(lock) {
   if (!lock.length) return h("section.card", empty("Free", "No client holds this lock or waits for it."));
   const rows = lock.queue.map((each, index) => [
     index + 1, badge(...STATES[each.state]), who(each), h("span.mono", each.token ?? "–"), since(each.since_ms, lock.now_ms), session(each),
-    h("a.mono", { href: href("tree", childOf(lock.path, each.name)) }, each.name),
+    h("a.mono", { href: href("tree", each.path) }, each.path.split("/").at(-1)),
   ]);
   return [
     card("Summary", facts([["Recipe", lock.recipe ?? "unknown"], ["Holders", count(lock.holders)],
