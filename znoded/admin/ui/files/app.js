@@ -1,5 +1,6 @@
 // The page's frame: tabs, URL routing, connection state, sign-in, theme and keyboard shortcuts.
 
+import { orderedText } from "./bidi.js";
 import * as cluster from "./cluster.js";
 import { Refused, get, identity, poll } from "./data.js";
 import { h, href, refusal, update } from "./dom.js";
@@ -26,7 +27,7 @@ function route() {
   const links = Object.entries(TABS).map(([each, tab]) =>
     h("a", { href: href(each), "aria-current": each === current && "page" }, tab.title));
   update(byId("tabs"), links);
-  document.title = [path, TABS[current].title, "znoded"].filter(Boolean).join(" · ");
+  document.title = [orderedText(path), TABS[current].title, "znoded"].filter(Boolean).join(" · ");
   state.stale = false;
   byId("view").replaceChildren(...TABS[current].open(pageOf(path, new URLSearchParams(query), leaving.signal)));
 }

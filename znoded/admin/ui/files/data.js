@@ -17,6 +17,9 @@ export class Refused extends Error {
   }
 }
 
+/** A write got no result, so it may or may not be committed. */
+export class Unanswered extends Error {}
+
 async function request(route, query, authorization, signal, body) {
   const response = await fetch(body ? route : `${route}?${new URLSearchParams(query)}`, {
     ...(body && { method: "POST", body, referrerPolicy: "same-origin" }), // with no-referrer, Origin may be null
@@ -41,8 +44,9 @@ export async function write(op, mzxid) {
     const response = await request("ui/api/txn", {}, identity.authorization, AbortSignal.timeout(WRITE_TIMEOUT_MS), body);
     return (await response.json()).succeeded;
   } catch (error) {
-    if (error instanceof Refused && error.code !== "outcome_unknown") throw error;
-    throw new Error("No result came, so the write may or may not be committed. Try again: if it is, that shows as a conflict.");
+    const isFromGateway = !error.code && error.status >= 500;
+    if (error instanceof Refused && error.code !== "outcome_unknown" && !isFromGateway) throw error;
+    throw new Unanswered("No result came, so the write may or may not be committed. Try again: it is never applied twice.");
   }
 }
 
@@ -84,7 +88,7 @@ export async function getConfirmedOrLocal(route, query, ask = get) {
 
 /**
  * Call `load` now and about once a second while the page is visible, until `signal` aborts.
- * `idleMs` is the server's deliberate delay before it responds, which does not count towards the backoff.
+ * `idleMs` is the server's deliberate delay before it responds. It counts as waiting, so measurements follow without a pause.
  * Returns a function that reloads at once, and drops the response to any request still in flight.
  */
 export function poll(signal, load, show, failed, idleMs = 0) {
@@ -101,7 +105,9 @@ export function poll(signal, load, show, failed, idleMs = 0) {
     const deliver = await load().then((answer) => () => show(answer), (error) => () => failed(error));
     isLoading = false;
     if (isOutdated || signal.aborted) return run();
-    const wait = Math.min(Math.max(INTERVAL_MS, BACKOFF * (performance.now() - began - idleMs)), SLOWEST_MS);
+    const elapsed = performance.now() - began;
+    const idle = Math.min(idleMs, elapsed);
+    const wait = Math.min(Math.max(INTERVAL_MS, BACKOFF * (elapsed - idle)), SLOWEST_MS) - idle;
     timer = setTimeout(() => document.hidden || run(), wait);
     deliver();
   }

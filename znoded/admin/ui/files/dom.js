@@ -1,11 +1,14 @@
 // DOM helpers. Every string becomes a text node or an attribute value, never markup.
 
+import { orderedNode, orderedText } from "./bidi.js";
+
 function build(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
-    else if (value !== false && value != null) element.setAttribute(name, value);
+    else if (value !== false && value != null) element.setAttribute(name, name === "title" ? orderedText(value) : value);
   }
-  element.append(...children.flat(2).filter((child) => child != null && child !== false));
+  const shown = children.flat(2).filter((child) => child != null && child !== false);
+  element.append(...shown.map((child) => (typeof child === "string" ? orderedNode(child) : child)));
   return element;
 }
 
@@ -39,6 +42,13 @@ function patch(old, fresh) {
 
 /** Return the URL fragment that opens `path` in `tab`. */
 export const href = (tab, path = "") => `#/${tab}${path.split("/").map(encodeURIComponent).join("/")}`;
+
+/** Open the URL fragment `hash`, or load it again if it is open. */
+export function navigate(hash) {
+  if (hash === location.hash) dispatchEvent(new Event("hashchange"));
+  else location.hash = hash;
+}
+
 export const pathLink = (tab, path) => h("a.mono", { href: href(tab, path) }, path);
 export const badge = (text, tone = "") => h("span", { class: `badge ${tone}` }, text);
 export const card = (title, ...content) => h("section.card", h("h2", title), ...content);

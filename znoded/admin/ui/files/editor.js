@@ -1,11 +1,14 @@
 // The dialog that creates, changes or deletes a znode. It is outside the tabs, so no refresh touches its text.
 
+import { hasRightToLeft } from "./bidi.js";
 import { childOf, parentOf } from "./children.js";
-import { Refused, get, identity, write } from "./data.js";
+import { Refused, Unanswered, get, identity, write } from "./data.js";
 import { diff, diffView } from "./diff.js";
-import { h, href, note, update } from "./dom.js";
+import { h, href, navigate, note, update } from "./dom.js";
 import { ENCODINGS, base64Of, comparable, fits } from "./encodings.js";
 import { brokenJson, bytesOf, permissions, plural } from "./format.js";
+
+const ORDERED_CHARACTERS = 20000;
 
 const button = (label, onclick) => h("button", { type: "button", onclick }, label);
 const select = (choices, chosen) => h("select", Object.keys(choices).map((name) => h("option", { selected: name === chosen }, name)));
@@ -17,6 +20,7 @@ const ACLS = { "Only my identities": [{ scheme: "auth" }], "Open to anyone": [{ 
 export function openEditor(action, path, znode) {
   const [isNew, isDelete] = [action === "Create", action === "Delete"];
   let base = isNew ? null : znode; // the version that the write replaces
+  const unanswered = []; // the ops that may have been committed
   const stored = () => bytesOf(base?.value ?? "");
   let encoding = Object.keys(ENCODINGS).find((each) => fits(each, stored()));
   const typed = () => ENCODINGS[encoding].parse(text.value);
@@ -26,12 +30,20 @@ export function openEditor(action, path, znode) {
   const acls = hidesHashes ? ACLS : { [isNew ? "Same as the parent" : "Same as before"]: znode.acl.filter((each) => each.perms), ...ACLS };
 
   const [name, format, acl] = [h("input.mono", { required: true, pattern: "[^\\/]+", title: "A name without a slash" }), select(ENCODINGS, encoding), select(acls)];
-  const text = h("textarea.mono", { rows: 14, spellcheck: "false", autofocus: !isNew, "aria-label": "Value" }, !isDelete && ENCODINGS[encoding].show(stored()));
-  const fields = h("div", h("div.bar", isNew && h("label", "Name", name), h("label", "ACL", acl), h("label", "Format", format)), text);
+  const text = h("textarea.mono", { rows: 14, spellcheck: "false", autofocus: !isNew, "aria-label": "Value", oninput: showOrder });
+  text.defaultValue = isDelete ? "" : ENCODINGS[encoding].show(stored());
+  const ordered = h("div");
+  const fields = h("div", h("div.bar", isNew && h("label", "Name", name), h("label", "ACL", acl), h("label", "Format", format)), text, ordered);
   const [preview, problem, submit] = [h("div"), h("p.bad-text", { role: "alert" }), h("button.primary")];
   const back = button("Back", () => show(false));
   const controls = h("fieldset", fields, preview, problem, h("div.actions", button("Cancel", () => dialog.close("done")), back, submit));
   const dialog = h("dialog.editor", { "aria-label": action }, h("h2", `${isNew ? "Create a child of" : action} ${path}`), h("form", controls));
+
+  /** A text box cannot keep right-to-left text from reordering its neighbours, so show such text a second time. */
+  function showOrder() {
+    const start = text.value.slice(0, ORDERED_CHARACTERS);
+    update(ordered, hasRightToLeft(start) && [note("The box may reorder right-to-left text. This is the stored order:"), h("pre.ordered", start, start !== text.value && "…")]);
+  }
 
   /** Show the fields, or the diff that the next click saves. */
   function show(isReview) {
@@ -53,12 +65,42 @@ export function openEditor(action, path, znode) {
 
   async function save() {
     const value = base64Of(typed());
-    const op = isDelete ? { op: "delete" } : base ? { op: "set", value } : { op: "create", value, acl: acls[acl.value].map(aclEntry) };
-    if (isNew && acl.value === "Same as the parent") await requireSameAcl();
-    if (!(await write({ ...op, key: key() }, base?.mzxid ?? 0))) return conflict();
+    const op = { key: key(), ...(isDelete ? { op: "delete" } : base ? { op: "set", value } : { op: "create", value, acl: acls[acl.value].map(aclEntry) }) };
+    if (!base && acl.value === "Same as the parent") await requireSameAcl();
+    const hasRun = await write(op, base?.mzxid ?? 0).catch((error) => {
+      if (error instanceof Unanswered) unanswered.push(op);
+      throw error;
+    });
+    return hasRun ? leave() : explain(op);
+  }
+
+  function leave() {
     dialog.close("done");
-    if (isNew || isDelete) location.hash = href("tree", isDelete ? parentOf(path) : key());
-    else dispatchEvent(new Event("hashchange"));
+    navigate(isNew || isDelete ? href("tree", isDelete ? parentOf(path) : key()) : location.hash);
+  }
+
+  /** Return whether the znode `now` (null if missing) is as `op` would leave it. */
+  function isResult(op, now) {
+    if (op.op === "delete" || !now) return op.op === "delete" && !now;
+    if (op.op === "set") return now.value === op.value && now.czxid === base?.czxid;
+    const isPrivate = now.acl.every(({ scheme }) => !["world", "ip"].includes(scheme));
+    const hasAcl = op.acl[0]?.scheme === "auth" ? isPrivate : JSON.stringify(now.acl.map(aclEntry)) === JSON.stringify(op.acl);
+    return now.value === op.value && hasAcl && !now.session && BigInt(now.czxid) > BigInt(znode.pzxid);
+  }
+
+  /** Find out why `op` did not run. A browser may resend a request by itself, so even the first one can meet its own result. */
+  async function explain(op) {
+    const now = await get("ui/api/znode", { path: op.key }).catch((error) => (error.code === "no_such_key" ? null : Promise.reject(error)));
+    if (isResult(op, now)) {
+      text.defaultValue = text.value;
+      const outcome = isDelete ? `Already deleted: ${op.key} is gone.` : `Already saved: ${op.key} has this value.`;
+      return controls.replaceChildren(h("p", { role: "status" }, outcome), h("div.actions", h("button.primary", { type: "button", onclick: leave }, "Close")));
+    }
+    const earlier = unanswered.filter((each) => each.key === op.key);
+    if (!earlier.some((each) => isResult(each, now))) return conflict(now, earlier.length > 0);
+    [base, name.readOnly, unanswered.length] = [now, true, 0];
+    show(true);
+    throw new Error(`Your earlier attempt was already saved${op.acl ? ", with the ACL chosen then" : ""}. Save again to make the change above.`);
   }
 
   async function requireSameAcl() {
@@ -67,17 +109,17 @@ export function openEditor(action, path, znode) {
   }
 
   /** Handle a write conflict: show the concurrent change, and use the new version as the base of the next diff. */
-  async function conflict() {
-    if (isNew) throw new Error(`${key()} exists already. Go back and choose another name.`);
+  function conflict(now, wasUnanswered) {
+    const written = wasUnanswered ? "Nothing was written now; History shows whether your earlier attempt was." : "Nothing was written.";
+    if (isNew && !base) throw new Error(`${key()} exists already. ${wasUnanswered ? written : "Go back and choose another name."}`);
     const [old, before] = [base, stored()];
-    const now = await get("ui/api/znode", { path }).catch((error) => (error.code === "no_such_key" ? null : Promise.reject(error)));
-    if (!now && (isDelete || old?.session)) throw new Error("Conflict: the znode was deleted meanwhile. Nothing was written.");
+    if (!now && old?.session) throw new Error(`Conflict: the znode was deleted meanwhile. ${written}`);
     base = now;
     show(isDelete);
-    if (!isDelete) update(preview, changes("The other change", before, stored()));
+    if (!isDelete) update(preview, changes(wasUnanswered ? "Changed meanwhile" : "The other change", before, stored()));
     const what = !now ? "deleted" : now.czxid === old?.czxid ? "changed" : "deleted and created again";
     const advice = isDelete ? "Check its new value above." : `Your text is kept; saving it now ${now ? "replaces the other change" : "creates the znode again"}.`;
-    throw new Error(`Conflict: the znode was ${what} meanwhile. Nothing was written. ${advice}`);
+    throw new Error(`Conflict: the znode was ${what} meanwhile. ${written} ${advice}`);
   }
 
   function convert() {
@@ -86,6 +128,7 @@ export function openEditor(action, path, znode) {
     if (encoding === "Hex" && !fits(wanted, typed())) throw new Error(`The format ${wanted} would change these bytes. Edit them as hex.`);
     if ([encoding, wanted].includes("Hex")) text.value = ENCODINGS[wanted].show(typed());
     format.value = encoding = wanted;
+    showOrder();
   }
 
   /** Run `step` with the controls disabled, and show its error if it fails. */
@@ -100,7 +143,7 @@ export function openEditor(action, path, znode) {
       update(problem, error instanceof Refused ? `Refused: ${error.message}. ${error.action?.includes("/v1/") ? "" : (error.action ?? "")} ` : error.message, signIn);
     }
     controls.disabled = false;
-    (focused.checkVisibility() ? focused : submit).focus();
+    (focused.checkVisibility() ? focused : controls.querySelector(".primary")).focus();
   }
 
   window.onbeforeunload = (event) => (dialog.open && isDirty() ? event.preventDefault() : undefined);
@@ -112,5 +155,6 @@ export function openEditor(action, path, znode) {
   // Reopen the dialog if Escape would discard unsaved text.
   dialog.addEventListener("close", () => (!dialog.returnValue && (isDirty() || controls.disabled) ? dialog.showModal() : dialog.remove()));
   show(isDelete);
+  showOrder();
   document.body.appendChild(dialog).showModal();
 }

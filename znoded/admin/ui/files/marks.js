@@ -1,5 +1,6 @@
 // Finds and marks the changed parts of a diff's long lines.
 
+import { orderedNode } from "./bidi.js";
 import { h } from "./dom.js";
 import { count } from "./format.js";
 
@@ -76,16 +77,16 @@ export function addRanges(lines) {
   blocks.forEach(pairLines);
 }
 
-/** Render unchanged text, eliding the middle of a long text so that the change stays in view. */
-function shortened(text) {
-  if (text.length <= MAX_UNCHANGED) return [text];
-  const [start, end] = [CONTEXT, text.length - CONTEXT].map((index) => (splitsCharacter(text, index) ? index + 1 : index));
-  return [text.slice(0, start), h("span.skipped", ` … ${count(end - start)} unchanged characters … `), text.slice(end)];
+/** Render an unchanged part of a line, eliding the middle of a long part so that the change stays in view. */
+function shortened(text, from, to) {
+  if (to - from <= MAX_UNCHANGED) return [orderedNode(text, from, to)];
+  const [start, end] = [from + CONTEXT, to - CONTEXT].map((index) => (splitsCharacter(text, index) ? index + 1 : index));
+  return [orderedNode(text, from, start), h("span.skipped", ` … ${count(end - start)} unchanged characters … `), orderedNode(text, end, to)];
 }
 
 /** Render a line with its changed ranges highlighted. */
 export function markedLine(text, ranges) {
   const ends = [0, ...ranges.map(([, end]) => end)];
-  const parts = ranges.flatMap(([start, end], index) => [...shortened(text.slice(ends[index], start)), h("mark", text.slice(start, end))]);
-  return [...parts, ...shortened(text.slice(ends.at(-1)))];
+  const parts = ranges.flatMap(([start, end], index) => [...shortened(text, ends[index], start), h("mark", orderedNode(text, start, end))]);
+  return [...parts, ...shortened(text, ends.at(-1), text.length)];
 }
