@@ -11,25 +11,49 @@ const MARGIN_ROWS = 80;
 export const childOf = (path, name) => `${path === "/" ? "" : path}/${name}`;
 export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 
-// The filter and scroll position of recently opened lists, restored when the user returns.
+// The filter, scroll position and cursor of recently opened lists, restored when the user returns.
+// `cursor` is an index. `name` is the child there, which the cursor follows; it is null until that row is loaded.
 const places = new Map();
 const PLACES = 50;
+const START = { filter: "", scrollTop: 0, first: 0, cursor: 0, name: null };
+
+export const forgetPlaces = () => places.clear();
+const folded = (text) => text.normalize("NFKC").toUpperCase();
+
+const KEYS = ["ArrowDown", "ArrowUp", "PageDown", "PageUp", "End", "Home", "ArrowLeft", "ArrowRight", "Enter"];
+// Keys wait here until the rows that they act on are loaded, even those of the next list.
+const keys = [];
+// The URL fragment that a key has opened, until its list appears.
+let opening = null;
+
+function enqueue(event) {
+  if (event.altKey || event.ctrlKey || event.metaKey || !KEYS.includes(event.key)) return;
+  event.preventDefault();
+  if (!(event.repeat && keys.length)) keys.push(event.key);
+}
+
+document.addEventListener("keydown", (event) => event.target === document.body && opening === location.hash && enqueue(event));
 
 /** Build the list of the children of `path`, with the child `selected` highlighted. */
 export function childList(page, path, selected) {
-  const place = places.get(path) ?? { filter: "", scrollTop: 0, first: 0, cursor: 0 };
+  const place = places.get(path) ?? { ...START };
+  if (selected && !folded(selected).includes(folded(place.filter))) Object.assign(place, START);
+  place.name = selected || place.name;
+  if (opening !== location.hash) [opening, keys.length] = [null, 0];
   places.delete(path);
   places.set(path, place);
   if (places.size > PLACES) places.delete(places.keys().next().value);
 
   let answer = null;
   let requested = 0;
+  let awaitsRows = false;
   const rows = h("div.rows");
   const spacer = h("div", rows);
   const total = h("span.muted");
   const box = h("div.list", { tabindex: 0, role: "listbox", "aria-label": `Children of ${path}`, onscroll: scrolled, onkeydown: pressed }, spacer);
   const filter = searchBox("Filter children", () => {
-    Object.assign(place, { filter: filter.value, scrollTop: 0, first: 0, cursor: 0 });
+    Object.assign(place, START, { filter: filter.value });
+    keys.length = 0;
     box.scrollTop = 0;
     reload();
   }, place.filter);
@@ -50,7 +74,7 @@ export function childList(page, path, selected) {
     const attributes = {
       id: `child-${index}`, role: "option", tabindex: -1, href: href("tree", childOf(path, child.name)), title: child.name,
       class: `row${index === place.cursor ? " cursor" : ""}`, "aria-selected": String(child.name === selected),
-      "aria-posinset": index + 1, "aria-setsize": answer.total, onclick: () => (place.cursor = index),
+      "aria-posinset": index + 1, "aria-setsize": answer.total, onclick: () => Object.assign(place, { cursor: index, name: child.name }),
     };
     const detail = child.children ? `${count(child.children)} ›` : size(child.bytes);
     return h("a", attributes, h("span.name", child.name), child.session && badge("ephemeral"),
@@ -70,50 +94,90 @@ export function childList(page, path, selected) {
     place.scrollTop = box.scrollTop;
     place.first = range() > 0 ? Math.round((box.scrollTop / range()) * lastFirst()) : 0;
     update(rows, draw());
-    if (Math.abs(Math.max(place.first - MARGIN_ROWS, 0) - requested) > MARGIN_ROWS / 2) reload();
+    if (Math.abs(Math.max(place.first - MARGIN_ROWS, 0) - requested) <= MARGIN_ROWS / 2) return;
+    awaitsRows = true;
+    reload();
   }
 
-  function moveCursor(index) {
+  function setCursor(index) {
     place.cursor = Math.max(Math.min(index, answer.total - 1), 0);
+    place.name = childAt(place.cursor)?.name ?? null;
+  }
+
+  function revealCursor() {
     const first = Math.min(Math.max(place.first, place.cursor - fitting() + 1), place.cursor);
     box.scrollTop = lastFirst() && (first / lastFirst()) * range();
     scrolled();
   }
 
   function pressed(event) {
-    if (event.altKey || event.ctrlKey || event.metaKey) return;
-    const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: fitting(), PageUp: -fitting(), End: Infinity, Home: -Infinity };
-    if (event.key === "ArrowLeft") location.hash = href("tree", parentOf(path));
-    else if (!answer?.total) return;
-    else if (event.key === "Enter" || event.key === "ArrowRight") rows.querySelector(".cursor")?.click();
-    else if (event.key in steps) {
-      moveCursor(place.cursor + steps[event.key]);
-    } else return;
-    event.preventDefault();
+    enqueue(event);
+    runKeys();
   }
 
-  function load() {
+  function open(target) {
+    const before = location.hash;
+    location.hash = href("tree", target);
+    if (location.hash !== before) opening = location.hash;
+  }
+
+  /** Carry out the waiting keys, up to the first that needs rows which are not here yet. */
+  function runKeys() {
+    const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: fitting(), PageUp: -fitting(), End: Infinity, Home: -Infinity };
+    for (; keys.length && !opening; keys.shift()) {
+      if (keys[0] === "ArrowLeft") open(parentOf(path));
+      else if (!answer) continue;
+      else if (answer.filter !== place.filter) return;
+      else if (keys[0] in steps) {
+        setCursor(place.cursor + steps[keys[0]]);
+        revealCursor();
+      } else if (place.name !== null) open(childOf(path, place.name));
+      else if (awaitsRows) return;
+    }
+  }
+
+  async function load() {
     requested = Math.max(place.first - MARGIN_ROWS, 0);
-    return get("ui/api/children", { path, filter: place.filter, offset: requested, locate: selected ?? "" });
+    const query = { path, filter: place.filter, offset: requested, locate: place.name ?? "" };
+    return { ...query, ...(await get("ui/api/children", query)) };
+  }
+
+  /** Find the cursor's child in a new response. If it was deleted, the cursor goes to the next one. */
+  function followName() {
+    const index = answer.children.findIndex((child) => child.name === place.name);
+    if (index >= 0) setCursor(answer.offset + index);
+    else if (answer.locate !== place.name) setCursor(place.cursor);
+    else if (childAt(answer.place) || answer.place === answer.total) setCursor(answer.place);
+    else place.cursor = answer.place;
   }
 
   function show(fresh) {
     const isFirst = !answer;
-    answer = fresh;
+    const wasInView = place.cursor >= place.first && place.cursor < place.first + fitting();
+    const oldCursor = place.cursor;
+    [answer, awaitsRows] = [fresh, false];
     update(total, count(answer.total));
     spacer.style.height = `${Math.min(answer.total * ROW_PX, TALLEST_PX)}px`;
     if (isFirst) box.scrollTop = place.scrollTop;
-    if (isFirst && document.activeElement === document.body) box.focus({ preventScroll: true });
     Object.assign(place, { scrollTop: box.scrollTop, first: Math.min(place.first, lastFirst()) });
-    place.cursor = Math.max(Math.min(place.cursor, answer.total - 1), 0);
-    if (isFirst && selected) moveCursor(answer.place);
+    followName();
+    if ((isFirst && selected) || (wasInView && place.cursor !== oldCursor)) revealCursor();
+    if (isFirst) takeKeys();
+    runKeys();
     return draw();
+  }
+
+  function takeKeys() {
+    if (document.activeElement === document.body) box.focus({ preventScroll: true });
+    opening = null;
   }
 
   const reload = page.live(rows, load, show, (error) => {
     answer = null;
     spacer.style.height = rows.style.top = "0";
     update(total);
+    if (opening) takeKeys();
+    runKeys();
     return refusal(error);
   });
   const up = path !== "/" && h("a.up", { href: href("tree", parentOf(path)), "aria-label": "Up one level" }, "‹");

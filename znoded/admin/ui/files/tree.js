@@ -1,9 +1,9 @@
 // The Tree tab: the children on one side, and the selected znode, its history or its subtree on the other.
 
 import { changes } from "./changes.js";
-import { childList, parentOf } from "./children.js";
+import { childList, forgetPlaces, parentOf } from "./children.js";
 import { get } from "./data.js";
-import { badge, card, facts, h, href, note, refusal, table } from "./dom.js";
+import { badge, card, facts, h, href, navigate, note, refusal, table } from "./dom.js";
 import { openEditor } from "./editor.js";
 import { bytesOf, count, hexDump, permissions, readable, size, textOf, time } from "./format.js";
 import { history } from "./history.js";
@@ -22,7 +22,8 @@ function breadcrumbs(path) {
   const input = h("input", { placeholder: "Go to path", "aria-label": "Go to path" });
   const go = (event) => {
     event.preventDefault();
-    location.hash = href("tree", input.value.replace(/^\/*/, "/"));
+    forgetPlaces();
+    navigate(href("tree", input.value.replace(/^\/*/, "/")));
   };
   return h("div.bar", h("h1.mono.crumbs", h("a", { href: href("tree", "/"), "aria-label": "Root" }, "/"), links), h("form", { onsubmit: go }, input));
 }
