@@ -1,6 +1,7 @@
-// Describes a change in the history lists: its kind, its author, and the command that undoes it.
+// Describes a change in the history lists: its kind, its ACLs, its author, and the command that undoes it.
 
 import { badge, h, note } from "./dom.js";
+import { permissions } from "./format.js";
 
 const KINDS = { created: ["created", "good"], deleted: ["deleted", "bad"], data_changed: ["changed", "accent"] };
 const CAUSES = {
@@ -12,12 +13,21 @@ const ABOUT_EPHEMERALS = ["close", "expiry", "lock_delay"];
 
 export const kindBadge = ({ kind }) => badge(...(KINDS[kind] ?? [kind.replace("acl_", "ACL "), "warn"]));
 
+/** Return [label, content] for the ACL before and after a change of the ACL, and nothing for other changes. */
+export function bothAcls({ kind, previous, current }) {
+  const entry = ({ scheme, id, perms }) => h("div", h("span.mono", `${scheme}:${id}`), ` ${permissions(perms).join(", ") || "none"}`);
+  const shown = (state) => h("div.acl", state?.acl?.map(entry) ?? h("span.muted", "hidden from you, or not kept"));
+  return kind === "acl_changed" ? [["ACL before", shown(previous)], ["ACL after", shown(current)]] : [];
+}
+
 export function author({ author: known }) {
   if (!known) return h("span.muted", "an unknown author");
   const logins = (known.logins ?? []).map((login) => h("div.mono", login));
   const origin = [known.address, known.session].filter(Boolean).join(" · ");
   return [!(known.cause === "client" && logins.length) && h("div", CAUSES[known.cause] ?? known.cause), logins, origin && h("div.muted", origin)].flat();
 }
+
+export const revertNote = () => note("znoded revert lists all that it would change, and asks first. Add your --profile or --hosts.");
 
 export const authorsNote = (changes) => changes.some((change) => change.author && !("session" in change.author))
   && note("Only operators see the login, address and session behind a change.");
@@ -30,11 +40,17 @@ function quoted(word) {
   return parts.map((part, index) => (index % 2 ? `"$(printf '${octal(part)}')"` : part && `'${part.replaceAll("'", "'\\''")}'`)).join("");
 }
 
-/** Show the command that reverts `path` to just before revision `first`. Null for ephemerals and /zookeeper, which revert skips. */
+/**
+ * Show the command that reverts `path` to just before revision `first`, and what else it undoes.
+ * Returns null for ephemerals and /zookeeper, which revert skips.
+ */
 export function revertCommand(change, path, first = change.revision) {
   const isEphemeral = (change.current ?? change.previous)?.stat.ephemeral_owner || ABOUT_EPHEMERALS.includes(change.author?.cause);
   if (isEphemeral || /^\/zookeeper(\/|$)/.test(path)) return null;
-  return h("code.command", `znoded revert ${quoted(path)} --to ${BigInt(first) - 1n}${change.all_existed === false ? " --deleted-only" : ""}`);
+  const [option, others] = change.all_existed === false
+    ? [" --deleted-only", "Also brings back every other znode deleted here since."]
+    : ["", "Also undoes every other change since, of this znode and of all below it."];
+  return h("div", h("code.command", `znoded revert ${quoted(path)} `, h("span.option", `--to ${BigInt(first) - 1n}${option}`)), h("div.caveat", others));
 }
 
 /** Wrap `load` to repeat its last response while text in `element` is selected, so that a command stays put while it is copied. */

@@ -1,6 +1,6 @@
 // The changes of a subtree, newest first, with a mass deletion as one line.
 
-import { author, authorsNote, heldWhileSelected, kindBadge, revertCommand } from "./authors.js";
+import { author, authorsNote, bothAcls, heldWhileSelected, kindBadge, revertCommand, revertNote } from "./authors.js";
 import { get, getConfirmedOrLocal, identity } from "./data.js";
 import { empty, h, href, note, refusal, table } from "./dom.js";
 import { plural, time } from "./format.js";
@@ -21,10 +21,11 @@ function firstRevision(all, index) {
 function row(change, index, all) {
   const isFolded = change.count > 1;
   const link = h("a.mono", { href: `${href("tree", change.path)}?view=${isFolded ? "changes" : "history"}` }, change.path);
+  const acls = bothAcls(change).map(([label, acl]) => h("div", h("div.muted", label), acl));
   return [
-    [h("div.nowrap", time(change.time_ms)), h("div.muted", isFolded ? `${change.revision} to ${change.last_revision}` : `${change.revision}`)],
-    [kindBadge(change), isFolded && h("div.nowrap", plural(change.count, "znode"), change.includes_path ? "" : " below it")],
-    author(change), [h("div", link), revertCommand(change, change.path, firstRevision(all, index))],
+    [h("div.time", time(change.time_ms)), h("div.muted", isFolded ? `${change.revision} to ${change.last_revision}` : `${change.revision}`)],
+    [kindBadge(change), isFolded && h("div", plural(change.count, "znode"), change.includes_path ? "" : " below it")],
+    author(change), [h("div", link), acls, revertCommand(change, change.path, firstRevision(all, index))],
   ];
 }
 
@@ -36,7 +37,7 @@ export function changes(page, path) {
   const render = (answer) => [
     h("section.card", answer.changes.length
       ? [table(["Time and revision", "Change", "By", "Path, and how to undo it"], answer.changes.map(row)),
-        note("Without --deleted-only, a command puts the whole subtree of its path back, so it undoes later changes there too. Add your --profile or --hosts."), authorsNote(answer.changes)]
+        revertNote(), authorsNote(answer.changes)]
       : empty("No changes", "Nothing that you may read has changed here within the history that is kept.")),
     answer.has_hidden && note("ACLs hide some changes from you."),
     h("div.bar", cursor && h("a", { href: address }, "Newest changes"), answer.next

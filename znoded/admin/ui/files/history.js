@@ -1,6 +1,6 @@
 // A znode's changes, newest first, each as a diff against the value before it.
 
-import { author, authorsNote, heldWhileSelected, kindBadge, revertCommand } from "./authors.js";
+import { author, authorsNote, bothAcls, heldWhileSelected, kindBadge, revertCommand, revertNote } from "./authors.js";
 import { getConfirmedOrLocal } from "./data.js";
 import { diff, diffView } from "./diff.js";
 import { card, empty, facts, h, href, note, refusal } from "./dom.js";
@@ -24,8 +24,9 @@ function entry(change, lines, path) {
     h("span.muted", `version ${version} · ${time(change.time_ms)}`)];
   // The children were deleted earlier, so only the subtree's changes show the revision to revert to.
   const hadChildren = change.kind === "deleted" && change.previous.stat.cversion !== 0;
-  const command = hadChildren ? h("a", { href: `${href("tree", path)}?view=changes` }, "See the subtree's changes") : revertCommand(change, path);
-  return card(heading, facts([["By", author(change)], command && ["To put the subtree back as it was before", command]]), diffView(lines));
+  const command = !hadChildren && revertCommand(change, path);
+  const undo = (command || hadChildren) && [command, h("a", { href: `${href("tree", path)}?view=changes` }, "See the subtree's changes")];
+  return card(heading, facts([["By", author(change)], ...bothAcls(change), undo && ["To put the whole subtree back as it was before", undo]]), diffView(lines));
 }
 
 export function history(page, path) {
@@ -41,6 +42,7 @@ export function history(page, path) {
     return [
       isEmpty && h("section.card", empty("No changes", "This znode has not changed within the history that is kept.")),
       answer.changes.map((change, index) => entry(change, known.get(keys[index]), path)),
+      answer.changes.length > 0 && revertNote(),
       authorsNote(answer.changes),
       answer.omitted > 0 && note(`Not listed: ${plural(answer.omitted, "more change")} of one transaction.`),
       answer.hidden > 0 && note(`ACLs hide ${plural(answer.hidden, "change")} from you.`),
