@@ -11,16 +11,20 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import cycle
+from uuid import uuid4
 
 import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_acl, make_digest_acl
 
+from tests.cli.lock.lock_command import ZNODED
 from tests.proxy.cells.tier import Tier
 from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import Pki
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
 from tests.tenants.harness import identity
 from znoded.admin.routes.changes import MAX_LISTED
 from znoded.recipes import FencedLock
@@ -284,6 +288,149 @@ def test_locks_show_holders_tokens_and_queues(page, expect, server, client):
     expect(rows).to_contain_text([f"holder{MARKUP}", "waiting10.0.0.7"])
     kazoo.release()
     expect(rows).to_contain_text(["holder10.0.0.7"])
+
+
+def test_the_load_shows_paths_that_are_written_in_turn_as_equal(page, expect, server, client):
+    def write_in_turn():
+        for path in cycle(paths):
+            client.set(path, b"")
+            if done.wait(1):
+                return
+
+    paths = [client.create(f"/turns/{name}", makepath=True) for name in "abc"]
+    done, thread = threading.Event(), threading.Thread(target=write_in_turn)
+    thread.start()
+    try:
+        page.goto(url(server, "load/turns"))
+        rows = page.locator("section", has_text="Paths").locator("tbody")
+        expect(rows).to_have_text(re.compile(r"^/turns/a(0[.0-9]+ B0)/turns/b\1/turns/c\1$"))
+    finally:
+        done.set()
+        thread.join()
+
+
+def test_a_kazoo_semaphore_shows_its_leases_as_holders_and_its_lock_as_waiters(page, expect, server, client):
+    first, second, third = (client.Semaphore("/pool/kazoo", name, max_leases=2) for name in ("one", "two", "three"))
+    assert first.acquire()
+    assert second.acquire()
+    page.goto(url(server, "locks"))
+    rows = page.locator("tbody tr")
+    expect(rows).to_have_text([re.compile("^/pool/kazooKazoo semaphoreone and 1 more.*0$")])
+    waiter = threading.Thread(target=third.acquire, daemon=True)
+    waiter.start()
+    expect(rows).to_have_text([re.compile("^/pool/kazooKazoo semaphoreone and 1 more.*1$")])
+    for place in "locks/pool/kazoo-__lock__", "locks/pool/kazoo":
+        page.goto(url(server, place))
+        expect(rows).to_contain_text(["holderone", "holdertwo", "waitingb'three'"])  # as Kazoo stores it
+    first.release()
+    waiter.join()
+    expect(rows).to_have_text([re.compile("holdertwo"), re.compile("holderthree")])
+    second.release()
+    third.release()
+    expect(page.locator("main")).to_contain_text("Free")
+
+
+def test_a_curator_semaphore_does_not_count_the_lease_that_its_first_waiter_has_asked_for(page, expect, server, client):
+    for name in "leases/one", "leases/two", "locks/three", "leases/three", "locks/four":
+        folder, owner = name.split("/")
+        path = f"/pool/curator/{folder}/_c_{uuid4()}-{folder[:-1]}-"
+        client.create(path, owner.encode(), ephemeral=True, sequence=True, makepath=True)
+    page.goto(url(server, "locks"))
+    rows = page.locator("tbody tr")
+    expect(rows).to_have_text([re.compile("^/pool/curatorCurator semaphoreone and 1 more.*2$")])
+    for place in "/locks", "/leases", "":
+        page.goto(url(server, f"locks/pool/curator{place}"))
+        expect(rows).to_contain_text(["holderone", "holdertwo", "waitingthree", "waitingfour"])
+    rows.last.locator("td[data-label=Znode] a").click()
+    expect(page.locator("pre.value")).to_have_text("four")
+
+
+def test_every_filter_ignores_the_case_of_any_script(page, expect, start_server):
+    server = start_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
+    found = {"équipe": "Équipe-Zürich", "москва": "Москва", "STRASSE": "straße", "CAFÉ": "cafe\u0301"}
+    with connected(server.address) as client:
+        client.add_auth("digest", "super:pw")
+        for name in found.values():
+            client.create(f"/zookeeper/tenants/{name}", b"{}", makepath=True)
+            assert client.Lock(f"/{name}").acquire()
+        for place, names in ("tree/", ".row .name"), ("locks", "td:first-child a"), ("tenants", "td:first-child a"):
+            page.goto(url(server, place))
+            expect(page.locator(names).nth(3)).to_be_visible()
+            for typed, name in found.items():
+                page.get_by_role("searchbox").fill(typed)
+                expect(page.locator(names)).to_have_text([re.compile(f"^/?{name}$")])
+
+
+def test_a_revert_command_says_what_else_it_undoes(page, expect, server, client):
+    client.create("/undo/below", b"old", makepath=True)
+    client.set("/undo", b"mistake")
+    client.set("/undo/below", b"later")
+    caveat = "Also undoes every other change since, of this znode and of all below it."
+    page.goto(url(server, "tree/undo?view=history"))
+    card = page.locator(".facts").first
+    expect(card).to_contain_text(caveat)
+    words = card.locator("code").inner_text().split()
+    card.get_by_role("link", name="See the subtree's changes").click()
+    expect(page.locator("tbody tr").nth(1)).to_contain_text(" ".join(words) + caveat)
+    addresses = ["--hosts", server.address, "--admin", f"http://127.0.0.1:{server.admin_port}"]
+    subprocess.run([*ZNODED, *words[1:], "--yes", *addresses], check=True)
+    assert [client.get(path)[0] for path in ("/undo", "/undo/below")] == [b"", b"old"]
+
+
+def test_an_acl_change_shows_both_acls(page, expect, server, client):
+    client.create("/rights")
+    client.set_acls("/rights", [make_acl("world", "anyone", read=True), make_digest_acl(MARKUP, "pw", write=True)])
+    for view in "history", "changes":
+        page.goto(url(server, f"tree/rights?view={view}"))
+        before, after = "world:anyone read, write, create, delete, admin", f"world:anyone readdigest:{MARKUP}:x write"
+        expect(page.locator("main")).to_contain_text(f"ACL before{before}ACL after{after}")
+
+
+def test_keys_wait_for_the_rows_that_they_act_on(page, expect, server, client):
+    transaction = client.transaction()
+    for path in "/keys", *(f"/keys/n{number:03}" for number in range(400)), "/keys/n000/a", "/keys/n000/b":
+        transaction.create(path)
+    transaction.commit()
+
+    def press_without_answers(*keys):
+        held = []
+        page.route("**/ui/api/children*", lambda route: held.append(route))
+        for key in keys:
+            page.keyboard.press(key)
+        page.unroute("**/ui/api/children*")  # lets the held requests go on
+
+    page.goto(url(server, "tree/keys/n399"))
+    expect(page.locator(".cursor")).to_contain_text("n399")
+    press_without_answers("Home", "Enter", "ArrowDown", "Enter")
+    expect(page).to_have_url(url(server, "tree/keys/n000/b"))
+    press_without_answers("ArrowLeft")
+    expect(page.locator(".children h2")).to_contain_text("400")
+    press_without_answers("/", *"n21", "Enter", "ArrowDown", "Enter")
+    expect(page).to_have_url(url(server, "tree/keys/n211"))
+
+
+def test_the_cursor_keeps_its_name_and_no_filter_hides_an_opened_znode(page, expect, server, client):
+    for name in "bcd":
+        client.create(f"/steady/{name}", makepath=True)
+    page.goto(url(server, "tree/steady"))
+    names, cursor = page.locator(".row .name"), page.locator(".cursor .name")
+    expect(cursor).to_have_text("b")
+    page.keyboard.press("ArrowDown")
+    client.create("/steady/a")
+    expect(names).to_have_text(list("abcd"))
+    expect(cursor).to_have_text("c")
+    client.delete("/steady/c")
+    expect(cursor).to_have_text("d")
+    for path in "/steady/b", "/steady/b", "/steady":
+        page.get_by_role("searchbox").fill("d")
+        expect(names).to_have_text(["d"])
+        page.get_by_label("Go to path").fill(path)
+        page.keyboard.press("Enter")
+        expect(names).to_have_text(list("abd"))
+        expect(page.get_by_role("searchbox")).to_have_value("")
+    page.get_by_role("searchbox").fill("d")
+    page.goto(url(server, "tree/steady/a"))
+    expect(page.get_by_role("option", selected=True)).to_contain_text("a")
 
 
 def test_a_hundred_thousand_children_scroll_filter_and_follow_the_keyboard(page, expect, server, client):
@@ -647,6 +794,168 @@ def test_a_child_gets_no_acl_that_its_parent_has_lost(page, expect, editable, ot
     sign_in(page, "ann", "pw")
     press(page, "Save")
     expect(page).to_have_url(url(editable, "tree/closing/child"))
+
+
+def press_and_lose_the_answer(page, expect, *names: str) -> None:
+    def commit_and_drop(route):
+        assert route.fetch().json()["succeeded"]
+        route.abort()
+
+    page.route("**/ui/api/txn", commit_and_drop, times=1)
+    press(page, *names)
+    expect(page.locator(".editor")).to_contain_text("may or may not be committed")
+
+
+def test_a_write_whose_answer_was_lost_is_already_done(page, expect, editable, other):
+    other.create("/lost")
+    page.goto(url(editable, "tree/lost"))
+    press(page, "New child")
+    page.get_by_label("Name").fill("child")
+    for version, text in enumerate(["first", "second"]):
+        page.locator("textarea").fill(text)
+        press_and_lose_the_answer(page, expect, "Review", "Save")
+        press(page, "Save")
+        expect(page.locator(".editor [role=status]")).to_have_text("Already saved: /lost/child has this value.")
+        press(page, "Close")
+        expect(page.locator("pre.value")).to_have_text(text)
+        assert other.exists("/lost/child").version == version
+        press(page, "Delete" if version else "Edit")
+    press_and_lose_the_answer(page, expect, "Delete")
+    press(page, "Delete")
+    expect(page.locator(".editor [role=status]")).to_contain_text("Already deleted")
+    press(page, "Close")
+    expect(page).to_have_url(url(editable, "tree/lost"))
+
+
+def test_a_lost_answer_is_told_apart_from_the_writes_of_others(page, expect, editable, other):
+    other.create("/unsure/old", makepath=True)
+    page.goto(url(editable, "tree/unsure"))
+    press(page, "New child")
+    editor = page.locator(".editor")
+    other.create("/unsure/foreign", acl=[make_acl("world", "anyone", read=True)])
+    for name in "old", "foreign":
+        page.get_by_label("Name").fill(name)
+        press(page, "Review", "Save")
+        expect(editor).to_contain_text(f"/unsure/{name} exists already. Go back and choose another name.")
+        press(page, "Back")
+    page.get_by_label("Name").fill("new")
+    page.locator("textarea").fill("first")
+    press_and_lose_the_answer(page, expect, "Review", "Save")
+    press(page, "Back")
+    page.locator("textarea").fill("second")
+    press(page, "Review", "Save")
+    expect(editor).to_contain_text("- first+ secondYour earlier attempt was already saved")
+    press_and_lose_the_answer(page, expect, "Save")
+    other.set("/unsure/new", b"theirs")
+    press(page, "Save")
+    expect(editor).to_contain_text("Nothing was written now; History shows whether your earlier attempt was.")
+    assert other.get("/unsure/new")[0] == b"theirs"
+
+
+#: Returns the text of an element as the eye sees it: line by line, from left to right, without white space.
+AS_SEEN = """(element) => {
+  const [walker, range, seen] = [document.createTreeWalker(element, NodeFilter.SHOW_TEXT), new Range(), []];
+  while (walker.nextNode()) for (const { 0: character, index } of walker.currentNode.data.matchAll(/[^\\s\\p{C}]/gu)) {
+    range.setStart(walker.currentNode, index);
+    range.setEnd(walker.currentNode, index + character.length);
+    const { x, y } = range.getBoundingClientRect();
+    seen.push({ character, x, y });
+  }
+  return seen.sort((a, b) => (Math.abs(a.y - b.y) > 9 ? a.y - b.y : a.x - b.x)).map((each) => each.character).join("");
+}"""
+PEACE, WORLD = "שלום", "عالم"
+
+
+def test_right_to_left_text_keeps_its_place_in_paths_and_values(page, expect, editable, other):
+    def check(selector, text):
+        """Only the letters of each word run from right to left."""
+        element = page.locator(selector, has_text=text).first
+        seen = re.sub(r"[\s\u202e]", "", text).replace(PEACE, PEACE[::-1]).replace(WORLD, WORLD[::-1])
+        wait_until(lambda: seen in element.evaluate(AS_SEEN))
+
+    value = f'{{"{PEACE}":"{WORLD}","{WORLD}":[1,2],"override":"\u202eab","end":3}}'
+    for path in f"/odd/{PEACE}/12", f"/odd/12/{PEACE}", f"/odd/{WORLD}/{PEACE}-7":
+        other.create(path, value.encode(), makepath=True)
+        page.goto(url(editable, f"tree{path}"))
+        check("h1", path)
+        check(".children h2", path.rpartition("/")[0])
+        check("pre.value", f'"{PEACE}": "{WORLD}",')
+        assert page.title().replace("\u200e", "").startswith(path)
+        press(page, "Delete")
+        check(".editor h2", f"Delete {path}")
+        press(page, "Cancel")
+    press(page, "Edit")
+    check("pre.ordered", value)
+    expect(page.locator("textarea")).to_have_value(value)
+    page.locator("textarea").fill(value.replace(PEACE, "שלאם"))
+    press(page, "Review")
+    check(".removed", f'{{"{PEACE}":"{WORLD}"')  # the mark of the changed letter splits the word
+    press(page, "Cancel")
+    assert other.Lock(path, f"{PEACE}/12").acquire()
+    for place, selector, text in [
+        (f"tree{path}?view=raw", "pre.value", value),
+        (f"tree{path}?view=history", ".added", f'"{PEACE}": "{WORLD}",'),
+        (f"tree{path}?view=history", "code", path),
+        ("tree/odd?view=changes", "td a", f"/odd/{PEACE}/12"),
+        (f"tree/odd/{WORLD}?view=sizes", "td a", f"{PEACE}-7"),
+        (f"tree/odd/{WORLD}", ".row", f"{PEACE}-7"),
+        ("locks", "td a", path),
+        ("locks", "td b", f"{PEACE}/12"),
+        (f"locks{path}", "h1", path),
+        ("sessions", "td a", path),
+        (f"load{path}", "h1", path),
+    ]:
+        page.goto(url(editable, place))
+        check(selector, text)
+
+
+#: Returns the texts that leave the window, or the cell, card or dialog that they are in.
+OUT_OF_BOUNDS = """() => {
+  const [walker, range, found] = [document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), new Range(), []];
+  while (walker.nextNode()) {
+    const parent = walker.currentNode.parentElement;
+    if (parent.closest(".name, #identity, textarea")) continue; // cut off with an ellipsis, or scrolled
+    range.selectNode(walker.currentNode);
+    const { width, left, right } = range.getBoundingClientRect();
+    const box = parent.closest("td, dd, button, nav, .card, dialog, body").getBoundingClientRect();
+    if (width && (left < box.left - 1 || right > Math.min(box.right, innerWidth) + 1)) found.push(`${range}`);
+  }
+  return found;
+}"""
+
+
+def test_every_view_can_be_read_in_a_window_of_375_px(page, expect, editable, other):
+    def check(text):
+        expect(page.locator("body")).to_contain_text(text)
+        assert page.evaluate(OUT_OF_BOUNDS) == []
+        assert page.evaluate("() => document.documentElement.scrollWidth") == 375
+
+    page.set_viewport_size({"width": 375, "height": 700})
+    path = f"/phone/{'long-name-' * 6}"
+    other.create(path, json.dumps({"url": "x" * 100}).encode(), makepath=True)
+    other.set_acls(path, [make_acl("world", "anyone", all=True), make_digest_acl("deployment", "pw", all=True)])
+    other.set(path, b"changed")
+    assert other.Lock("/phone/job", "worker-17.eu-central-1.compute.internal").acquire()
+    for place, text in [
+        ("cluster", "Standalone"),
+        ("tree/phone?view=changes", "ACL before"),
+        ("tree/phone?view=sizes", "4 znodes"),
+        ("locks", "worker-17"),
+        ("locks/phone/job", "Queued for"),
+        ("sessions", "Client address"),
+        (f"sessions/0x{other.client_id[0]:x}", "1 ephemeral"),
+        ("tenants", "No tenants"),
+        (f"load{path}", "Estimated from"),
+        (f"tree{path}?view=history", "ACL before"),
+        (f"tree{path}?view=hex", "63 68"),
+        (f"tree{path}", "changed"),
+    ]:
+        page.goto(url(editable, place))
+        check(text)
+    for button, text in ("New child", "Create a child of"), ("Delete", "Version 1"), ("Sign in", "operator token"):
+        press(page, button)
+        check(text)
+        press(page, "Cancel")
 
 
 class ForeignPage(BaseHTTPRequestHandler):
