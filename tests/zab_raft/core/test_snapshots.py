@@ -127,6 +127,25 @@ def test_a_leader_whose_snapshots_fail_steps_down_if_its_quorum_needs_the_receiv
     assert (cell[1].role is Role.LEADER and cell[1].term == 1) is leads
 
 
+@pytest.mark.parametrize("is_delivered", [False, True])
+def test_a_failed_snapshot_counts_against_the_quorum_until_one_is_delivered(is_delivered):
+    """Otherwise receivers whose transfers fail in turn would keep a leader that can commit nothing."""
+    cell = lagging()
+
+    def run(silent):
+        for _ in range(3 * Options().election_ticks):
+            cell.tick(1)
+            cell.settle(lambda message: not isinstance(message, InstallSnapshot) and message.to not in silent)
+
+    cell.take()
+    cell.do(1, lambda node: node.snapshot_finished(3, False))
+    run(silent=())
+    if is_delivered:
+        cell.do(1, lambda node: node.snapshot_finished(3, True))
+    run(silent={2})
+    assert (cell[1].role is Role.LEADER and cell[1].term == 1) is is_delivered
+
+
 def test_a_leader_stays_when_a_needed_snapshot_arrives_at_the_second_attempt():
     cell = lagging()
     cell.take()

@@ -142,6 +142,7 @@ class Leadership:
             return
         if delivered:
             progress.mark_active()
+            progress.has_lost_snapshot = False
             progress.become_probe()
         else:
             progress.snapshot_failed()
@@ -483,7 +484,7 @@ class Leadership:
         for member, progress in self.progress.items():
             progress.is_silent = not progress.recently_active and member != self._raft.id
             active[member] = not (progress.is_silent or progress.has_lost_snapshot)
-            progress.recently_active = progress.has_lost_snapshot = False
+            progress.recently_active = False
         return self._raft.configuration.is_quorum(filter(active.get, active))
 
     def _begin_reads(self) -> bool:

@@ -36,7 +36,7 @@ class Progress:
         self._probed_index = 0
         self.pending_snapshot = 0
         self.snapshot_ticks = 0
-        #: A snapshot failed since the last quorum check, so the member's heartbeat responses do not count in the next.
+        #: The last snapshot failed, so the member counts in no quorum check until it gets one or takes entries again.
         self.has_lost_snapshot = False
         #: The member needed a snapshot or entries from disk, and has not yet reached the entries in memory.
         self.is_catching_up = False
@@ -100,6 +100,7 @@ class Progress:
         self._become(Mode.PROBE, max(self.match_index, arrived) + 1)
 
     def become_replicate(self) -> None:
+        self.has_lost_snapshot = False
         self._become(Mode.REPLICATE, self.match_index + 1)
 
     def become_snapshot(self, index: int) -> None:
