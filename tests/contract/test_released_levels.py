@@ -62,6 +62,7 @@ RELEASED = {
         "tables": "meta.history_time meta.voter_memory",
     },
     6: {"peer frames": "LINEAGE=33"},
+    7: {"peer frames": "TELL=34 TRANSFER=35", "feed frames": "TELL=33"},
 }
 #: These declare no level in the code. Whoever adds a number must send it only to a member that supports it.
 RELEASED_NUMBERS = {
@@ -115,16 +116,22 @@ def test_a_released_level_keeps_its_numbers_and_gains_none(kind):
         assert not found - pinned(kind, level), f"{kind}, level {level}: {found - pinned(kind, level)} {ADDED}"
 
 
+UNRELEASED_FRAMES = {kind for kind, level in peers.FRAME_LEVELS.items() if level not in RELEASED}
+
+
 @pytest.mark.parametrize(
-    ("name", "kinds", "unreleased"),
-    [("peer frames", peers.FrameKind, set(peers.FRAME_LEVELS)), ("feed frames", feed.Kind, {feed.Kind.TELL})],
+    ("name", "kinds"), [("peer frames", set(peers.FrameKind) - UNRELEASED_FRAMES), ("feed frames", feed.Kind)]
 )
-def test_every_peer_knows_the_frames_that_need_no_level(name, kinds, unreleased):
+def test_the_frames_of_released_levels_keep_their_numbers_and_gain_none(name, kinds):
     released = set().union(*(pinned(name, level) for level in RELEASED))
-    found = {f"{kind.name}={kind:d}" for kind in set(kinds) - unreleased}
+    found = {f"{kind.name}={kind:d}" for kind in kinds}
     assert not released - found, f"{released - found} {CHANGED}"
     assert not found - released, f"{found - released} {ADDED}"
-    assert min(peers.FRAME_LEVELS.values()) > max(RELEASED), f"a frame {ADDED}"
+
+
+def test_a_released_frame_keeps_its_level():
+    for kind in peers.FRAME_LEVELS.keys() - UNRELEASED_FRAMES:
+        assert f"{kind.name}={kind:d}" in pinned("peer frames", peers.FRAME_LEVELS[kind]), f"{kind.name} {CHANGED}"
 
 
 @pytest.mark.parametrize("kinds", RELEASED_NUMBERS)
@@ -170,7 +177,7 @@ def test_a_cluster_at_the_last_released_level_stores_only_released_tables():
 
 def test_the_options_of_released_levels_keep_their_stored_form():
     options = TreeOptions(True, False, True, False, True, children_bytes=2, acl_entries=3)
-    assert {options.encode(level).hex() for level in range(1, 7)} == {"0100010001" + f"{2:016x}{3:016x}"}
+    assert {options.encode(level).hex() for level in RELEASED} == {"0100010001" + f"{2:016x}{3:016x}"}
 
 
 def test_every_level_up_to_the_last_release_is_pinned():
