@@ -21,6 +21,7 @@ from znoded.tree.history.log import NEWEST
 from znoded.tree.history.rights import PastRights, Version
 from znoded.tree.history.segment import OF_CHILDREN, first_revision
 from znoded.tree.tree import Tree
+from znoded.tree.znode import aversion_of, czxid_of
 
 PAGE_CHANGES = 100
 MAX_PAGE_CHANGES = 1_000
@@ -198,10 +199,13 @@ def _acl_states(tree: Tree, block: Block, index: int) -> Iterator[PastNode]:
 
     A change stores only the old ACL. The new one is the old ACL of the znode's next change, or the present one.
     """
-    path = block.paths[index]
+    path, node = block.paths[index], block.after(index)
     yield PastNode(path, block.before(index), block.acl(index))
-    if (following := block.find_change(path, index + 1)) is not None:
-        yield PastNode(path, block.after(index), block.acl(following))
+    live = tree.nodes.get(path)
+    if live and (czxid_of(live), aversion_of(live)) == (czxid_of(node), aversion_of(node)):  # this reads no block
+        yield tree.history.present(path, node)
+    elif (following := block.find_change(path, index + 1)) is not None:
+        yield PastNode(path, node, block.acl(following))
     else:
         with suppress(Compacted):
             if state := tree.history.node_at(path, block.revisions[index]):
