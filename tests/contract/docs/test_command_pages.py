@@ -45,6 +45,9 @@ def test_command_line(cell, tmp_path, monkeypatch):
         monkeypatch.setenv(name, value)
     places = {"/var/lib/znoded/data": cell[0].data_dir, "app.json": tmp_path / "app.json"}
     assert page.run("znoded ls", places).endswith("green")
+    assert page.run("--ttl", places).endswith(
+        "/cache\n/cache/greeting\n/cache/greeting\nhello\n/app/config/colour\ngreen\n"
+    )
     assert "/scratch/a/b\n/scratch/a\n/scratch\n" in page.run("znoded rm", places)
     assert page.run("znoded find", places) == "/app/config/colour\n"
     page.run("znoded mv", places)

@@ -12,13 +12,12 @@ from typing import Any
 import click
 
 from znoded.cli.connection.admin_errors import AdminError
-from znoded.cli.connection.defaults import DEFAULT_URL
+from znoded.cli.connection.defaults import DEFAULT_URL, INSTALLED
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.output import printable
 from znoded.common.addresses import Address, host_of
 from znoded.common.input_files import read_tables
 
-INSTALLED = "/etc/znoded/znoded.toml"
 _PATHS = ("FILE", "DIRECTORY")
 #: The keys that accept a list in place of a comma-separated string.
 _LISTS = ("hosts", "admin")
