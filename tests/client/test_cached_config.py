@@ -150,3 +150,11 @@ def test_all_pages_are_of_one_revision(world, make):
         (1, 1, 7, 1102),
         (2, 2, 2, 1102),
     ]
+
+
+@pytest.mark.parametrize("name", ["validate", "on_change", "timeout_s", "jitter_s"])
+def test_an_async_callback_and_a_missing_duration_are_refused(make, name):
+    async def callback(_value):
+        pass
+
+    pytest.raises(ValueError, make, **{name: None if name.endswith("_s") else callback}).match(f"^{name} is ")

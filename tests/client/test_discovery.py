@@ -145,3 +145,38 @@ def test_other_keys_hide_no_instance(world, found, caplog):
     assert ["'junk'" in each.message for each in caplog.records] == [True]
     later = world.result(world.client.discover(PATH).start(), 0.1)
     assert found.instances == later.instances == (registration.instance,)
+
+
+def test_a_slow_callback_skips_to_the_latest_list(world):
+    sizes = []
+
+    def on_change(instances):
+        sizes.append(len(instances))
+        world.process.pause(0.05)
+
+    found = world.result(world.client.discover(PATH, on_change=on_change).start(), 0.1)
+    world.run(1)
+    for number in range(100):
+        put = {"op": "put", "key": f"{PATH}/{number}", "text": '{"id": ""}', "parents": True}
+        world.server.done("txn", {"then": [put]})
+    world.run(0.5)
+    assert (len(found.instances), len(sizes) < 5) == (100, True)
+
+
+def test_a_later_change_drops_an_instance_whose_deletion_was_hidden(world, found):
+    register(world)
+    found._cache.accepted = ({**found._cache.accepted[0], "hidden": b'{"id": "hidden"}'}, ())
+    world.run(61)
+    register(world, id="new")
+    assert [each.id for each in found.instances] == ["h:1", "new"]
+
+
+def test_a_close_ends_the_wait_of_a_start(world, caplog):
+    cut(world)
+    registration, found = world.client.register(PATH, "h", 1), world.client.discover(PATH)
+    starts = [world.start(each.start()) for each in (registration, found, found)]
+    world.run(1)
+    assert [each.is_done for each in starts] == [False] * 3
+    world.results([registration.close(), found.close()])
+    assert (world.result(starts[0]), caplog.records) == (registration, [])
+    assert {type(each.outcome) for each in starts[1:]} == {ConfigUnavailable}

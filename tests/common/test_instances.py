@@ -28,7 +28,7 @@ def test_an_entry_is_named_by_its_id_and_parses_as_its_instance(options, name):
     ("name", "values"),
     [
         ("path", ["billing", "/", "/a/../b"]),
-        ("address", [("h", 1)]),
+        ("address", [("h", 1), ""]),
         ("port", ["8000", -1, 65536, True]),
         ("ssl_port", [1.5]),
         ("id", ["", "..", "a/b", "a\0", 7]),

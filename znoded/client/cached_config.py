@@ -52,14 +52,13 @@ class CachedConfig(Generic[T]):
 
         Raises ConfigUnavailable if there is neither after `timeout_s`.
         """
-        if not self._follower.is_closed:
-            return self
-        self._cache, self._ready = ConfigCache(self._options, log), self._client.io.signal()
-        wait_s = self._cache.load()
-        self._follower.start()
+        if self._follower.is_closed:
+            self._cache, self._ready = ConfigCache(self._options, log), self._client.io.signal()
+            self._follower.start()
         try:
-            await wait_for(self._client.io, self._ready, wait_s)
-            self._cache.fall_back()
+            if self._cache.accepted is None:
+                await wait_for(self._client.io, self._ready, self._cache.load())
+                self._cache.fall_back()
         except BaseException:
             await self.close()
             raise
@@ -68,6 +67,7 @@ class CachedConfig(Generic[T]):
     async def close(self) -> None:
         """Stop following the subtree. The last value remains readable."""
         self._follower.close()
+        self._ready.set()
 
     async def __aenter__(self) -> Self:
         return await self.start()

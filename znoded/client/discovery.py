@@ -8,9 +8,14 @@ from znoded.client.values import Events
 from znoded.common.config_cache import Znodes, check_size
 from znoded.common.instances import Instance
 
+#: A change causes a new listing if the last is older. That corrects what an ACL has hidden from the watch.
+MAX_LISTING_AGE_S = 60.0
+
 
 class Discovery(CachedConfig[tuple[Instance, ...]]):
     """Caches the instances of a service, also while the cluster is down. `Client.discover` makes one."""
+
+    _listed_s = 0.0
 
     @property
     def instances(self) -> tuple[Instance, ...]:
@@ -18,8 +23,10 @@ class Discovery(CachedConfig[tuple[Instance, ...]]):
         return self.value
 
     async def _read(self, changes: Events | None) -> tuple[Znodes, int]:
-        """Return the values of the service's readable children. They are listed only if the changes are unknown."""
-        if changes is None or self._cache.accepted is None:
+        """Return the values of the service's readable children: the known ones with the changes, or else a listing."""
+        now_s = self._client.io.now_s()
+        if changes is None or self._cache.accepted is None or now_s > self._listed_s + MAX_LISTING_AGE_S:
+            self._listed_s = now_s
             return await self._list()
         values = dict(self._cache.accepted[0])
         for event in changes.events:

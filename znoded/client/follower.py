@@ -13,7 +13,10 @@ from znoded.client.values import Events, Progress
 from znoded.common.config_cache import OUTAGE_S, RETRY_S
 from znoded.common.forks import Origin
 
-#: Gets the changes since its last call, or None if they are unknown. Returns the revision up to which it needs no more
+#: A line that comes this soon after a refresh was queued, and more may be. One read then replaces them all.
+BACKLOG_S = 0.005
+
+#: Gets the changes since its last call, or None if it must read. Returns the revision up to which it needs no more
 #: changes, or None if it wants to be called again even without one.
 Refresh = Callable[[Events | None], Awaitable[int | None]]
 
@@ -87,16 +90,23 @@ class Follower:
     async def _follow(self) -> None:
         """Open the watch before the first read, so that it needs no history and misses no change."""
         revision: int | None = None
+        refreshed_s = 0.0
         async with aclosing(self._watch()) as lines:
             async for line in lines:
                 self._is_open = True
                 changes = line if isinstance(line, Events) and revision is not None else None
                 if revision is None or (changes and changes.revision > revision):
+                    is_queued = self._io.now_s() < refreshed_s + BACKLOG_S
                     self.is_stale |= isinstance(line, Events)
                     if self._delay_s:
                         await self._io.sleep(self._delay_s)
                     self._delay_s = random.uniform(0, self._jitter_s)
-                    revision = await self._refresh(changes)
+                    try:
+                        revision = await self._refresh(None if is_queued else changes)
+                    except BaseException:  # a callback's CancelledError ends this task
+                        self.is_stale = True
+                        raise
+                    refreshed_s = self._io.now_s()
                 if self.is_closed:
                     return
 

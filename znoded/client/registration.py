@@ -45,6 +45,7 @@ class Registration:
         self._timeout_s = timeout_s
         self._session: Session | None = None
         self._answered = client.io.signal()
+        self._refusal: Exception | None = None
         watch = partial(client.watch, key=entry.path, timeout_s=0)
         self._follower = Follower(client.io, watch, self._register, self._fail)
 
@@ -65,14 +66,14 @@ class Registration:
         """
         if not self._follower.is_closed:
             return self
-        entry, self._answered = self._entry, self._client.io.signal()
-        entry.reset()
+        self._entry = entry = self._entry.renewed()
+        self._answered, self._refusal = self._client.io.signal(), None
         self._follower.start()
         try:
             if not await wait_for(self._client.io, self._answered, self._timeout_s):
                 entry.fail(entry.error or Unavailable(f"no answer from the cluster within {self._timeout_s:g} s"))
-            elif entry.error:
-                raise entry.error
+            elif self._refusal:
+                raise self._refusal
         except BaseException:
             await self.close()
             raise
@@ -81,6 +82,7 @@ class Registration:
     async def close(self) -> None:
         """Remove the instance, unless another has replaced it. In an outage that goes on in the background."""
         self._follower.close()
+        self._answered.set()
         session, self._session = self._session, None
         if session is not None:
             with suppress(TimeoutError):
@@ -98,10 +100,14 @@ class Registration:
         entry.is_listed &= changes is not None
         if self._session is None or self._session.is_lost:
             self._session = await self._open_session()
-        session, found = self._session, await self._client.get(entry.path)
-        if entry.needs_write(int(found.session or "0", 16) if found else None, int(session.id, 16)):
-            txn = self._client.txn(session).when_create_revision(entry.path, "=", found.create_revision if found else 0)
-            if found:
+        session = self._session
+        while True:
+            item = await self._client.get(entry.path)
+            found = (int(item.session or "0", 16), item.create_revision) if item else None
+            if not entry.needs_write(found, int(session.id, 16)):
+                break
+            txn = self._client.txn(session).when_create_revision(entry.path, "=", item.create_revision if item else 0)
+            if item:
                 txn.delete(entry.path)
             try:
                 done = await txn.create(entry.path, entry.data, ephemeral=True, parents=True, acl=self._acl).commit()
@@ -109,13 +115,13 @@ class Registration:
                 if error.code == "session_expired":
                     await session.close()
                 raise
-            if not done.succeeded:
-                return 0  # the change that came first causes another call
-            entry.written(int(session.id, 16))
+            if done.succeeded:
+                entry.written()
         self._answered.set()
         return 0
 
     def _fail(self, error: Exception) -> None:
         self._entry.fail(error)
         if not isinstance(error, Unavailable) and not (isinstance(error, ApiError) and error.code in PASSING):
+            self._refusal = error
             self._answered.set()

@@ -5,6 +5,7 @@ The recipes and the HTTP API client both use this. They only read the subtree, a
 
 from __future__ import annotations
 
+import inspect
 import logging
 import math
 import os
@@ -47,9 +48,9 @@ def normalized(path: str) -> str:
     return "/" + "/".join(names)
 
 
-def check_seconds(name: str, time_s: float) -> None:
+def check_seconds(name: str, time_s: float | None) -> None:
     """Raise ValueError unless the argument `name` is a duration."""
-    if not 0 <= time_s < math.inf:
+    if time_s is None or not 0 <= time_s < math.inf:
         raise ValueError(f"{name} is {time_s}; it must be a finite number of seconds, 0 or more")
 
 
@@ -68,6 +69,9 @@ class ConfigOptions(Generic[T]):
         self.path = normalized(path)
         check_seconds("jitter_s", jitter_s)
         check_seconds("timeout_s", timeout_s)
+        for name, callback in (("validate", validate), ("on_change", on_change)):
+            if inspect.iscoroutinefunction(callback):
+                raise ValueError(f"{name} is an async function, and is not awaited; pass a plain one")
         self.validate = validate
         self.file = None if cache_file is None else Path(cache_file).expanduser().absolute()
         self.on_change = on_change

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import logging
 import time
+from copy import copy
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -86,6 +87,8 @@ class Entry:
             id = address if (port or ssl_port) is None else f"{address}:{port or ssl_port}"
         self.instance = Instance(id, address, port, ssl_port, payload)
         _check_endpoint(self.instance)
+        if not address:
+            raise ValueError(f"address is {address!r}; it must be a host name or an IP address")
         if not isinstance(id, str) or id in ("", ".", "..") or "/" in id or not id.isprintable():
             raise ValueError(f"id is {id!r}; it must be the name of a znode, without a slash (default: address:port)")
         self.service = normalized(path)
@@ -94,37 +97,50 @@ class Entry:
         self.path = f"{self.service}/{id}"
         self.data = _encode(self.service.rpartition("/")[2], self.instance)
         self._log = log
-        self.reset()
+        self._reset()
 
-    def reset(self) -> None:
-        """Begin as a new registration."""
+    def renewed(self) -> Entry:
+        """Return the entry for a new start. This one may still be needed to remove its znode."""
+        entry = copy(self)
+        entry._reset()
+        return entry
+
+    def _reset(self) -> None:
         #: Whether the znode was this registration's at the last look.
         self.is_listed = False
         self.error: Exception | None = None
         #: The sessions in which this registration may have created the znode.
         self.sessions: set[int] = set()
+        #: The czxid of that znode, once it is known. Several registrations may share a session.
+        self._czxid: int | None = None
         self._is_new = True
 
-    def needs_write(self, owner: int | None, session: int) -> bool:
+    def is_own(self, owner: int, czxid: int) -> bool:
+        """Return whether this registration created the znode that has this session and czxid."""
+        return owner in self.sessions and self._czxid in (None, czxid)
+
+    def needs_write(self, found: tuple[int, int] | None, session: int) -> bool:
         """Return whether to create or replace the znode in `session`. Raises ValueError if it is persistent.
 
-        `owner` is the session that has the znode: 0 if it is persistent, and None if it does not exist.
+        `found` is the owner and the czxid of the znode, or None if it does not exist. Call `written` after the write.
         """
         self.is_listed = False
-        if owner == 0:
+        if found and not found[0]:
             raise ValueError(f"{self.path} is persistent, and so is not replaced: delete it, or choose another id")
-        if owner == session and owner in self.sessions:
-            self.written(session)
+        if found and found[0] == session and self.is_own(*found):
+            self.written()
+            self.is_listed, self.error, self.sessions, self._czxid = True, None, {session}, found[1]
             return False
-        if owner is None or owner in self.sessions or self._is_new:
+        if not found or self.is_own(*found) or self._is_new:
             self.sessions.add(session)
+            self._czxid = None
             return True
         self.fail(ValueError("another instance has registered with this id; waiting until it leaves"))
         return False
 
-    def written(self, session: int) -> None:
-        """Note that the znode belongs to this registration, in `session`."""
-        self.is_listed, self.error, self.sessions, self._is_new = True, None, {session}, False
+    def written(self) -> None:
+        """Note that a write has succeeded, after which no other instance is replaced."""
+        self._is_new = False
 
     def fail(self, error: Exception) -> None:
         """Note why the instance may not be listed, and log it unless that was the reason already."""

@@ -74,7 +74,7 @@ class Registration:
         Raises Kazoo's error if the server refuses the znode, and ValueError if a persistent one has its name.
         """
         if self._registrar is None or self._registrar.follower.is_closed:
-            self._entry.reset()
+            self._entry = self._entry.renewed()
             self._registrar = _Registrar(Follower(Connection(self._client)), self._entry)
             try:
                 self._registrar.start(self._timeout_s)
@@ -117,11 +117,10 @@ class _Registrar:
             raise self._refusal
 
     def close(self) -> None:
-        if self.follower.is_closed:
-            return
-        self.follower.close()  # the end of a session of its own deletes the znode
-        if not self.follower.connection.is_own and self._client.connected:
-            self._has_left.wait(LEAVE_TIMEOUT_S)
+        if not self.follower.is_closed:
+            self.follower.stop()
+            self._is_answered.set()
+            self._has_left.wait(LEAVE_TIMEOUT_S if self._client.connected else 0)
 
     def _run(self) -> None:
         entry, follower = self._entry, self.follower
@@ -130,27 +129,29 @@ class _Registrar:
                 if is_reconnected:
                     entry.is_listed = False
                     self._client.sync_async(entry.path)
-                self._register()
+                while self._register():
+                    entry.written()
             except _PASSING:
                 continue
             except Exception as error:
+                error.args = error.args or (f"cannot create {entry.path}",)  # Kazoo's errors have no text
                 self._refusal = error
                 entry.fail(error)
             else:
                 follower.succeeded()
             self._is_answered.set()
-        if not follower.connection.is_own:
-            self._leave()
+        self._leave()
+        follower.close()
         self._has_left.set()
 
-    def _register(self) -> None:
-        """Create the znode if it is missing, or replace it in one transaction, so that the instance is never absent."""
+    def _register(self) -> bool:
+        """Create or replace the znode if that is needed, and return whether it was. A replacement leaves no gap."""
         client, entry, result = self._client, self._entry, self.follower.result
         stat = result(client.exists_async(entry.path, self.follower.watch))
         if not (session := client.client_id) or self.follower.is_closed:
             raise ConnectionLoss
-        if not entry.needs_write(stat.ephemeralOwner if stat else None, session[0]):
-            return
+        if not entry.needs_write((stat.ephemeralOwner, stat.czxid) if stat else None, session[0]):
+            return False
         if stat:
             txn = client.transaction()
             txn.delete(entry.path, stat.version)
@@ -164,16 +165,16 @@ class _Registrar:
             except NoNodeError:  # with `makepath`, Kazoo might send the create after `_leave` has looked
                 result(client.ensure_path_async(entry.service))
                 result(client.create_async(entry.path, entry.data, ephemeral=True))
-        entry.written(session[0])
+        return True
 
     def _leave(self) -> None:
         """Delete the znode if it is this registration's. The retries end with the session, which deletes it too."""
-        client, path, sessions, retry = self._client, self._entry.path, self._entry.sessions, Retry()
-        while sessions:
+        client, path, retry = self._client, self._entry.path, Retry()
+        while self._entry.sessions:
             try:
                 with suppress(NoNodeError, SessionExpiredError):
                     stat = client.exists_async(path).get()
-                    if stat and stat.ephemeralOwner in sessions:
+                    if stat and self._entry.is_own(stat.ephemeralOwner, stat.czxid):
                         client.delete_async(path).get()
                 return
             except ConnectionLoss:

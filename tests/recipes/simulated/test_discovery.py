@@ -56,8 +56,11 @@ def test_an_instance_is_listed_until_it_leaves(sim, app, client, found, seen, re
     assert sim.records == []
 
 
-def test_a_restarted_instance_replaces_its_entry_and_the_old_process_leaves_it_alone(sim, app, found, seen, register):
-    old, new = register(app.connect(), "old"), register(app.connect(), "new")
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_restarted_instance_replaces_its_entry_and_the_old_one_leaves_it_alone(
+    sim, app, client, found, seen, register, is_shared
+):
+    old, new = register(client, "old"), register(client if is_shared else app.connect(), "new")
     sim.sleep(30)
     assert (old.is_registered, "another instance" in str(old.error), new.is_registered) == (False, True, True)
     old.close()
@@ -119,6 +122,17 @@ def test_a_lost_reply_neither_loses_nor_leaks_the_entry(sim, app, client, other,
     )
 
 
+def test_a_close_in_an_outage_removes_the_entry_when_it_ends(sim, app, register):
+    registration = register("a")
+    app.cut()
+    sim.settle()
+    with sim.takes(0):
+        registration.close()
+    app.mend()
+    sim.sleep(2)
+    assert (sim.children(PATH), app.threads, app.open_sockets) == ([], [], [])
+
+
 def test_the_list_stays_in_an_outage_and_a_start_in_one_registers_later(sim, app, other, exits, register, tmp_path):
     earlier = register(other, id="earlier")
     running = exits.enter_context(Discovery("a", PATH, cache_file=tmp_path / "f"))
@@ -141,7 +155,7 @@ def test_a_refusal_is_raised_and_leaves_nothing_running(sim, app, other):
     other.create(NODE, b"mine", makepath=True)
     pytest.raises(ValueError, Registration("a", PATH, "h", 1).start).match("persistent.*another id")
     other.create("/private", acl=PRIVATE)
-    pytest.raises(NoAuthError, Registration("a", "/private/s", "h", 1).start)
+    pytest.raises(NoAuthError, Registration("a", "/private/s", "h", 1).start).match("/private/s/h:1")
     sim.settle()
     assert (other.get(NODE)[0], app.threads, app.open_sockets) == (b"mine", [], [])
 
