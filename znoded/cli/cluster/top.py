@@ -28,7 +28,7 @@ from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
 from znoded.cli.subtree.past_tree import PastTree
-from znoded.cli.subtree.tree_reader import is_missing, path_hint
+from znoded.cli.subtree.tree_reader import is_missing, missing_hint
 
 MEASURES = ("reads", "writes", "bytes", "events")
 SORTS = ("all", *MEASURES)
@@ -106,7 +106,7 @@ def top(
     source.fetch(connection)
     tree, path = PastTree(connection, connection.admin, None), checked_path(path)
     is_idle = not any(source.report["total"].values())
-    absent = f"{path}: no such znode{path_hint(tree, path)}" if is_idle and is_missing(tree, path) else ""
+    absent = f"{path}: no such znode{missing_hint(tree, path)}" if is_idle and is_missing(tree, path) else ""
     if absent:
         warn(absent)
     if is_live:

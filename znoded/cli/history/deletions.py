@@ -10,11 +10,10 @@ from urllib.parse import urlencode
 import click
 
 from znoded.admin.responses.endpoint import Endpoint
-from znoded.admin.responses.znodes import CHANGES, HISTORY, SubtreeChangePage, ZnodeFields
+from znoded.admin.responses.znodes import CHANGES, SubtreeChangePage, ZnodeFields
 from znoded.cli.connection.admin_access import when_available
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import shell_word, time_text
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.past_tree import PastTree, znode_of
 from znoded.cli.subtree.paths import SYSTEM, child_path, parent_path
@@ -25,8 +24,6 @@ from znoded.cli.suggestions import similar_name
 #: The timeout for one page of a subtree's changes, for which the server may have to search its whole history.
 SUBTREE_TIMEOUT_S = 120.0
 PAGE_CHANGES = 1_000
-#: How long an error message waits for the history. A firewall may drop all traffic to the admin listeners.
-HINT_TIMEOUT_S = 1.0
 
 
 class Deletions:
@@ -79,17 +76,6 @@ class Deletions:
                     if stat["czxid"] != change["revision"] <= self._until and not stat["ephemeral_owner"]:
                         yield change["path"].removeprefix(connection.chroot) or "/", previous
             cursor = page["next"]
-
-
-def deletion_hint(connection: Connection, path: str) -> str:
-    """Return a suffix that says when a missing znode was deleted, or "" if the history does not show that."""
-    with suppress(click.ClickException):
-        route = HISTORY.with_query(urlencode({"path": connection.server_path(path), "limit": 1}))
-        for change in connection.admin.json(route, timeout_s=HINT_TIMEOUT_S)["changes"][:1]:
-            if change["kind"] == "deleted":
-                when = f"{time_text(change['time_ms'])}, revision {change['revision']}"
-                return f"; it was deleted at {when}: see `znoded history {shell_word(path)}`"
-    return ""
 
 
 def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> str:

@@ -5,19 +5,31 @@ from __future__ import annotations
 import base64
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
+import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import ACL, Id
 
 from znoded.admin.responses.endpoint import Endpoint
-from znoded.admin.responses.znodes import CHILDREN, SUBTREE, ZNODE, AclEntry, PackedZnodes, StatFields, ZnodeFields
+from znoded.admin.responses.znodes import (
+    CHILDREN,
+    HISTORY,
+    SUBTREE,
+    ZNODE,
+    AclEntry,
+    PackedZnodes,
+    StatFields,
+    ZnodeFields,
+)
 from znoded.cli.connection.admin_access import when_available
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.output import shell_word, time_text
 from znoded.cli.subtree.paths import is_within, tree_order
 from znoded.cli.subtree.tree_reader import PAGE_CHILDREN, TreeReader, Znode
 from znoded.jute.primitives import INT
@@ -27,6 +39,8 @@ T = TypeVar("T")
 
 #: The admin listener closes the connection at about this length of a request line.
 MAX_QUERY_CHARACTERS = 16_000
+#: How long an error message waits for the history. A firewall may drop all traffic to the admin listeners.
+HINT_TIMEOUT_S = 1.0
 ADMIN_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
 
 
@@ -165,3 +179,14 @@ def _stat_of(fields: StatFields) -> Stat:
         num_children=fields["num_children"],
         pzxid=fields["pzxid"],
     )
+
+
+def deletion_hint(connection: Connection, path: str) -> str:
+    """Return a suffix that says when a missing znode was deleted, or "" if the history does not show that."""
+    with suppress(click.ClickException):
+        route = HISTORY.with_query(urlencode({"path": connection.server_path(path), "limit": 1}))
+        for change in connection.admin.json(route, timeout_s=HINT_TIMEOUT_S)["changes"][:1]:
+            if change["kind"] == "deleted":
+                when = f"{time_text(change['time_ms'])}, revision {change['revision']}"
+                return f"; it was deleted at {when}: see `znoded history {shell_word(path)}`"
+    return ""

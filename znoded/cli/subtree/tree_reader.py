@@ -257,7 +257,7 @@ def missing_hint(tree: TreeReader, path: str) -> str:
     """Return a suffix for a "no such znode" message: when the znode was deleted, or else the `path_hint`."""
     if not tree.connection.is_znoded:
         return path_hint(tree, path)
-    from znoded.cli.history.deletions import deletion_hint  # only this failure needs the HTTP client
+    from znoded.cli.subtree.past_tree import deletion_hint  # only this failure needs the HTTP client
 
     return deletion_hint(tree.connection, path) or path_hint(tree, path)
 
