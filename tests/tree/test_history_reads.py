@@ -266,3 +266,14 @@ def test_the_past_is_found_over_many_blocks() -> None:
     found = [path for path, _ in range_at(history, b"/", revision, b"", 100) if not path.startswith(b"/zookeeper")]
     assert found == [b"/", b"/a", b"/b", b"/b/early", b"/c", b"/d"]
     assert [change.path for change in history.changes(revision - 1, revision, 10)] == [b"/b/early"]
+
+
+def test_a_past_range_has_the_deleted_znodes_that_sort_after_all_present_ones() -> None:
+    tree, client, _ = kept()
+    paths = [b"/a", b"/a/b", b"/a/y", b"/a/z"]
+    for path in paths:
+        client.create(path)
+    before = tree.raw.zxid
+    for path in paths[2:]:
+        client.delete(path)
+    assert [past.path for past in tree.raw.history.range_slice(b"/a", before, b"", 10, {}).nodes] == paths
