@@ -180,3 +180,19 @@ def test_a_close_ends_the_wait_of_a_start(world, caplog):
     world.results([registration.close(), found.close()])
     assert (world.result(starts[0]), caplog.records) == (registration, [])
     assert {type(each.outcome) for each in starts[1:]} == {ConfigUnavailable}
+
+
+def test_its_own_write_does_not_make_a_registration_doubt(world):
+    registration = world.result(world.client.register(PATH, "h", 1).start(), 0.1)
+    assert not world.run(1, until=lambda: not registration.is_registered)
+
+
+def test_it_backs_off_from_a_client_that_deletes_each_new_key(world, caplog):
+    world.answer("get", lambda _request: world.delete(KEY) if KEY.encode() in world.tree.nodes else None)
+    registration = world.result(world.client.register(PATH, "h", 1).start(), 10.1)
+    world.run(2)
+    assert 5 < len(world.requests("txn")) < 40
+    assert "keeps changing the key" in caplog.text
+    world.answer("get", None)
+    world.run(2)
+    assert registration.is_registered

@@ -57,7 +57,8 @@ class CachedConfig(Generic[T]):
             self._follower.start()
         try:
             if self._cache.accepted is None:
-                await wait_for(self._client.io, self._ready, self._cache.load())
+                saved = await self._client.io.in_thread(self._cache.read_file) if self._options.file else None
+                await wait_for(self._client.io, self._ready, self._cache.load(saved))
                 self._cache.fall_back()
         except BaseException:
             await self.close()

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from itertools import count
 from typing import TYPE_CHECKING, Self
 
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.follower import Follower, wait_for
+from znoded.client.retries import Retrier
 from znoded.client.sessions import Session
 from znoded.client.txn import Acl
 from znoded.client.values import Events
@@ -18,7 +20,7 @@ from znoded.common.instances import LEAVE_TIMEOUT_S, Entry
 if TYPE_CHECKING:
     from znoded.client.client import Client
 
-#: The errors after which a registration is worth another try.
+#: The errors that do not fail a start, since a retry may cure them.
 PASSING = ("session_expired", "outcome_unknown", "rate_limited", "tenant_moving")
 
 
@@ -100,12 +102,14 @@ class Registration:
         entry.is_listed &= changes is not None
         if self._session is None or self._session.is_lost:
             self._session = await self._open_session()
-        session = self._session
-        while True:
+        session, retrier = self._session, Retrier(self._client.io, name=f"the registration of {entry.path}")
+        for writes in count():
             item = await self._client.get(entry.path)
             found = (int(item.session or "0", 16), item.create_revision) if item else None
             if not entry.needs_write(found, int(session.id, 16)):
                 break
+            if writes:
+                await retrier.pause("another client keeps changing the key")
             txn = self._client.txn(session).when_create_revision(entry.path, "=", item.create_revision if item else 0)
             if item:
                 txn.delete(entry.path)
@@ -118,7 +122,7 @@ class Registration:
             if done.succeeded:
                 entry.written()
         self._answered.set()
-        return 0
+        return item.mod_revision if item else 0
 
     def _fail(self, error: Exception) -> None:
         self._entry.fail(error)

@@ -103,16 +103,26 @@ class ConfigCache(Generic[T]):
         """Whether `start` need not wait any longer, now that a read has ended."""
         return self.accepted is not None or self._fallback is not None
 
-    def load(self) -> float:
-        """Take the file's value as the fallback if it is valid. Return how long `start` waits for the cluster's."""
+    def read_file(self) -> Znodes | Exception | None:
+        """Return the znodes in the file, or why they cannot be used; None if there is no file or no need of it."""
         file = self._options.file
-        if file is not None and self._fallback is None:
-            try:
-                self._fallback = self.validated(config_file.load(file, self._full_path))
-                self._saved = self._fallback[0]
-            except Exception as error:
-                if os.path.exists(file):
-                    self._log.warning("%s: ignoring %s: %r", self._path, file, error)
+        if file is None or self._fallback is not None:
+            return None
+        try:
+            return config_file.load(file, self._full_path)
+        except Exception as error:
+            return error if os.path.exists(file) else None
+
+    def load(self, saved: Znodes | Exception | None) -> float:
+        """Take the result of `read_file` as the fallback if it is valid. Return how long `start` waits for a read."""
+        try:
+            if isinstance(saved, Exception):
+                raise saved
+            if saved is not None:
+                self._fallback = self.validated(saved)
+                self._saved = saved if self._saved is None else self._saved  # a newer value may be saved by now
+        except Exception as error:
+            self._log.warning("%s: ignoring %s: %r", self._path, self._options.file, error)
         return min(self._options.timeout_s, SAVED_TIMEOUT_S if self._fallback else math.inf)
 
     def fall_back(self) -> None:

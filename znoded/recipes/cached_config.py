@@ -190,7 +190,7 @@ class _Updater(Generic[T]):
         self._ready = follower.client.handler.event_object()
 
     def start(self) -> None:
-        wait_s = self.cache.load()
+        wait_s = self.cache.load(self.cache.read_file())
         self.follower.client.handler.spawn(self.follow)
         self._ready.wait(wait_s)
         if self.cache.accepted is None:

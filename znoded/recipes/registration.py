@@ -129,8 +129,8 @@ class _Registrar:
                 if is_reconnected:
                     entry.is_listed = False
                     self._client.sync_async(entry.path)
-                while self._register():
-                    entry.written()
+                if self._register() and self._register():
+                    continue  # another client changed the new znode, so pause
             except _PASSING:
                 continue
             except Exception as error:
@@ -165,6 +165,7 @@ class _Registrar:
             except NoNodeError:  # with `makepath`, Kazoo might send the create after `_leave` has looked
                 result(client.ensure_path_async(entry.service))
                 result(client.create_async(entry.path, entry.data, ephemeral=True))
+        entry.written()
         return True
 
     def _leave(self) -> None:

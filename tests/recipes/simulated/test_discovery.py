@@ -133,6 +133,17 @@ def test_a_close_in_an_outage_removes_the_entry_when_it_ends(sim, app, register)
     assert (sim.children(PATH), app.threads, app.open_sockets) == ([], [], [])
 
 
+def test_it_backs_off_from_a_client_that_deletes_each_new_znode(sim, app, client, other, register):
+    other.ensure_path(PATH)
+    sim.server.on_commit = lambda: NODE.encode() in sim.server.tree.nodes and other.delete_async(NODE)
+    app.latency_s = 0.01
+    registration = register(client)
+    assert 5 < app.requests.count(Op.CREATE) < 50
+    sim.server.on_commit = lambda: None
+    sim.sleep(3)
+    assert registration.is_registered
+
+
 def test_the_list_stays_in_an_outage_and_a_start_in_one_registers_later(sim, app, other, exits, register, tmp_path):
     earlier = register(other, id="earlier")
     running = exits.enter_context(Discovery("a", PATH, cache_file=tmp_path / "f"))
