@@ -144,11 +144,13 @@ def test_the_leader_is_told_who_reads_before_it_confirms_the_read(
     assert [[Activity.decode(each)[0] for each in payloads] for payloads in sent_before] == [[(client.session_id,)]]
 
 
-def test_a_client_that_pings_behind_a_read_that_waits_is_heard(
-    server: FollowerHarness, client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("uptime_ms", [1_000, 16_594_564])
+def test_a_client_that_pings_behind_a_read_that_waits_is_heard(uptime_ms: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """The leader may confirm nothing for longer than a session timeout, and lead on."""
-    monkeypatch.setattr("time.monotonic", lambda: server.now_ms / 1000)
+    monkeypatch.setattr("time.monotonic_ns", lambda: uptime_ms * 1_000_000)
+    server = FollowerHarness()
+    server.share_clock(monkeypatch)
+    client = server.client()
     monkeypatch.setattr(server.member.gate, "confirm", lambda then: None)
     client.send(exists(1, b"/"))
     live = server.member.sessions.get(client.session_id)

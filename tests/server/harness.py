@@ -196,6 +196,13 @@ class ServerHarness:
         client.established()
         return client
 
+    def share_clock(self, monkeypatch: Any) -> None:
+        """Make `time.monotonic`, which the pipeline reads, follow the member's `monotonic_ms`.
+
+        It gives the middle of the millisecond: as a float, the start may round down into the one before.
+        """
+        monkeypatch.setattr("time.monotonic", lambda: (self.member.state.monotonic_ms() + 0.5) / 1000)
+
 
 class Client:
     """One client connection, seen from the client."""

@@ -200,7 +200,7 @@ def test_a_small_request_that_finds_the_budget_spent_overtakes_large_ones(server
 
 
 def test_a_queued_client_keeps_its_session_by_pings_that_are_answered(server: ServerHarness, monkeypatch) -> None:
-    monkeypatch.setattr("time.monotonic", lambda: server.member.state.monotonic_ms() / 1000)
+    server.share_clock(monkeypatch)
     listers = [server.client(timeout_ms=4000) for _ in range(200)]
     fill(server, listers[0])
     for each in listers:

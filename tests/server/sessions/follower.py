@@ -15,7 +15,7 @@ class Follower(FollowerHarness):
         super().__init__(**keys)
         self.paused_ms = 0
         self.member.state.monotonic_ms = lambda: self.now_ms + self.paused_ms + round(self.clock.seconds() * 1000)
-        monkeypatch.setattr("time.monotonic", lambda: self.member.state.monotonic_ms() / 1000)
+        self.share_clock(monkeypatch)
 
     def wait(self, time_ms, *pinging):
         """These clients ping every third of their timeout."""

@@ -126,15 +126,13 @@ def test_what_the_last_process_proposed_is_not_taken_for_this_ones(mark: int) ->
     assert [frame[12:16] for frame in client.frames()[1:]] == ([] if mark == 0 else [i4(ErrorCode.NO_NODE)])
 
 
-def test_a_client_that_was_not_served_in_time_is_heard_before_its_session_ends() -> None:
+def test_a_client_that_was_not_served_in_time_is_heard_before_its_session_ends(monkeypatch) -> None:
     """The process was busy or stopped, and what clients sent meanwhile is served after the timer."""
     server = ServerHarness()
     client = server.client(timeout_ms=4_000)
     now_ms = server.member.state.monotonic_ms() + 7_000
-    with (
-        mock.patch.object(server.member.state, "monotonic_ms", return_value=now_ms),
-        mock.patch("time.monotonic", return_value=now_ms / 1000),
-    ):
+    server.share_clock(monkeypatch)
+    with mock.patch.object(server.member.state, "monotonic_ms", return_value=now_ms):
         look(server)
         client.send(ping())
         let_time_pass(server, STEP_S, 3)
