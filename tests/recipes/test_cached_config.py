@@ -1,6 +1,8 @@
 """A CachedConfig follows its subtree, rejects bad values, and starts and runs without a cluster."""
 
 import json
+import subprocess
+import sys
 
 import pytest
 from kazoo.security import make_digest_acl
@@ -179,3 +181,22 @@ def test_a_subtree_that_is_too_large_or_unreadable_keeps_the_last_value(client, 
 def test_bad_arguments(wrong):
     with pytest.raises(ValueError, match="must|expected"):
         CachedConfig(**{"client": "127.0.0.1:1", "path": "/app"} | wrong)
+
+
+EXIT_UNDER_GEVENT = """
+import sys, gevent
+from kazoo.client import KazooClient
+from kazoo.handlers.gevent import SequentialGeventHandler
+from znoded.recipes import CachedConfig
+
+client = KazooClient(sys.argv[1], handler=SequentialGeventHandler())
+client.start(60)
+CachedConfig(client, sys.argv[2], on_change=lambda _value: sys.exit(7), timeout_s=60).start()
+gevent.sleep(10)
+"""
+
+
+def test_an_exit_in_on_change_ends_the_program_under_gevent(server, client, path):
+    client.create(path, b"1")
+    done = subprocess.run([sys.executable, "-c", EXIT_UNDER_GEVENT, server.address, path], timeout=120)
+    assert done.returncode == 7

@@ -7,6 +7,7 @@ import inspect
 import logging
 import os
 import random
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -230,8 +231,15 @@ class _Updater(Generic[T]):
         except Exception as error:
             self._fail(error)
             return
+        except SystemExit as stop:
+            self._fail(ValueError(f"validate called sys.exit({stop.code!r})"))
+            return
         with self._mutex:
             if not self.follower.is_closed:
                 is_saved = self.cache.save(valid[0])
                 self.cache.error = None
-                self.cache.publish(valid, partial(self.follower.succeeded, is_saved))
+                try:
+                    self.cache.publish(valid, partial(self.follower.succeeded, is_saved))
+                except SystemExit as stop:
+                    log.exception("on_change called sys.exit(), which cannot end a program from a thread")
+                    self.follower.client.handler.spawn(sys.exit, stop.code)  # a bare greenlet ends the program

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 
@@ -165,6 +166,21 @@ def test_a_value_that_is_validated_after_a_close_is_dropped(client, make, write,
     config = make(client, validate=lambda znodes: config.close() if seen else number(znodes)).start()
     write(b"8")
     assert (config.value, seen, config_file.load(file, "/app")) == (7, [7], {"n": b"7"})
+
+
+def test_the_updates_outlive_an_exit_in_on_change(sim, make, write):
+    config = make(on_change=sys.exit).start()
+    write(b"8")
+    assert state(config) == (8, True, None)
+    assert ["sys.exit()" in each for each in sim.logged("ERROR")] == [True, True]
+
+
+def test_an_exit_in_validate_rejects_the_value(make, write):
+    config = make(validate=lambda znodes: number(znodes) or sys.exit("n is 0")).start()
+    write(b"0")
+    assert (config.value, config.is_current, str(config.error)) == (7, False, "validate called sys.exit('n is 0')")
+    write(b"8")
+    assert state(config) == (8, True, None)
 
 
 def test_failures_of_the_file_and_the_callback_are_logged_once_for_each_value(sim, make, write, file):
