@@ -1,4 +1,4 @@
-"""`znoded backup` with an archive that no quorum has confirmed, which a member of 0.9 sends unasked."""
+"""`znoded backup` with an archive that no quorum has confirmed, or that has less than the file that it replaces."""
 
 import io
 from contextlib import closing, contextmanager
@@ -19,8 +19,9 @@ def back_up(tmp_path, monkeypatch):
     with closing(Checkpoint(str(tmp_path / "state"))) as store:
         store.write({b"table": {b"key": b"value"}}, 1, 1)
 
-        def run(file, zxid, is_current, *options):
-            with closing(ArchiveWriter(store.source(), Header(zxid, 1, 1, "today", "0.9.0", is_current))) as archive:
+        def run(file, zxid, is_current, *options, cluster_id="aa"):
+            header = Header(zxid, 1, 1, "today", "0.9.0", is_current, cluster_id)
+            with closing(ArchiveWriter(store.source(), header)) as archive:
                 content, routes = b"".join(iter(archive.next, b"")), []
 
             @contextmanager
@@ -50,3 +51,15 @@ def test_a_rescue_replaces_no_newer_backup(back_up, tmp_path, zxid, is_current, 
     assert (done.status, route) == (0, "/backup?consistency=serializable")
     done, _, new = back_up(file, zxid, is_current, "--allow-stale")
     assert (done.status, file.read_bytes()) == ((0, new) if is_saved else (1, old))
+
+
+@pytest.mark.parametrize("old_id", ["aa", ""])
+def test_a_wiped_cluster_replaces_no_backup_and_a_restored_one_does(back_up, tmp_path, old_id):
+    *_, old = back_up(file := tmp_path / "last.backup", 5, True, cluster_id=old_id)
+    done, *_ = back_up(file, 4, True, cluster_id="bb")
+    assert (done.status, file.read_bytes()) == (1, old)
+    assert "is another cluster, or has lost its data; nothing was saved; name another file" in done.err
+    done, _, new = back_up(other := tmp_path / "other.backup", 4, True, cluster_id="bb")
+    assert (done.status, other.read_bytes()) == (0, new)
+    done, _, restored = back_up(file, 1 << 40, True, cluster_id="cc")
+    assert (done.status, file.read_bytes()) == (0, restored)

@@ -8,8 +8,9 @@ READ, BACKUP = "cli/subtree/consistent_read.py", "cli/backup/backup.py"
 
 MUTANTS = [
     Mutant("backup-needs-no-quorum", "member/backup/backups.py", " and not allows_stale:", " and False:"),
-    Mutant("command-saves-a-stale-backup", BACKUP, "if not allow_stale:", "if False:"),
-    Mutant("rescue-replaces-a-newer-backup", BACKUP, ".zxid) > header.zxid:", ".zxid) < 0:"),
+    Mutant("command-saves-a-stale-backup", BACKUP, " and not allow_stale:", " and False:"),
+    Mutant("rescue-replaces-a-newer-backup", BACKUP, "(not header.current or ", "("),
+    Mutant("wiped-cluster-replaces-a-backup", BACKUP, "old.cluster_id != header.cluster_id", "False"),
     Mutant("dump-reads-several-revisions", READ, "admin, live.sync())", "admin, None)"),
     Mutant(
         "dump-misses-a-new-value",

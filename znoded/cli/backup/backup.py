@@ -98,8 +98,7 @@ def _download(admin: AdminClient, output: BinaryIO, file: str, allow_stale: bool
             return data
 
         archive = ArchiveReader(read)
-        if not archive.header.current:
-            _check_stale(archive.header, admin.url, file, allow_stale)
+        _check_header(archive.header, admin.url, file, allow_stale)
         sink = output
         sink.write(head.getvalue())
         for _ in archive.chunks():
@@ -107,18 +106,23 @@ def _download(admin: AdminClient, output: BinaryIO, file: str, allow_stale: bool
     return archive.header, size_bytes
 
 
-def _check_stale(header: Header, url: str, file: str, allow_stale: bool) -> None:
-    """Raise ClickException unless a backup that no quorum has confirmed is wanted, and replaces no newer one."""
-    if not allow_stale:  # a member of 0.9 sends it unasked
+def _check_header(header: Header, url: str, file: str, allow_stale: bool) -> None:
+    """Raise ClickException if a backup has no quorum and is not wanted so, or would replace one that may hold more.
+
+    A restored cluster has a new id too, but higher zxids, so it may replace the backup that it came from.
+    """
+    if not header.current and not allow_stale:  # a member of 0.9 sends it unasked
         raise click.ClickException(
             f"{url} reached no quorum, so its backup could lack acknowledged writes; nothing was saved; "
             f"retry or use another member; to rescue what it has, give {ALLOW_STALE}"
         )
     if _is_plain_file(file):
         with suppress(FileNotFoundError, ArchiveDamaged), open(file, "rb") as existing:
-            if (zxid := ArchiveReader(existing.read).header.zxid) > header.zxid:
+            old = ArchiveReader(existing.read).header
+            if old.zxid > header.zxid and (not header.current or old.cluster_id != header.cluster_id):
+                reason = "is another cluster, or has lost its data" if header.current else "no quorum"
                 raise click.ClickException(
-                    f"{file} is a backup of zxid {zxid:#x}, and {url} has only {header.zxid:#x} and no quorum; "
+                    f"{file} is a backup of zxid {old.zxid:#x}, and {url} has only {header.zxid:#x} and {reason}; "
                     "nothing was saved; name another file"
                 )
 
