@@ -8,7 +8,7 @@ from znoded import __version__
 
 def test_the_last_chart_is_upgraded_and_rolled_back(release):
     release.kubelet.images["0.9.0"] = python_of("0.9").parent
-    release.shell(f"mkdir old; git -c safe.directory='*' -C {ROOT} archive {COMMITS['0.9']} charts | tar -x -C old")
+    release.shell(f"mkdir old; git -c safe.directory='*' -C {ROOT} archive {COMMITS['0.9']} | tar -x -C old")
     release.install("proxies.replicas=1", release.kubelet.directory / "old/charts/znoded")
     release.settle(3)
     hold = """'pods.env=[{"name": "ZNODED_HOLD_FEATURE_LEVEL", "value": "6"}]'"""
