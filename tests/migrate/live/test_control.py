@@ -170,6 +170,34 @@ def test_a_freeze_waits_for_lock_delays_and_needs_a_tree_that_can_be_exported(ow
     assert (bool(refusal(own, own.control.freeze())), own.migration.phase) == (True, Phase.OWN)
 
 
+@pytest.mark.parametrize("meanwhile", ["freeze", "freeze and thaw", "undo called off"])
+def test_a_freeze_with_slow_checks_does_not_stop_writes_that_were_resumed_meanwhile(own, monkeypatch, meanwhile):
+    checked, outcomes, pass_checks = Deferred(), [], own.control._pass_checks
+
+    async def slow_checks(*arguments):
+        await checked
+        return await pass_checks(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(own.control, "_pass_checks", slow_checks)
+        Deferred.fromCoroutine(own.control.freeze()).addBoth(outcomes.append)
+    if meanwhile == "undo called off":
+        overtake(own)
+    else:
+        own.step(own.control.freeze())
+    if meanwhile == "freeze and thaw":
+        own.step(own.control.thaw())
+    own.run()
+    checked.callback(None)
+    for _ in range(20):
+        own.run()
+        own.clock.advance(control.POLL_S)
+    if meanwhile == "freeze":
+        assert (outcomes[0]["zxid"], own.migration.phase) == (own.tree.zxid, Phase.FROZEN)
+    else:
+        assert (outcomes[0].type, own.migration.phase) == (StepRefused, Phase.OWN)
+
+
 def test_a_cluster_without_a_migration_is_frozen_exported_and_thawed(cell):
     cell.client()
     cell.step(cell.control.cutover(), cell.answer)

@@ -323,7 +323,7 @@ class Control:
             raise StepRefused("a live export needs feature level 2; finish the upgrade first")
         if why := why_not_exportable(tree):
             raise StepRefused(why)
-        judgement = Judgement()
+        judgement, generation = Judgement(), self._generation  # the checks may outlast another freeze and its thaw
         if tree.migration is not None:
             _, judgement = await self._pass_checks("freeze", waive, "the cluster cannot be frozen yet")
         if self._phase is not Phase.FROZEN:
@@ -331,8 +331,9 @@ class Control:
                 await self._wait_until(lambda: not tree.kept, MAX_DELAY_MS / 1000 + TIMEOUT_S)
             except OutcomeUnknown:
                 raise StepRefused(f"lock-delays keep {len(tree.kept)} locks; try again") from None
-            generation, term = tree.migration.generation if tree.migration else 0, tree.term
-            self._propose(commands.begin(wall_ms(), Phase.FROZEN, term, generation))
+            term = tree.term
+            if self._generation == generation:
+                self._propose(commands.begin(wall_ms(), Phase.FROZEN, term, generation))
             await self._wait_until(lambda: self._generation != generation or bool(tree.kept) or tree.term != term)
             await self._catch_up()
         self._require(Phase.FROZEN, "the cluster changed meanwhile and is not frozen; try again")

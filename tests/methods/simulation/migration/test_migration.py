@@ -16,8 +16,8 @@ from znoded.migrate.in_place.steps import Action
 
 #: By hand and in place, each with proxies and without.
 SEEDS = (0, 2, 7, 14, 19, 27)
-#: These once found a stale sync, an undo that never ended, and faults of the checks and of the ensemble's model.
-FAILED_ONCE = (266, 364, 1798868148, 1798868884, 1798868911, 1798868970, 1798984961)
+#: These once found a stale sync, an undo that never ended, a late freeze, and faults of the checks and of the model.
+FAILED_ONCE = (266, 364, 1798868148, 1798868884, 1798868911, 1798868970, 1798984961, 1799500113)
 
 
 @pytest.mark.parametrize("seed", [*SEEDS, *FAILED_ONCE])
