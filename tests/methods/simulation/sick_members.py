@@ -149,6 +149,11 @@ class SickMembers:
         self._simulation = simulation
         self._chance = random.Random(f"{simulation.seed} sick member")
         self._starved = set()
+        self._slow_writes = set()
+
+    def note_slow_writes(self):
+        """Remember the log writes in flight when slow disks are mended, since they stay slow."""
+        self._slow_writes = set(filter(None, map(_write_in_flight, self._simulation._running())))
 
     def sicken(self, machine, sickness):
         simulation = self._simulation
@@ -214,6 +219,8 @@ class SickMembers:
         simulation = self._simulation
         clients = {each.number: TimedClient(simulation, each) for each in simulation.servers if each.serves}
         simulation._await("clients at all servers", lambda: all(each.has_written_and_read for each in clients.values()))
+        # A disk that is still in a slow write hangs beside the mended ones, which is a reason to move its clients.
+        may_move = sickness != "little CPU" or _write_in_flight(machine) in self._slow_writes
         self.sicken(machine, sickness)
         simulation.features.catch_up.write(0.25)
         lag = BacklogLag(simulation, machine)
@@ -233,7 +240,7 @@ class SickMembers:
             if lag.seen_s > watched_from_s and route == [machine.number]:
                 delayed.append(client)
             else:
-                self._check_client(client, machine, sickness, self._turns(route, routes))
+                self._check_client(client, machine, sickness, self._turns(route, routes), may_move)
                 client.close()
         for client in delayed:
             self._check_delayed_client(client, machine, sickness)
@@ -276,11 +283,11 @@ class SickMembers:
         self._simulation.let_pass(2 * WATCH_S, until=lambda: client.has_written_and_read and client.is_connected)
         _check_served(client, _who(client, machine, sickness))
 
-    def _check_client(self, client, machine, sickness, turns):
+    def _check_client(self, client, machine, sickness, turns, may_move):
         simulation, who = self._simulation, _who(client, machine, sickness)
         _check_served(client, who)
         is_there = client.line.machine_number == machine.number
-        require(sickness != "little CPU" or client.connections == 1, NOT_NOTICED, f"{who} was moved")
+        require(may_move or client.connections == 1, NOT_NOTICED, f"{who} was moved")
         if (is_there and sickness in ("far away", "little CPU")) or self._is_preferred_from_afar(machine, sickness):
             return
         quorum = len(simulation.leader().replica.configuration.voters) // 2 + 1
@@ -288,6 +295,11 @@ class SickMembers:
         for kind, took_s in client.took_s.items():
             is_fast = median(took_s) < bound_s * (turns if kind == "write" else 1) and max(took_s) < 10 * bound_s
             require(is_fast, NOT_NOTICED, f"a {kind} of {who} takes {median(took_s):.3f} s, up to {max(took_s):.3f} s")
+
+
+def _write_in_flight(machine):
+    began_s = machine.replica._running.log.queue.began_s
+    return None if began_s is None else (machine.number, began_s)
 
 
 def _who(client, machine, sickness):

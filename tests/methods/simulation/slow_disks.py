@@ -97,6 +97,7 @@ class SlowDisks:
 
     def mend(self) -> None:
         simulation = self._simulation
+        simulation.features.sick.note_slow_writes()
         simulation.disk_faults.mend()
         for machine in simulation.machines.values():
             if machine.cluster is simulation.clusters.current and not machine.is_former_member:
