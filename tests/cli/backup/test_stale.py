@@ -2,6 +2,7 @@
 
 import io
 from contextlib import closing, contextmanager
+from unittest.mock import Mock
 
 import pytest
 
@@ -63,3 +64,14 @@ def test_a_wiped_cluster_replaces_no_backup_and_a_restored_one_does(back_up, tmp
     assert (done.status, other.read_bytes()) == (0, new)
     done, _, restored = back_up(file, 1 << 40, True, cluster_id="cc")
     assert (done.status, file.read_bytes()) == (0, restored)
+
+
+def test_a_file_that_cannot_be_read_is_kept_and_one_that_is_no_backup_is_replaced(back_up, tmp_path, monkeypatch):
+    (file := tmp_path / "last.backup").write_bytes(b"text")
+    done, _, new = back_up(file, 5, True)
+    assert (done.status, file.read_bytes()) == (0, new)
+    # Root can read a file of any mode.
+    monkeypatch.setattr("znoded.cli.backup.backup.open", Mock(side_effect=PermissionError(13, "Denied")), raising=False)
+    done, *_ = back_up(file, 6, True)
+    assert (done.status, file.read_bytes()) == (1, new)
+    assert f"cannot read {file}, which may be a newer backup: Denied; nothing was saved; name another file" in done.err

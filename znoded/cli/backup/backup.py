@@ -8,7 +8,7 @@ import json
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import BinaryIO
 
 import click
@@ -116,15 +116,23 @@ def _check_header(header: Header, url: str, file: str, allow_stale: bool) -> Non
             f"{url} reached no quorum, so its backup could lack acknowledged writes; nothing was saved; "
             f"retry or use another member; to rescue what it has, give {ALLOW_STALE}"
         )
-    if _is_plain_file(file):
-        with suppress(FileNotFoundError, ArchiveDamaged), open(file, "rb") as existing:
+    if not _is_plain_file(file):
+        return
+    advice = "nothing was saved; name another file"
+    try:
+        with open(file, "rb") as existing:
             old = ArchiveReader(existing.read).header
-            if old.zxid > header.zxid and (not header.current or old.cluster_id != header.cluster_id):
-                reason = "is another cluster, or has lost its data" if header.current else "no quorum"
-                raise click.ClickException(
-                    f"{file} is a backup of zxid {old.zxid:#x}, and {url} has only {header.zxid:#x} and {reason}; "
-                    "nothing was saved; name another file"
-                )
+    except (FileNotFoundError, ArchiveDamaged):
+        return
+    except OSError as error:
+        raise click.ClickException(
+            f"cannot read {file}, which may be a newer backup: {error.strerror}; {advice}"
+        ) from error
+    if old.zxid > header.zxid and (not header.current or old.cluster_id != header.cluster_id):
+        reason = "is another cluster, or has lost its data" if header.current else "no quorum"
+        raise click.ClickException(
+            f"{file} is a backup of zxid {old.zxid:#x}, and {url} has only {header.zxid:#x} and {reason}; {advice}"
+        )
 
 
 def _is_plain_file(path: str) -> bool:
