@@ -223,6 +223,15 @@ def test_sigterm_ends_serve_although_its_output_is_stalled(tmp_path, pipe, optio
         assert process.wait(TIMEOUT_S) in statuses
 
 
+def test_sigterm_ends_a_cluster_that_still_starts_although_its_output_is_stalled(tmp_path, pipe):
+    prelude = "from znoded.testing.process import Process; Process.serves = lambda _: open('waits', 'w').close()"
+    options = "--members=1", "--client=127.0.0.1:0", "--admin=127.0.0.1:0"
+    with started(tmp_path, znoded("serve", *options, prelude=SHORT_WAITS + prelude)) as process:
+        wait_until((tmp_path / "waits").exists)
+        process.terminate()
+        assert process.wait(TIMEOUT_S) == INTERRUPTED
+
+
 def test_a_refused_start_exits_although_its_log_is_stalled(tmp_path, pipe):
     with started(tmp_path, znoded("serve", "--data-dir=/dev/null/data", "--admin=")) as process:
         assert process.wait(TIMEOUT_S) == 1

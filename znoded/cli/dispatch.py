@@ -54,6 +54,15 @@ class _Subcommands(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         return _load(cmd_name) if cmd_name in SUBCOMMANDS else None
 
+    def invoke(self, ctx: click.Context) -> object:
+        """Run the subcommand. After an interrupt, only a terminal gets click's line break: a full pipe would block."""
+        try:
+            return super().invoke(ctx)
+        except KeyboardInterrupt:
+            if sys.stderr.isatty():
+                raise
+            raise click.Abort from None
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands by task, and wrap each summary. Click would cut it off at the end of the line."""
         width = max(map(len, SUBCOMMANDS))
