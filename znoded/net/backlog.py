@@ -31,7 +31,7 @@ class Backlog:
         self.handshake_count = self.abandoned_count = 0
 
     def note(self, queue: Hashable, has_clients: bool) -> None:
-        """Record whether clients are left in `queue`. Call it each time that the queue was served."""
+        """Record whether clients are left in `queue`. Call it whenever the queue was served, or is seen to grow."""
         before = self._waiting.pop(queue, None)
         if has_clients:
             now_s = self._clock()

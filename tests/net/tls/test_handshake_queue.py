@@ -80,6 +80,25 @@ def test_a_queue_is_a_backlog_while_it_has_not_been_empty_for_a_while():
     assert seen == [False, False, False, True, False]
 
 
+def test_a_backlog_counts_from_the_first_arrival_also_if_no_handshake_has_had_a_turn():
+    port, seen = Port(), []
+    for client in range(4):
+        port.add(client, apart_s=0.1)
+        seen.append(port.backlog.exists())
+    assert seen == [False, False, False, True]
+    port.serve()
+    assert not port.backlog.exists()
+
+
+def test_clients_that_are_served_at_once_are_no_backlog():
+    port = Port()
+    for client in range(5):
+        port.add(client)
+        assert not port.backlog.exists()
+        port.serve()
+        port.time.advance(0.1)
+
+
 def test_a_port_whose_last_batch_was_just_full_is_no_backlog_for_ever():
     time = Clock()
     backlog = Backlog(time)

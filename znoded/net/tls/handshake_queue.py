@@ -41,6 +41,7 @@ class HandshakeQueue:
         place = self._places[client] = -inf if has_begun else self._scheduler.clock(), next(self._numbers)
         insort(self._waiting, (*place, client, handshake))
         self._backlog.handshake_count += 1
+        self._backlog.note(self, True)
         if not self._is_scheduled:
             self._is_scheduled = True
             self._scheduler.run(self._run_next, self)
