@@ -6,6 +6,7 @@ import base64
 import json
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from bench.cell import etcd_cell
 from bench.driver import EXIT_VOID, DriverError, Relay, load
 from bench.etcd import EtcdMember, etcd_version
 from bench.run import main
+from bench.workloads import BESIDE_ETCD
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from tests.systems.interop.conftest import Parts
@@ -119,6 +121,8 @@ def test_a_delay_that_does_not_take_effect_fails_the_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Relay, "delay", lambda *_: None)
+    # So far apart that no busy machine is as slow.
+    monkeypatch.setattr("bench.run.BESIDE_ETCD", [replace(each, round_trip_ms=10_000) for each in BESIDE_ETCD])
     assert benchmark(tmp_path, "cell-one-reader-10ms") == 1
     assert "etcd bypasses the relay" in capsys.readouterr().err
 
