@@ -33,7 +33,7 @@ COMMITS = {
     "0.9": "50ac0794061e",
 }
 #: The only release that this version runs beside, and can be rolled back to.
-LAST = [*COMMITS][-1]
+LAST = "0.9"
 LAST_LEVEL = level_of(LAST)
 #: What that release says of a directory that this version has taken to a higher level.
 REFUSAL = f"needs feature level {CURRENT:d}, and znoded {LAST}"
