@@ -48,9 +48,13 @@ class LargeZnodes:
     def current(self, path: bytes) -> bytes:
         """Apply any buffered Stat update to a znode and return it. Call this before using the whole znode."""
         self._note_before(path)
+        self.flush(path)
+        return self._tree.nodes[path]
+
+    def flush(self, path: bytes) -> None:
+        """Apply a znode's buffered Stat update, if it has one. It would overwrite a later change of the data length."""
         if end := self._ends.pop(path, None):
             self._copy(path, end)
-        return self._tree.nodes[path]
 
     def defer(self) -> None:
         """Start buffering Stat updates of parents over `LARGE_BYTES` in size, until `commit` or `roll_back`."""

@@ -187,6 +187,7 @@ def usage_of(tree: Tree, top: bytes) -> Usage | None:
 def _write_usage(tree: Tree, top: bytes, usage: Usage) -> None:
     """Write `usage` to a quota's stats znode, without changing its version or mtime and without firing watches."""
     path = ROOT + top + _STATS
+    tree.large.flush(path)
     tree.replace(path, with_data_only(tree.nodes[path], encode_buffer(b"count=%d,bytes=%d" % usage)))
 
 

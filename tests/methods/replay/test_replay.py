@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from tests.methods.replay.compare import LOG_LENGTH, WRITES_LENGTH, differences, other_ways
+from tests.methods.replay.compare import LOG_LENGTH, WRITES_LENGTH, differences, logs_of, other_ways
 from tests.methods.replay.generator import Generator
 from tests.methods.replay.writes import WriteGenerator
 from znoded.jute.ops import Op
@@ -26,6 +26,7 @@ def generators():
 def test_state_replies_and_events_depend_on_the_log_alone(generators):
     logs = {f"seed {seed}": generator.log for seed, generator in generators.items()}
     logs["writes of seed 15"] = WriteGenerator(15).generate(WRITES_LENGTH)
+    logs |= logs_of([1799430541])  # a multi changes a quota's usage and the children of its stats znode
     assert differences(logs, other_ways()) == []
 
 
