@@ -523,7 +523,7 @@ class LockSimulation(World):
 
     def delete_stale_contenders(self):
         for key in self.contenders():
-            if key.rpartition("/")[2].partition("-")[0] in self.stale_contenders:
+            if any(contender in key for contender in self.stale_contenders):
                 self.note("stale acquire", key)
                 self.deleted_s[key] = self.now_s
                 self.server.ask("txn", {"then": [{"op": "delete", "key": key}]})

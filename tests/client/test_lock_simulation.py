@@ -28,6 +28,10 @@ def test_the_promises_of_locks_hold(seed):
     assert run_seeds(seed, 1)["released"] >= 6
 
 
+def test_the_contender_of_an_acquire_that_is_repeated_after_its_release_is_recognized():
+    assert run_seeds(1799430949, 1)["stale acquire"] == 1
+
+
 def test_a_seed_always_gives_the_same_run():
     assert all(run(seed) == run(seed) for seed in range(3, 6))
 
