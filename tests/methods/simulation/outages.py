@@ -93,15 +93,20 @@ class Outages:
             late.backs_off_until_s = patient.backs_off_until_s = returns_s
             late.leave()
             simulation.let_pass(0.7 * TIMEOUT_S)
+        stranded = None
         if self._are_quorum(disks):
             eager[0].only_server = disks[0]
+            if disks[
+                0
+            ].member.availability.rejects_clients:  # as while it gets a snapshot, which may outlast the outage
+                stranded = eager[0]
         eager[0].leave()
         dead.die()
         self._begin(fault, disks)
         simulation.let_pass(lasts_s)
         if fault == "slow":
             simulation._await("expiry on slow disks", partial(self._has_expired, dead))
-        self._end(dead, sessions)
+        self._end(dead, sessions, stranded)
 
     def repeatedly(self, fault: str, scope: str) -> None:
         """The outages go on until the dead client's session has expired."""
@@ -160,14 +165,15 @@ class Outages:
     def _has_expired(self, holder: IdleHolder) -> bool:
         return holder.session_id in self._simulation.reference.ended
 
-    def _end(self, dead: IdleHolder, sessions: dict[IdleHolder, int]) -> None:
+    def _end(self, dead: IdleHolder, sessions: dict[IdleHolder, int], stranded: IdleHolder | None = None) -> None:
+        """`stranded` may lose its session: its only member refused clients before the outage already."""
         simulation = self._simulation
         simulation.world.note("the outage ends")
         simulation.disk_faults.mend()
         simulation._await("expiry after the outage", partial(self._has_expired, dead))
         simulation._await("holders after the outage", lambda: all(each.is_idle for each in sessions))
         live = simulation.reference.state(simulation.reference.last).sessions  # a restore may use an ended id again
-        lost = [each.number for each, session_id in sessions.items() if session_id not in live]
+        lost = [each.number for each, session_id in sessions.items() if session_id not in live and each is not stranded]
         require(not lost, "sessions survive outages", f"the running clients {lost} lost their sessions to an outage")
         for holder in sessions:
             holder.die()
