@@ -31,6 +31,7 @@ COMMITS = {
     "0.7": "173d1e071cff",
     "0.8": "caddf532ee13",
     "0.9": "50ac0794061e",
+    "0.10": "81ccc677ab14",
 }
 #: The only release that this version runs beside, and can be rolled back to.
 LAST = "0.9"
