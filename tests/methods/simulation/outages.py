@@ -96,9 +96,7 @@ class Outages:
         stranded = None
         if self._are_quorum(disks):
             eager[0].only_server = disks[0]
-            if disks[
-                0
-            ].member.availability.rejects_clients:  # as while it gets a snapshot, which may outlast the outage
+            if disks[0].member.availability.rejects_clients:  # as during a snapshot, which may outlast the outage
                 stranded = eager[0]
         eager[0].leave()
         dead.die()
