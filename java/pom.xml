@@ -4,7 +4,7 @@
 
   <groupId>znoded</groupId>
   <artifactId>znoded-java</artifactId>
-  <version>0.10.0</version>
+  <version>0.11.0</version>
 
   <name>znoded for Java</name>
   <description>Fenced locks and elections for Curator, a JDBC guard, and a JUnit 5 extension.</description>

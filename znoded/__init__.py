@@ -6,4 +6,4 @@ assembles. Begin with docs/internals/architecture.md, which lists the packages a
 PYTEST_DONT_REWRITE: without this word, pytest warns if a package with a plugin was imported before it started.
 """
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"

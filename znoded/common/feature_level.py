@@ -56,6 +56,8 @@ class Level(IntEnum):
     #: znoded 0.10: a path's quota or lock-delay needs ADMIN on that path; sequence numbers do not wrap; the names
     #: of the HTTP API's contenders begin with their number; peers send fields and codes.
     ACCESS = 7
+    #: znoded 0.11: a znode that the HTTP API creates without an ACL inherits its parent's.
+    INHERITED_ACLS = 8
 
 
 #: The highest level that this version supports.

@@ -83,7 +83,7 @@ def test_a_member_at_level_7_names_the_release_of_a_peer_that_refuses_its_hello(
 def test_a_hello_that_was_made_to_look_older_is_noticed():
     dialling = Dialling(Hello(Purpose.FRAMES, DIALLER, 3, "a:1", NEW, b"n" * 32), b"secret")
     accepting = Accepting(b"m" * 32, b"secret")
-    accepting.receive_hello(dialling.hello.replace(b"levels\0\7", b"levels\0\6"), ACCEPTOR, NEW)
+    accepting.receive_hello(dialling.hello.replace(b"levels\0%c" % CURRENT, b"levels\0\6"), ACCEPTOR, NEW)
     assert not dialling.starts_over(accepting.reply)
     with pytest.raises(Mistrusted):
         dialling.receive_reply(accepting.reply)
