@@ -175,10 +175,11 @@ def test_required_logins_that_exclude_each_other_are_refused():
 
 def test_a_proxy_learns_whom_the_members_ports_admit():
     closed = {"client.listen": [], "client.tls": SECURED | {"listen": [":2281"]}}
-    assert ports_in(sent({})) == ports_in({}) == OPEN
+    assert ports_in(sent({})) == OPEN
     assert ports_in(sent(closed)) == PortAccess(Reach.NOBODY, True)
-    with pytest.raises(ConfigError):
-        ports_in({"client_ports": [9, True]})
+    for malformed in {"client_ports": [9, True]}, {}:
+        with pytest.raises(ConfigError):
+            ports_in(malformed)
 
 
 def test_a_proxy_is_laxer_if_more_clients_reach_it_without_tls():

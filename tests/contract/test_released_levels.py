@@ -27,7 +27,7 @@ RELEASED = {
         "commands": "CREATE=1 DELETE=2 SET_DATA=5 SET_ACL=7 MULTI=14 CREATE2=15 RECONFIG=16 CREATE_CONTAINER=19 "
         "DELETE_CONTAINER=20 CREATE_TTL=21 CREATE_SESSION=-10 CLOSE_SESSION=-11 "
         "NEW_TERM=-20 DECIDED_RECONFIG=-21 SET_MEMBERSHIP=-22 ATTACH=-23 TXN=-24",
-        "peer frames": "RAFT=1 FORWARD=2 CHANGE=3 TELL_OF_0_9=4",
+        "peer frames": "RAFT=1 FORWARD=2 CHANGE=3",
         "options": "ttl_nodes=0 enforce_quota=1 reconfig=2 sasl_ids=3 x509_ids=4 children_bytes=5 acl_entries=6",
         "ACL schemes": "world digest ip sasl x509",
         "tables": "nodes created acls kinds sessions meta history history_paths history_segments history_tail "
@@ -46,7 +46,7 @@ RELEASED = {
         "MOVE_PURGE=-66 MOVE_FORGET=-67 END_SESSIONS=-68",
         "peer frames": "PROXIES=16",
         "feed frames": "WELCOME=1 SUBSCRIBE=2 SNAPSHOT=3 ROWS=4 TAKEN=5 STARTED=6 COMMANDS=7 PROPOSE=8 ATTACH=9 "
-        "CHANGE=10 OPEN=11 ASSIGNED=12 READ=13 CONFIRMED=14 TELL_OF_0_9=15 RETELL=16 USAGE=17 STATUS=18 CLOSE=19",
+        "CHANGE=10 OPEN=11 ASSIGNED=12 READ=13 CONFIRMED=14 RETELL=16 USAGE=17 STATUS=18 CLOSE=19",
         "tables": "meta.moves meta.ending_sessions",
     },
     4: {

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.contract.upgrade.conftest import python_of
+from tests.contract.upgrade.conftest import LAST, python_of
 from tests.fencing.clients import driver
 from tests.fencing.databases import MYSQLD, execute, only
 from tests.fencing.histories import (
@@ -38,7 +38,7 @@ for line in sys.stdin:
         if line == "read\\n":
             connection.cursor().execute("SELECT * FROM account")
         else:
-            FencingGuard({options}).check(connection, "a", line)
+            FencingGuard().check(connection, "a", line)
             connection.commit()
         print("ok")
     except Exception as error:
@@ -114,12 +114,11 @@ def test_a_driver_that_raises_warnings_may_first_write_what_cannot_be_rolled_bac
     assert guard.highest(first, "a") == 7
 
 
-@pytest.mark.parametrize("options", ["", "strict=True", "in_place=True"])
-def test_a_guard_of_release_0_9_shares_the_table(database, first, options):
+def test_a_guard_of_the_last_release_shares_the_table(database, first):
     import pymysql
 
-    program = RELEASED_GUARD.format(port=database.port, options=options)
-    with Conversation([str(python_of("0.9")), "-Iuc", program, str(Path(pymysql.__file__).parents[1])]) as released:
+    program = RELEASED_GUARD.format(port=database.port)
+    with Conversation([str(python_of(LAST)), "-Iuc", program, str(Path(pymysql.__file__).parents[1])]) as released:
 
         def released_checks(token):
             released.say(str(token), "^(ok|Stale.*)$")

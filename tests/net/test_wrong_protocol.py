@@ -16,14 +16,14 @@ from znoded.jute.frames import frame
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 from znoded.testing import Server
 from znoded.testing.certificates import make_certificates
-from znoded.zab_raft.peers.handshake import Format
+from znoded.zab_raft.peers.handshake import verdict
 
 GREETINGS = {
     Spoken.TLS: b"\x16\x03\x01\x02\0\1",
     Spoken.HTTP: b"GET / HTTP/1.1\r\n\r\n",
     Spoken.CLIENT: connect_request(10_000, Session()),
     Spoken.WORD: b"abcd",
-    Spoken.PEER: frame(Format().verdict("x" * 30)),
+    Spoken.PEER: frame(verdict("x" * 30)),
     Spoken.ELECTION: (-65536).to_bytes(8, signed=True),
     Spoken.PROXY: b"PROXY UNKNOWN\r\n",
 }

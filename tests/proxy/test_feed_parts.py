@@ -7,7 +7,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.server_process import ROOT
-from znoded.common.feature_level import CURRENT
 from znoded.config import ConfigError
 from znoded.config.inherited import INHERITED
 from znoded.config.proxy_file import load_proxy
@@ -32,7 +31,7 @@ def test_a_batch_arrives_whole_with_its_indexes(commands):
 
 @given(st.binary(max_size=40) | st.sampled_from([b"[[]]", b"[1]", b"{}", b"[" * 100_000]))
 def test_any_bytes_decode_or_are_refused(data):
-    for decode in wire.decode_list, lambda reader: wire.decode_welcome(reader, CURRENT), wire.decode_statuses:
+    for decode in wire.decode_list, wire.decode_welcome, wire.decode_statuses:
         with suppress(JuteError):
             assert isinstance(decode(Reader(data)), list)
 

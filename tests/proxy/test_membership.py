@@ -5,7 +5,6 @@ import pytest
 from tests.proxy.harness import TUNNEL, A, B, C, D, cluster, set_members
 from tests.server.harness import Client, create
 from znoded.cli.cluster.status import _print_proxies
-from znoded.common.feature_level import CURRENT
 from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed import wire
 
@@ -124,7 +123,7 @@ def test_a_resume_is_sent_elsewhere_while_the_only_member_in_reach_has_a_full_di
 @pytest.mark.parametrize("wrong", [{"members": ["x"]}, {"left_behind": [1]}, {"term": None}, {"writable": 1}])
 def test_a_welcome_with_a_wrong_field_is_refused(wrong):
     def received(welcome):
-        return wire.decode_welcome(Reader(wire.encode_welcome(welcome, CURRENT)[5:]), CURRENT)
+        return wire.decode_welcome(Reader(wire.encode_welcome(welcome)[5:]))
 
     welcome = wire.Welcome("11", 1, True, {}, 0, [1, 2], left_behind=["a:1"])
     assert received(welcome) == welcome

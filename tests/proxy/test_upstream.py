@@ -7,7 +7,6 @@ from tests.server.harness import Client, create, get_data, set_data
 from tests.tree.tables import state
 from znoded.common.feature_level import UpgradeNeeded
 from znoded.jute.errors import ErrorCode
-from znoded.jute.primitives import Reader
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
 from znoded.tree import proposals
@@ -39,13 +38,6 @@ def test_the_fsync_time_of_the_cluster_reaches_the_end_of_a_chain(net):
     last = net.proxy(B)
     net.wait(2)
     assert last.member.backend.fsync_ms == 600
-
-
-@pytest.mark.parametrize(
-    ("sent", "health"), [(b"", (0, 0, False)), (b"\2\0\0\0\1", (2, 1, False)), (b"\1\0\0\1\0\1more", (1, 256, True))]
-)
-def test_the_health_of_an_older_or_newer_upstream_is_understood(sent, health):
-    assert wire.decode_health(Reader(sent)) == health
 
 
 @pytest.mark.parametrize("other", ["below", "beside"])

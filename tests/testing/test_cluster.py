@@ -9,12 +9,10 @@ from kazoo.client import KazooState
 from tests.support.waiting import wait_until
 from tests.testing.clients import connected
 from znoded.client.asyncio_io import asyncio_client
-from znoded.common.feature_level import CURRENT, Level
 from znoded.testing.network import HELLO, MAGIC
-from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.handshake import Hello, Purpose, encode_hello
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Levels
-from znoded.zab_raft.peers.release_0_9 import Dialling
 
 
 async def kill_the_leader_under_an_api_client(cluster):
@@ -70,7 +68,5 @@ def test_a_client_goes_through_each_fault(znoded_cluster):
 
 def test_the_relays_read_the_dialler_from_a_real_hello():
     identity, versions = Identity(b"c" * 16, 7, 99, b"i" * 16), Levels().versions
-    for required in Level.BASE, CURRENT:
-        said = Hello(Purpose.FRAMES, identity, 2, "127.0.0.1:1", versions._replace(required=required), bytes(32))
-        hello = Dialling(said, b"").hello
-        assert HELLO.unpack_from(struct.pack(">i", len(hello)) + hello) == (MAGIC, 7)
+    hello = encode_hello(Hello(Purpose.FRAMES, identity, 2, "127.0.0.1:1", versions, bytes(32)))
+    assert HELLO.unpack_from(struct.pack(">i", len(hello)) + hello) == (MAGIC, 7)

@@ -63,7 +63,7 @@ class Level(IntEnum):
 #: The highest level that this version supports.
 CURRENT = max(Level)
 #: The oldest release that may run beside this one, and to which a held cluster can go back.
-LAST_RELEASE = (0, 9, 0)
+LAST_RELEASE = (0, 10, 0)
 
 
 def release_name(release: tuple[int, ...]) -> str:

@@ -61,9 +61,7 @@ def ports_in(settings: Mapping[str, Any]) -> PortAccess:
     match settings:
         case {"client_ports": [int(open_to), bool(takes_certificates)]} if 0 <= open_to <= Reach.NETWORK:
             return PortAccess(Reach(open_to), takes_certificates)
-        case {"client_ports": _}:
-            raise ConfigError(SOURCE, [Problem(PORTS, "the upstream's value is malformed")])
-    return OPEN
+    raise ConfigError(SOURCE, [Problem(PORTS, "the upstream's value is malformed")])
 
 
 def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, Any], ports: PortAccess) -> Config:

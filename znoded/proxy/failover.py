@@ -200,7 +200,7 @@ class Failover:
         if self._failed_switches or self._copy.awaits_snapshot or len(self._addresses.all) == 1:
             self.extend_grace()
         if self._copy.awaits_snapshot:  # an empty report as a keepalive: the upstream drops a silent proxy
-            link.send(wire.encode_report(b"", link.level))
+            link.send(wire.encode(wire.Kind.TELL))
 
     # ---- which server to follow
 

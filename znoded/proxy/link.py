@@ -18,11 +18,10 @@ from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Welcome
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.dialler import Connect, connector
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Hello, Mistrusted, Purpose, WrongProof
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, WrongProof
 from znoded.zab_raft.peers.identity import NOBODY
 from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.pinning import Pinning
-from znoded.zab_raft.peers.release_0_9 import Dialling
 
 #: The size limit of the send queue. Proposals have their own, much smaller, flow control window.
 QUEUE_BYTES = 2 * wire.FRAME_BYTES_LIMIT
@@ -80,11 +79,6 @@ class Link(PeerConnection):
         self._why = ""
         self._framed_bytes = self._checked_bytes = 0
 
-    @property
-    def level(self) -> int:
-        """The highest protocol version (feature level) that the upstream supports, once the handshake is done."""
-        return self.handshake.versions.supported
-
     def dial(self) -> Deferred[Any]:
         """Connect to the server. Call this once."""
         return maybeDeferred(self._route.connect, self.address, SimpleFactory(lambda: self))
@@ -101,9 +95,6 @@ class Link(PeerConnection):
         self.send_handshake(self.handshake.hello)
 
     def handshake_received(self, payload: bytes) -> None:
-        if self.handshake.starts_over(payload):
-            self.send_handshake(self.handshake.hello)
-            return
         if self._proof_sent_s is not None:
             self.handshake.receive_verdict(payload)
             self.opened_s = self._reactor.seconds()
@@ -134,7 +125,7 @@ class Link(PeerConnection):
         if kind == Kind.CLOSE:
             self.refuse(wire.rest(reader)[: wire.MAX_TEXT_CHARACTERS].decode(errors="replace"))
         elif kind == Kind.WELCOME and self.welcome is None:
-            self.welcome, self.welcomed_s = wire.decode_welcome(reader, self.level), self._reactor.seconds()
+            self.welcome, self.welcomed_s = wire.decode_welcome(reader), self._reactor.seconds()
             self._events.welcomed(self)
         else:
             self.on_frame(kind, reader)

@@ -84,8 +84,7 @@ class ReportLink:
 
     def report(self, payload: bytes) -> None:
         """Send a session report if the connection is open."""
-        if self.is_open and self._link is not None:
-            self._send(wire.encode_report(payload, self._link.level))
+        self._send(wire.encode(Kind.TELL, payload))
 
     def _send(self, frame: bytes) -> None:
         if self.is_open and self._link is not None and not self._link.send(frame):

@@ -251,8 +251,8 @@ class Upstream:
         self.confirm_reads(then)
 
     def send_to_leader(self, payload: bytes) -> None:
-        if (link := self._subscription.link) is not None:
-            self._subscription.send(wire.encode_report(payload, link.level))
+        if self._subscription.link is not None:
+            self._subscription.send(wire.encode(Kind.TELL, payload))
         self._reports.report(payload)
 
     def send_to_members(self, payload: bytes) -> None:
@@ -336,7 +336,7 @@ class Upstream:
             self._handle_commands(reader.long(), wire.decode_list(reader))
         elif kind == Kind.CONFIRMED:
             self._handle_confirmed(link, *reader.unpack(wire.CONFIRMED))
-            grade, self.fsync_ms, sessions_only = wire.decode_health(reader)
+            grade, self.fsync_ms, sessions_only = reader.unpack(wire.HEALTH)
             self.sessions_only = sessions_only and not (self.writable or self._subscription.is_closing)
             self.grade = self._failover.record_grade(grade)
         elif kind == Kind.ASSIGNED:

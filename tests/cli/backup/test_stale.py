@@ -21,7 +21,7 @@ def back_up(tmp_path, monkeypatch):
         store.write({b"table": {b"key": b"value"}}, 1, 1)
 
         def run(file, zxid, is_current, *options, cluster_id="aa"):
-            header = Header(zxid, 1, 1, "today", "0.9.0", is_current, cluster_id)
+            header = Header(zxid, 1, 1, "today", "0.10.0", is_current, cluster_id)
             with closing(ArchiveWriter(store.source(), header)) as archive:
                 content, routes = b"".join(iter(archive.next, b"")), []
 
@@ -43,7 +43,7 @@ def test_a_stale_backup_is_refused_and_leaves_the_file(back_up, tmp_path):
     assert (done.status, route, file.read_bytes()) == (0, "/backup", good)
     for target in file, "-":
         done, *_ = back_up(target, 6, False)
-        assert (done.status, done.raw, "--allow-stale" in done.err, file.read_bytes()) == (1, b"", True, good)
+        assert (done.status, done.raw, "0.10 or later" in done.err, file.read_bytes()) == (1, b"", True, good)
 
 
 @pytest.mark.parametrize(("zxid", "is_current", "is_saved"), [(4, False, False), (5, False, True), (4, True, True)])

@@ -30,7 +30,7 @@ def test_a_plain_srvr_is_accepted_only_from_zookeeper(scripted):
 def test_a_listener_without_the_route_for_its_id_gets_no_other_request(memory_server, command):
     memory_server.refuse("/cluster/id", 404)
     message = Znoded(admin_port=memory_server.admin_port).fails(*command.split())
-    assert message.splitlines() == [f"{memory_server.admin_url} is not the admin listener of znoded 0.9 or later"]
+    assert message.splitlines() == [f"{memory_server.admin_url} is not the admin listener of znoded 0.10 or later"]
     assert {path for path, _ in memory_server.requests} == {"/cluster/id"}
 
 

@@ -3,7 +3,6 @@
 import pytest
 
 from tests.cli.scene import ANN, BOB, entries
-from znoded.admin.listener.route import Call
 
 
 def values(scene, *options):
@@ -20,15 +19,6 @@ def test_since_takes_a_revision_a_time_or_an_age(scene, recursive):
         assert values(scene, "--since", since, *recursive) == ["2"]
     assert values(scene, "--since", "30d", *recursive) == values(scene, "--since", first - 1, *recursive) == ["2", "1"]
     assert scene.run("history", "/a", "--since", last, *recursive) == (0, [], [f"/a {last}"])
-
-
-@pytest.mark.parametrize("recursive", [[], ["-r"]])
-def test_since_works_at_a_server_that_ignores_it(scene, monkeypatch, recursive):
-    number = Call.number
-    monkeypatch.setattr(Call, "number", lambda call, name, *to: None if name == "after" else number(call, name, *to))
-    first = scene.put({"/a": "1"})
-    scene.put({"/a": "2"})
-    assert values(scene, "--since", first, *recursive) == ["2"]
 
 
 @pytest.mark.parametrize("recursive", [[], ["-r"]])

@@ -7,10 +7,12 @@ import pytest
 from tests.cli.history.reverting import forget
 from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
+from znoded.admin.responses.znodes import SUBTREE
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history import history
 from znoded.cli.subtree import past_tree
 from znoded.cli.subtree.present import read_subtree
+from znoded.cli.subtree.tree_reader import Znode
 
 
 @pytest.fixture
@@ -192,19 +194,18 @@ def test_the_past_is_read_in_pages(scene, monkeypatch):
     assert len(server.sent("/znode/subtree")) == 1 + 3
 
 
-def test_packed_pages_have_what_the_rows_of_the_last_release_have(scene, monkeypatch):
+def test_packed_pages_have_what_plain_rows_have(scene):
     scene.put({"/a/hidden": ("h", "bob"), "/a/masked": ("m", "all:r bob"), "/a/own": ("o", "ann"), "/a/é": ""})
     scene.client.create("/a/null", None)
     scene.client.create("/a/session", b"\xff", ephemeral=True)
     scene.container("/a/container")
     connection = Connection(scene.hosts, auth="digest:ann:pw")
 
-    def read():
-        return list(read_subtree(past_tree.PastTree(connection, connection.admin, scene.revision), "/a").values())
-
-    packed, fetch = read(), past_tree.PastTree._fetch
-    monkeypatch.setattr(past_tree.PastTree, "_fetch", lambda *each, packed=0, **others: fetch(*each, **others))
-    assert (read(), len(packed)) == (packed, 8)
+    tree = past_tree.PastTree(connection, connection.admin, scene.revision)
+    _, *packed = read_subtree(tree, "/a").values()
+    rows = {row["path"].removeprefix(connection.chroot): row for row in tree._fetch(SUBTREE, "/a")["znodes"]}
+    plain = [Znode(path, None) if "denied" in row else past_tree.znode_of(path, row) for path, row in rows.items()]
+    assert (plain, len(packed)) == (packed, 7)
     assert [b"packed=1" in each for each in scene.server.sent("/znode/subtree")] == [True, False]
 
 

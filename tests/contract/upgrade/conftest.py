@@ -31,10 +31,10 @@ COMMITS = {
     "0.7": "173d1e071cff",
     "0.8": "caddf532ee13",
     "0.9": "50ac0794061e",
-    "0.10": "81ccc677ab14",
+    "0.10": "f8ca1f6c86fd",
 }
 #: The only release that this version runs beside, and can be rolled back to.
-LAST = "0.9"
+LAST = "0.10"
 LAST_LEVEL = level_of(LAST)
 #: What that release says of a directory that this version has taken to a higher level.
 REFUSAL = f"needs feature level {CURRENT:d}, and znoded {LAST}"

@@ -9,7 +9,7 @@ import pytest
 
 from tests.cli.running import Znoded
 from tests.contract.upgrade import page
-from tests.contract.upgrade.conftest import LAST_LEVEL, REFUSAL, hold, toml
+from tests.contract.upgrade.conftest import LAST, LAST_LEVEL, REFUSAL, hold, toml
 from tests.contract.upgrade.members import have_one_digest, restart
 from tests.contract.upgrade.workload import Load, Stored, check_session_goes_on, connected, levels
 from tests.support.cluster_processes import CellProcesses
@@ -41,7 +41,7 @@ def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, old_
     old_server.variables = hold(level)
     page.run("Standalone", old_server)
     assert status(old_server) == (level, "held")
-    assert "a rollback to znoded 0.9.0 is possible" in text(old_server)
+    assert f"a rollback to znoded {LAST}.0 is possible" in text(old_server)
     with connected(old_server.address) as client:
         stored = Stored(client)
         old_server.kill()
@@ -81,7 +81,7 @@ def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(
         assert status(first) == (level, "in progress" if level == LAST_LEVEL else "held")
         in_turn(old_cluster, None, hold(level))
         assert status(first) == (level, "held")
-        assert "by member 1, member 2, member 3, so a rollback to znoded 0.9.0 is possible" in text(first)
+        assert f"by member 1, member 2, member 3, so a rollback to znoded {LAST}.0 is possible" in text(first)
 
         # The new release replaces a member, and the old one must understand what that leaves behind.
         third.kill()

@@ -9,13 +9,8 @@ import pytest
 from tests.contract.upgrade.conftest import COMMITS, LAST, check_out
 from tests.support.server_process import ROOT
 
-#: The changes that were made on purpose. Each has a step in the release notes.
-INTENDED = re.compile(
-    r"FencingGuard\.__init__\((strict|in_place|paramstyle)\)|FencingGuard\.__init__\(table\): Parameter kind"
-    r"|Lock\.__init__\(curator_read_write\)"
-    # The arguments after `connection` had defaults only so that `client=` could stand in for it.
-    r"|Lease\.__init__\(client\)|Lease\.__init__\(\w+\): Parameter is now required"
-)
+#: The changes that were made on purpose, as `describe` words them. Each has a step in the upgrade notes.
+INTENDED = set()
 
 
 def load(root):
@@ -76,7 +71,7 @@ def test_a_program_for_the_last_release_keeps_working(tmp_path):
     check_out(COMMITS[LAST], tmp_path, "znoded", "docs")
     names, old = public_names(ROOT) | public_names(tmp_path), load(tmp_path)
     assert "recipes.Lease" in only(names, old).members
-    found = [each for each in breaks(names, old, load(ROOT)) if not INTENDED.search(each)]
+    found = [each for each in breaks(names, old, load(ROOT)) if each not in INTENDED]
     assert not found, "\n".join(found)
 
 

@@ -1,4 +1,4 @@
-"""The rights that a quota needs begin with feature level 7. Until then, proxies of the last release follow."""
+"""The rights that a quota needs begin with feature level 7. Below it, both releases apply the old rule."""
 
 from __future__ import annotations
 
@@ -11,11 +11,12 @@ from tests.contract.upgrade.members import have_one_digest, restart
 from tests.contract.upgrade.workload import connected, levels
 from tests.support.proxy_process import ProxyProcess
 from tests.support.waiting import wait_until
-from znoded.common.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT, Level
 
 LIMITS = "/zookeeper/quota/billing/zookeeper_limits"
 
 
+@pytest.mark.parametrize("level", [int(Level.LINEAGE)])
 def test_a_quota_needs_admin_once_the_hold_ends(old_cluster, old_python, level, tmp_path):
     proxy = ProxyProcess(tmp_path / "proxy", old_cluster.peer_addresses)
     proxy.python = old_python

@@ -10,7 +10,7 @@ import pytest
 
 from znoded.deploy.init.program_archive import packed_program
 
-OWN, OTHER = "znoded-0.9.0-py3-none-any.whl", "zope.interface-7.0-1-cp311-abi3-manylinux1_x86_64.linux_x86_64.whl"
+OWN, OTHER = "znoded-0.10.0-py3-none-any.whl", "zope.interface-7.0-1-cp311-abi3-manylinux1_x86_64.linux_x86_64.whl"
 
 
 def write_wheels(folder, *names):
@@ -34,8 +34,8 @@ def test_a_wheel_and_a_folder_have_their_layouts_and_no_times(tmp_path):
         ([], OWN, "not a checkout"),
         (["znoded.tar.gz"], "znoded.tar.gz", "not a checkout"),
         ([OTHER], OTHER, "has none"),
-        ([OWN, OWN.replace("9", "10")], "", "exactly one"),
-        ([OWN.replace("9", "8"), OTHER], "", "is znoded 0.8.0; roll back to 0.9.0"),
+        ([OWN, OWN.replace("10", "11")], "", "exactly one"),
+        ([OWN.replace("10", "9"), OTHER], "", "is znoded 0.9.0; roll back to 0.10.0"),
         (["znoded.whl"], "", "original name"),
     ],
 )
@@ -48,10 +48,10 @@ def test_other_input_is_refused(tmp_path, names, program, cause):
 def test_a_checkout_before_the_last_release_is_refused(tmp_path):
     (tmp_path / "znoded").mkdir()
     for name in "setup.cfg", "constraints.txt", "znoded/__init__.py":
-        (tmp_path / name).write_text('__version__ = "0.9.0"')
-    assert b"0.9.0" in packed_program(tmp_path)
-    (tmp_path / "znoded/__init__.py").write_text('__version__ = "0.8.0"')
-    with pytest.raises(click.BadParameter, match=r"is znoded 0\.8\.0"):
+        (tmp_path / name).write_text('__version__ = "0.10.0"')
+    assert b"0.10.0" in packed_program(tmp_path)
+    (tmp_path / "znoded/__init__.py").write_text('__version__ = "0.9.0"')
+    with pytest.raises(click.BadParameter, match=r"is znoded 0\.9\.0"):
         packed_program(tmp_path)
 
 

@@ -36,7 +36,7 @@ class FakeMachine:
         self.bundle, self.etc, self.data = self.paths.bundle, self.paths.etc, self.paths.state / "data"
         self.is_running = self.is_enabled = False
         self.failing, self.listening, self.owners, self.uid, self.members = set(), set(), {}, "0", ""
-        self.release = "0.9.0"
+        self.release = "0.10.0"
         self.bundle.mkdir()
         self.paths.program.parent.mkdir(parents=True)
         self.paths.program.touch()

@@ -203,9 +203,9 @@ def test_a_server_is_stopped_only_for_a_new_program_that_works(machine, source):
 
 def test_a_member_before_the_last_release_takes_only_an_upgrade_while_it_is_stopped(machine, capsys):
     (machine.root / "znoded-9.whl").write_text("wheel")
-    machine.release, upgrade = "0.8.0", "--update --program znoded-9.whl"
+    machine.release, upgrade = "0.9.0", "--update --program znoded-9.whl"
     assert machine.install(upgrade) == machine.install(f"{upgrade} --force") == machine.install() == REFUSED
-    assert "member-1 has znoded 0.8.0" in capsys.readouterr().err
+    assert "member-1 has znoded 0.9.0" in capsys.readouterr().err
     assert [machine.install("--stop"), machine.install("--update")] == [(0, ["stop"]), REFUSED]
     assert machine.install(upgrade) == (0, ["build", "uninstall znoded", "install znoded-9.whl", "start"])
 

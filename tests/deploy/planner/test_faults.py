@@ -61,21 +61,21 @@ def deployed_with(release: str) -> Operator:
     return operator
 
 
-@pytest.mark.parametrize("release", ["0.9.0", "0.10.0", "1.0.0"])
+@pytest.mark.parametrize("release", ["0.10.0", "0.11.0", "1.0.0"])
 def test_members_of_the_last_release_are_upgraded_one_at_a_time(release):
     assert sorted(servers_of(Action.RESTART, deployed_with(release))) == ["member-1", "member-2", "member-3", "proxy-1"]
 
 
 def test_older_members_are_upgraded_only_once_all_are_stopped():
-    operator = deployed_with("0.8.0")
+    operator = deployed_with("0.9.0")
     members, before = list(operator.directory.members), footprint(operator.world)
     for flags in Flags(), Flags(force=True), Flags(without=members):
-        with pytest.raises(InstallError, match=r"member-1 has znoded 0\.8\.0.* stop all servers .* upgrade to 0\.9\.0"):
+        with pytest.raises(InstallError, match=r"member-1 has znoded 0\.9\.0.* stop all .* upgrade to 0\.10\.0"):
             next(operator.steps(flags=flags))
     assert footprint(operator.world) == before
     for name in "member-1", "member-2", "proxy-1":
         operator.host(name).stop()
-    assert_refused(operator, "member-3 has znoded 0.8.0")
+    assert_refused(operator, "member-3 has znoded 0.9.0")
     operator.host("member-3").stop()
     assert sorted(servers_of(Action.START, operator)) == [*members, "proxy-1"]
     assert {operator.host(name).program for name in operator.directory.lines} == {operator.directory.program}

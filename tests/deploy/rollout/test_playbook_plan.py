@@ -156,8 +156,8 @@ def test_members_outside_the_limit_are_claimed_apart(state, planner, tmp_path):
     assert wait["outside"] == {}
 
 
-def test_the_playbook_of_0_9_passes_more_fields_and_a_number_as_text():
-    fields = asdict(REQUEST) | {"require_quorum": False, "claims_outside": True, "round": "3"}
+def test_the_playbook_passes_a_number_as_text():
+    fields = asdict(REQUEST) | {"round": "3"}
     assert decode(Request, json.dumps(fields)) == REQUEST
 
 

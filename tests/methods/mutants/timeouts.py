@@ -35,7 +35,7 @@ MUTANTS = [
         "self._state.config.proxy.listen and not self._liveness.is_late",
         "False",
     ),
-    Mutant("loading-proxy-is-silent", FAILOVER, 'link.send(wire.encode_report(b"", link.level))', "pass"),
+    Mutant("loading-proxy-is-silent", FAILOVER, "link.send(wire.encode(wire.Kind.TELL))", "pass"),
     Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
 ]
 #: The simulator has to notice these.

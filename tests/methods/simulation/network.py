@@ -375,7 +375,7 @@ class WorldPeers:
             return False
         network = self.network
         network.sent(self, raft_id, kind, record)
-        is_report = kind in (FrameKind.TELL, FrameKind.TELL_OF_0_9, FrameKind.TRANSFER)
+        is_report = kind in (FrameKind.TELL, FrameKind.TRANSFER)
         if not is_report and network.weather.queue_full and network.world.odds(network.weather.queue_full):
             if kind is not FrameKind.RAFT:
                 network.world.at(0, f"{link.name} is full", link.break_off)

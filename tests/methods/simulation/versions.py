@@ -1,7 +1,7 @@
 """Simulates rolling upgrades and rollbacks, and checks that no new format reaches a member of an old version.
 
-An old member runs the current code, limited to the feature level and the wire formats of the last release. In half of
-these runs it is also held at level 1, so that the cluster has the data of the first release.
+An old member runs the current code, limited to the feature level of the last release. In half of these runs it is also
+held at level 1, so that the cluster has the data of the first release.
 
 - old members get old formats: a member gets no frame that it does not know, and applies no command above its level
 - old releases are locked out: a member gets the entry that raises the level only after its data directory requires
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from tests.methods.simulation.machine import Machine
     from tests.methods.simulation.simulation import Simulation
 
-LAST_RELEASED = Level.LINEAGE
+LAST_RELEASED = Level.ACCESS
 #: The share of runs that begin with old members.
 MIXED_ODDS = 0.3
 OLD_AT_FIRST_ODDS = 0.8

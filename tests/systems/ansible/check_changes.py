@@ -1,9 +1,9 @@
-"""A cluster of 0.9 goes through docs/operate/changes.md, while a Kazoo and a Curator client hold locks and write."""
+"""A cluster of the last release goes through docs/operate/changes.md, while Kazoo and Curator hold locks and write."""
 
 import json
 import tomllib
 
-from tests.contract.upgrade.conftest import COMMITS, check_out, python_of
+from tests.contract.upgrade.conftest import COMMITS, LAST, check_out, python_of
 from tests.support.waiting import wait_until
 from tests.systems.ansible.applications import Applications
 from tests.systems.ansible.manual import CHANGES, blocks, installation
@@ -25,13 +25,13 @@ def test_each_change_is_one_edit_and_one_roll_out(machines, operator):
 
 
 def install_the_release(operator):
-    """Follow the page of 0.9 with its own program, and add a setting before the first roll-out."""
+    """Follow the page of the last release with its own program, and add a setting before the first roll-out."""
     checkout = operator.machine.root / "tmp/release"
     checkout.mkdir()
-    check_out(COMMITS["0.9"], checkout)
+    check_out(COMMITS[LAST], checkout)
     commands = installation(checkout / "docs/operate/cluster.md").replace("~/znoded", "/tmp/release")
     script = [
-        f"PATH={python_of('0.9').parent}:$PATH\n",
+        f"PATH={python_of(LAST).parent}:$PATH\n",
         commands.replace("cd ~/prod\n", f"cd ~/prod\n{SETTING}"),
         "znoded certs . --clients kazoo,curator --pkcs12",
     ]
@@ -44,7 +44,7 @@ def installed(machine):
 
 
 def upgrade(machines, operator):
-    with operator.step("upgrade from 0.9", restarts=THREE):
+    with operator.step(f"upgrade from {LAST}", restarts=THREE):
         operator.type(*blocks(CHANGES, "Upgrade"))
         operator.type(operator.roll_out)
     operator.run("znoded backup --verify before-upgrade.backup")

@@ -1,8 +1,9 @@
-"""A cluster of 0.9 is upgraded and rolled back. An older one is upgraded while it is stopped."""
+"""A cluster of the last release is upgraded and rolled back. An older one is upgraded while it is stopped."""
 
-from tests.contract.upgrade.conftest import COMMITS, check_out, python_of
+from tests.contract.upgrade.conftest import COMMITS, LAST, LAST_LEVEL, check_out, python_of
+from znoded import __version__
 
-HAS_NEW_PROGRAM = "ls /opt/znoded/lib/*/site-packages/znoded/deploy"
+HAS_NEW_PROGRAM = f"grep -F {__version__} /opt/znoded/lib/*/site-packages/znoded/__init__.py"
 THREE, UPGRADE = "zk1 zk2 zk3", "znoded init . --update --program ~/znoded"
 
 
@@ -17,15 +18,15 @@ def roll_out_with(release, operator):
     return with_release
 
 
-def test_a_cluster_of_0_9_is_upgraded_and_rolled_back(machines, operator):
-    with_release = roll_out_with("0.9", operator)
+def test_a_cluster_of_the_last_release_is_upgraded_and_rolled_back(machines, operator):
+    with_release = roll_out_with(LAST, operator)
     operator.run("echo '# edited' >>member-2/install.sh")
 
     # Ansible has loaded the old playbook before that generates the new one, so it runs with the new installer.
     with operator.step("a setting, by the old playbook", restarts=THREE):
-        operator.edit(" [settings]\n+backup.keep = 48\n+hold_feature_level = 6\n")
+        operator.edit(f" [settings]\n+backup.keep = 48\n+hold_feature_level = {LAST_LEVEL}\n")
         operator.type(operator.roll_out)
-    with operator.step("upgrade from 0.9", restarts=THREE):
+    with operator.step(f"upgrade from {LAST}", restarts=THREE):
         operator.type(UPGRADE)
         operator.type(operator.roll_out)
     for name in THREE.split():
@@ -45,11 +46,11 @@ def test_a_cluster_of_0_9_is_upgraded_and_rolled_back(machines, operator):
 
 
 def test_an_older_cluster_is_upgraded_only_while_it_is_stopped(machines, operator):
-    roll_out_with("0.8", operator)
+    roll_out_with("0.9", operator)
     with operator.expecting():
-        operator.is_refused(f"{UPGRADE}; {operator.roll_out}", r"has znoded 0\.8\.0")
+        operator.is_refused(f"{UPGRADE}; {operator.roll_out}", r"has znoded 0\.9\.0")
     operator.run("ansible members:proxies -b -a 'systemctl stop znoded'")
-    with operator.step("upgrade from 0.8", starts=THREE):
+    with operator.step("upgrade from 0.9", starts=THREE):
         operator.type(operator.roll_out)
     machines["zk1"].run(HAS_NEW_PROGRAM)
     assert "blue" in operator.run("znoded get /colour")

@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.contract.upgrade.conftest import python_of
+from tests.contract.upgrade.conftest import LAST, python_of
 from tests.faults.partitions.network import isolated
 from tests.systems.kubernetes.control_plane import PROGRAMS
 
@@ -26,7 +26,7 @@ def main() -> int:
     if arguments[:1] == ["--short"]:
         arguments[0] = "-k=test_in_short"
     else:
-        python_of("0.9")  # it is installed here, where packages can be downloaded
+        python_of(LAST)  # it is installed here, where packages can be downloaded
     pytest = [sys.executable, "-m", "pytest", "--override-ini=python_files=check_*.py", str(Path(__file__).parent)]
     return subprocess.run(isolated([*pytest, *arguments]), check=False).returncode
 

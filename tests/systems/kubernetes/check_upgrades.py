@@ -1,24 +1,24 @@
 """What the last release installed is upgraded in place, and rolled back."""
 
-from tests.contract.upgrade.conftest import COMMITS, python_of
+from tests.contract.upgrade.conftest import COMMITS, LAST, LAST_LEVEL, python_of
 from tests.support.server_process import ROOT
 from tests.systems.interop.helm_chart import CHART
 from znoded import __version__
 
 
 def test_the_last_chart_is_upgraded_and_rolled_back(release):
-    release.kubelet.images["0.9.0"] = python_of("0.9").parent
-    release.shell(f"mkdir old; git -c safe.directory='*' -C {ROOT} archive {COMMITS['0.9']} | tar -x -C old")
+    release.kubelet.images[f"{LAST}.0"] = python_of(LAST).parent
+    release.shell(f"mkdir old; git -c safe.directory='*' -C {ROOT} archive {COMMITS[LAST]} | tar -x -C old")
     release.install("proxies.replicas=1", release.kubelet.directory / "old/charts/znoded")
     release.settle(3)
-    hold = """'pods.env=[{"name": "ZNODED_HOLD_FEATURE_LEVEL", "value": "6"}]'"""
+    hold = f"""'pods.env=[{{"name": "ZNODED_HOLD_FEATURE_LEVEL", "value": "{LAST_LEVEL}"}}]'"""
     release.shell(f"helm upgrade znoded {CHART} --reuse-values --set proxies.replicas=1 --set-json {hold}")
     release.settle(3)
     assert release.pod(0).container["image"] == f"znoded:{__version__}"
     assert "(held)" in release.shell("kubectl exec znoded-0 -- znoded status")
     release.shell("helm rollback znoded 1")
     release.settle(3)
-    assert release.pod(0).container["image"] == "znoded:0.9.0"
+    assert release.pod(0).container["image"] == f"znoded:{LAST}.0"
 
 
 def test_a_member_without_a_stop_hook_is_removed_by_hand(release):

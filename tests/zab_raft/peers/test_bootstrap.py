@@ -20,9 +20,8 @@ from znoded.zab_raft.peers.bootstrap import (
     Welcome,
     decide,
 )
-from znoded.zab_raft.peers.join_wire import JoinFormat
+from znoded.zab_raft.peers.join_wire import decode_response, encode_response
 
-decode_response, encode_response = JoinFormat().decode_response, JoinFormat().encode_response
 SAME = Empty(b"digest")
 TABLE = Table(b"digest", frozenset({1, 2, 3}), {number: f"host{number}:2888" for number in (1, 2, 3, 4)})
 WELCOME = Welcome(bytes(range(16)), 3, True, b"roster", {1: (1, "a:1"), 3: (3, "b:2")})

@@ -14,16 +14,16 @@ from znoded.zab_raft.peers.handshake import (
     HANDSHAKE_BYTES_LIMIT,
     Accepting,
     Dialling,
-    Format,
     Hello,
     Mistrusted,
     Purpose,
     Refused,
+    encode_hello,
+    verdict,
 )
 from znoded.zab_raft.peers.identity import INCARNATION_BYTES, Identity
 from znoded.zab_raft.peers.levels import Levels
 
-verdict = Format().verdict
 VERSIONS = Levels().versions
 SECRET = b"open sesame"
 FIRST = Identity(bytes(16), 1, 11, bytes([1]) * INCARNATION_BYTES)
@@ -167,14 +167,32 @@ def test_a_hello_of_another_format_gets_one_more_try():
     assert (dialling.receive_reply(accepting.reply), dialling.versions) == (SECOND, VERSIONS)
 
 
+def test_a_dialler_of_the_last_release_may_begin_in_format_1():
+    dialling, accepting = pair()
+    assert accepting.receive_hello(b"znoded peer\n\0\1\1", SECOND, VERSIONS) is None
+    assert accepting.reply.startswith(b"znoded peer\n\0\2\4")  # that release then repeats its hello in format 2
+    assert accepting.receive_hello(dialling.hello, SECOND, VERSIONS) == hello()
+
+
+def test_either_side_names_both_ways_on_for_a_peer_that_has_only_format_1():
+    refusal = b"znoded peer\n\0\1\4peer protocol mismatch"
+    ways_on = r"runs znoded 0\.9 or earlier.* stop all servers .* go through 0\.10\.0"
+    dialling, accepting = pair()
+    with pytest.raises(Mistrusted, match=ways_on):
+        dialling.receive_reply(refusal)
+    accepting.receive_hello(b"znoded peer\n\0\1\1", SECOND, VERSIONS)
+    with pytest.raises(Mistrusted, match=ways_on):
+        accepting.receive_hello(refusal, SECOND, VERSIONS)
+
+
 @pytest.mark.parametrize("cut", [0, 3, 16, 80])
 def test_a_cut_hello_is_none(cut: int) -> None:
     with pytest.raises(JuteError):
-        pair()[1].receive_hello(Format().encode_hello(hello())[:cut], SECOND, VERSIONS)
+        pair()[1].receive_hello(encode_hello(hello())[:cut], SECOND, VERSIONS)
 
 
 def test_an_address_that_is_not_text_is_refused() -> None:
-    payload = Format().encode_hello(hello()).replace(b"first.example", b"\xff" * 13)
+    payload = encode_hello(hello()).replace(b"first.example", b"\xff" * 13)
     with pytest.raises(JuteError, match="not text"):
         pair()[1].receive_hello(payload, SECOND, VERSIONS)
 

@@ -1,4 +1,4 @@
-"""The requests and responses of a member that joins, in today's format and in that of the last release."""
+"""The requests and responses of a member that joins."""
 
 import pytest
 from hypothesis import assume, given
@@ -6,11 +6,17 @@ from hypothesis import strategies as st
 
 from znoded.jute.primitives import JuteError
 from znoded.zab_raft.causes import Cause, Reason
-from znoded.zab_raft.peers import release_0_9
 from znoded.zab_raft.peers.bootstrap import UNUSED, Blocked, Denied, Empty, JoinRequest, Seeded, SeedMark, Welcome
-from znoded.zab_raft.peers.join_wire import REQUEST_BYTES_LIMIT, JoinFormat, Lines, Query
+from znoded.zab_raft.peers.join_wire import (
+    REQUEST_BYTES_LIMIT,
+    Lines,
+    Query,
+    decode_request,
+    decode_response,
+    encode_request,
+    encode_response,
+)
 
-FORMS = {"today": JoinFormat(), "0.9": release_0_9._JoinFormat()}
 WELCOME = Welcome(bytes(range(16)), 3, True, b"roster", {1: (1, "a:1"), 3: (3, "b:2")})
 ADDRESSES = st.text(max_size=20)
 VOTERS = st.sampled_from([b"", b"v" * 32])
@@ -33,48 +39,43 @@ ANSWERS = st.one_of(
 )
 
 
-@pytest.fixture(params=FORMS)
-def form(request):
-    return FORMS[request.param]
+@given(ANSWERS)
+def test_an_answer_comes_back_as_it_was(answer):
+    assert decode_response(encode_response(answer)) == answer
 
 
-@given(st.sampled_from([*FORMS.values()]), ANSWERS)
-def test_an_answer_comes_back_as_it_was(form, answer):
-    assert form.decode_response(form.encode_response(answer)) == answer
-
-
-@given(st.sampled_from([*FORMS.values()]), ANSWERS, st.data())
-def test_damaged_answers_raise_nothing_but_jute_errors(form, answer, data: st.DataObject):
-    payload = bytearray(form.encode_response(answer))
+@given(ANSWERS, st.data())
+def test_damaged_answers_raise_nothing_but_jute_errors(answer, data: st.DataObject):
+    payload = bytearray(encode_response(answer))
     assume(payload)
     payload[data.draw(st.integers(0, len(payload) - 1))] = data.draw(st.integers(0, 255))
     try:
-        form.decode_response(bytes(payload[: data.draw(st.integers(0, len(payload)))]))
+        decode_response(bytes(payload[: data.draw(st.integers(0, len(payload)))]))
     except JuteError:
         pass
 
 
-def test_an_address_without_end_is_refused(form):
+def test_an_address_without_end_is_refused():
     with pytest.raises(JuteError, match="an address of 301 bytes"):
-        form.decode_response(form.encode_response(WELCOME._replace(members={1: (1, "x" * 301)})))
+        decode_response(encode_response(WELCOME._replace(members={1: (1, "x" * 301)})))
 
 
-def test_a_count_that_cannot_be_is_refused_before_anything_is_allocated(form):
-    payload = bytearray(form.encode_response(WELCOME._replace(members={})))
+def test_a_count_that_cannot_be_is_refused_before_anything_is_allocated():
+    payload = bytearray(encode_response(WELCOME._replace(members={})))
     payload[-10:-6] = b"\xff\xff\xff\xff"
     with pytest.raises(JuteError, match="4294967295 members in 6 bytes"):
-        form.decode_response(bytes(payload))
+        decode_response(bytes(payload))
 
 
 @pytest.mark.parametrize("cause", [None, Cause.NOT_RECORDED_YET, Cause.STILL_ANSWERS, Cause.UNUSED])
-def test_a_denial_keeps_its_cause_in_any_words(form, cause):
-    denied = form.decode_response(form.encode_response(Denied(3, Reason("no", cause))))
+def test_a_denial_keeps_its_cause_in_any_words(cause):
+    denied = decode_response(encode_response(Denied(3, Reason("no", cause))))
     assert (denied.raft_id, denied.reason.cause, denied.reason[-2:]) == (3, cause, "no")
 
 
 @pytest.mark.parametrize(
     "request_", [JoinRequest(), JoinRequest(wants_empty=True), JoinRequest(SeedMark(b"h" * 16, 9)), *Query]
 )
-def test_a_request_comes_back_as_it_was(form, request_):
-    assert form.decode_request(payload := form.encode_request(request_)) == request_
+def test_a_request_comes_back_as_it_was(request_):
+    assert decode_request(payload := encode_request(request_)) == request_
     assert len(payload) <= REQUEST_BYTES_LIMIT

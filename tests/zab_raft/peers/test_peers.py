@@ -277,7 +277,7 @@ def test_a_snapshot_without_its_state_is_refused(loop: Loop, member: Make) -> No
         (frame(b"hello?"), "bytes are needed"),
         (frame(b"x" * 100), "the peer is not a znoded member"),
         (2 * frame(b"znoded peer\n\0\7\1" + bytes(80)), "one side uses format 7, the other 2"),
-        (frame(b"znoded peer\n\0\1\3" + bytes(80)), "expected handshake part 1, got part 3"),
+        (frame(b"znoded peer\n\0\2\3" + bytes(80)), "expected handshake part 1, got part 3"),
         (b"\0", "closed during the handshake"),
     ],
 )

@@ -15,6 +15,7 @@ import click
 
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.admin_errors import unsupported_listener
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option
 from znoded.cli.progress import byte_progress
@@ -26,13 +27,12 @@ from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveR
 
 #: The read timeout is long because the member stores and verifies its whole checkpoint before it sends the first byte.
 READ_TIMEOUT_S = 600.0
-ALLOW_STALE = "--allow-stale"
 
 
 @click.command()
 @click.argument("file")
 @click.option("--verify", is_flag=True, help="Take no backup: prove that FILE can be restored.")
-@click.option(ALLOW_STALE, is_flag=True, help="Without a quorum, save what the member has. It may lack writes.")
+@click.option("--allow-stale", is_flag=True, help="Without a quorum, save what the member has. It may lack writes.")
 @json_option
 @source_options
 @admin_options
@@ -111,11 +111,8 @@ def _check_header(header: Header, url: str, file: str, allow_stale: bool) -> Non
 
     A restored cluster has a new id too, but higher zxids, so it may replace the backup that it came from.
     """
-    if not header.current and not allow_stale:  # a member of 0.9 sends it unasked
-        raise click.ClickException(
-            f"{url} reached no quorum, so its backup could lack acknowledged writes; nothing was saved; "
-            f"retry or use another member; to rescue what it has, give {ALLOW_STALE}"
-        )
+    if not header.current and not allow_stale:
+        raise unsupported_listener(url)
     if not _is_plain_file(file):
         return
     advice = "nothing was saved; name another file"

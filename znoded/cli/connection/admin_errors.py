@@ -20,4 +20,4 @@ class AdminError(click.ClickException):
 
 def unsupported_listener(url: str) -> AdminError:
     """Return the error for an HTTP server that lacks a route or a key which every supported server has."""
-    return AdminError(f"{url} is not the admin listener of znoded 0.9 or later")
+    return AdminError(f"{url} is not the admin listener of znoded 0.10 or later")

@@ -121,7 +121,7 @@ def query_server(dial: Dial, host: str, request: bytes) -> Server:
     if server := parse_server(response, host):
         return server
     if parse_release(response):
-        raise ConnectionRefusedError(0, "refused: it shows no cluster id, and may be older than znoded 0.9")
+        raise ConnectionRefusedError(0, "refused: it shows no cluster id, and may be older than znoded 0.10")
     is_serving = b"\nMode: " in response
     return Server(is_zookeeper=is_serving, has_leader=is_serving)
 

@@ -166,7 +166,6 @@ class _Pages:
 
     def __init__(self, connection: Connection, path: str, after: int, limit: int) -> None:
         self.admin = connection.admin
-        self._after = after
         self._chroot = connection.chroot
         self._query: dict[str, object] = {"path": connection.server_path(path), "after": after, "limit": limit}
         self.shown = self.hidden = self.omitted = self.oldest = 0
@@ -195,9 +194,6 @@ class _Pages:
             self.omitted += page.get("omitted", 0)
             self.oldest = page["oldest_revision"]
             for change in page["changes"]:
-                if change.get("last_revision", change["revision"]) <= self._after:  # release 0.9.0 ignores `after`
-                    cursor = None
-                    break
                 self.shown += 1
                 self.has_more = cursor is not None or change is not page["changes"][-1]
                 self.hides_authors |= _is_hidden(change["author"])

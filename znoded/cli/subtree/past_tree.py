@@ -28,6 +28,7 @@ from znoded.admin.responses.znodes import (
 )
 from znoded.cli.connection.admin_access import when_available
 from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_errors import unsupported_listener
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import shell_word, time_text
 from znoded.cli.subtree.paths import is_within, tree_order
@@ -96,12 +97,10 @@ class PastTree(TreeReader):
         after = self.connection.server_path(first.path)
         if len(quote(after)) > MAX_QUERY_CHARACTERS // 2:  # the query has two paths
             return None
-        page, chroot = self._fetch(SUBTREE, root, after=after, packed=1), self.connection.chroot
-        if "packed" in page:
-            self._page |= _unpack(page["packed"], chroot)
-        for fields in page["znodes"]:  # release 0.9.0 does not pack them
-            path = fields["path"].removeprefix(chroot)
-            self._page[path] = Znode(path, None) if "denied" in fields else znode_of(path, fields)
+        page = self._fetch(SUBTREE, root, after=after, packed=1)
+        if "packed" not in page:
+            raise unsupported_listener(self.connection.admin.url)
+        self._page |= _unpack(page["packed"], self.connection.chroot)
         return bool(page["more"])
 
     def children(self, path: str) -> list[str]:

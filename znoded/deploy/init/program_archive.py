@@ -62,7 +62,7 @@ def _check_wheels(program: Path, wheels: list[Path]) -> None:
 
 def _check_release(program: Path, release: str) -> None:
     if is_too_old(release):
-        raise _bad_program(f"{program} is znoded {release}; roll back to 0.9.0, and go on with that release's command")
+        raise _bad_program(f"{program} is znoded {release}; roll back to 0.10.0, and go on with that release's command")
 
 
 def _bad_program(message: str) -> click.BadParameter:

@@ -155,9 +155,9 @@ def _check_program(machine: Machine, mode: Mode) -> None:
 def too_old_error(name: str, release: str) -> InstallError:
     """Return the error for a member whose release the upgraded members would refuse."""
     return InstallError(
-        f"{name} has znoded {release}, and only members of 0.9.0 or later can be upgraded one at a time. Either take a "
-        "backup, stop all servers (`ansible members:proxies -b -a 'systemctl stop znoded'`), and roll out with this "
-        "release as --program. Or first upgrade to 0.9.0, with the command `znoded` of that release."
+        f"{name} has znoded {release}, and only members of 0.10.0 or later can be upgraded one at a time. Either take "
+        "a backup, stop all servers (`ansible members:proxies -b -a 'systemctl stop znoded'`), and roll out with this "
+        "release as --program. Or first upgrade to 0.10.0, with the command `znoded` of that release."
     )
 
 

@@ -18,7 +18,7 @@ class InstallError(Exception):
 def is_too_old(release: str) -> bool:
     """Return whether `release`, such as "0.8.0", is known to be before the last one, and so cannot be a peer."""
     found = re.match(r"([0-9]+)\.([0-9]+)", release)
-    return found is not None and (int(found[1]), int(found[2])) < (0, 9)
+    return found is not None and (int(found[1]), int(found[2])) < (0, 10)
 
 
 @dataclass(frozen=True)

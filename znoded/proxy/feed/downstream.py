@@ -232,7 +232,7 @@ class Downstream:
             invites=feed.invites,
         )
         self.is_welcomed = True
-        self.send_now(wire.encode_welcome(welcome, self._connection.hello.versions.supported))
+        self.send_now(wire.encode_welcome(welcome))
 
     def _subscribe(self, position: Position | None, history_bytes: int) -> None:
         feed = self._feed
@@ -285,15 +285,15 @@ class Downstream:
         backend = self._feed.backend
         if kind == Kind.SUBSCRIBE and self.is_welcomed and not self._got_subscribe:
             self._handle_subscribe(reader)
-        elif not self._got_subscribe and kind in (*wire.TELLS, Kind.READ):
+        elif not self._got_subscribe and kind in (Kind.TELL, Kind.READ):
             self._handle_report(kind, reader)
         elif not self.is_subscribed:
             raise JuteError(f"the proxy sent a frame of kind {kind} before it had subscribed")
         elif kind == Kind.READ:
             self._propose_held()
             backend.confirm_reads(partial(self._read_confirmed, reader.long()))
-        elif kind in wire.TELLS:
-            self._pass_report(kind, reader)
+        elif kind == Kind.TELL:
+            self._pass_report(reader)
         elif kind in ALLOWED_OPS:
             self._propose(Kind(kind), wire.decode_list(reader))
         elif kind == Kind.OPEN:
@@ -328,13 +328,13 @@ class Downstream:
         if not self._feed.availability.serving:
             raise JuteError("the proxy sent a report to a server that is starting or stopping")
         self.only_reports = True
-        if kind in wire.TELLS:
-            self._pass_report(kind, reader)
+        if kind == Kind.TELL:
+            self._pass_report(reader)
         else:
             self._feed.confirm_reports(partial(self._read_confirmed, reader.long()))
 
-    def _pass_report(self, kind: int, reader: Reader) -> None:
-        if report := wire.decode_report(kind, reader):
+    def _pass_report(self, reader: Reader) -> None:
+        if report := wire.rest(reader):
             self._feed.backend.send_to_leader(report)
 
     def _handle_subscribe(self, reader: Reader) -> None:

@@ -26,7 +26,6 @@ from typing import Any, NamedTuple
 from znoded.config.schema import MAX_FRAME_BYTES, MIB
 from znoded.jute.primitives import INT, LONG, JuteError, Reader
 from znoded.tree.tree import Tree
-from znoded.zab_raft.peers import release_0_9
 from znoded.zab_raft.replica.fitness.ranking import FIT
 
 #: A list is continued in a new frame once the current frame has this many bytes.
@@ -42,7 +41,7 @@ FEW_PROXIES = 3
 _HEAD = Struct(">iB")
 #: The read's number, whether the upstream accepts writes, and the `summary` of its tree. `HEALTH` follows.
 CONFIRMED = Struct(">q?qqq")
-#: The upstream's health grade, the cluster's fsync time in ms, and `Backend.sessions_only`, which 0.9 does not send.
+#: The upstream's health grade, the cluster's fsync time in ms, and `Backend.sessions_only`.
 HEALTH = Struct(">BI?")
 #: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
 NO_READ = 0
@@ -81,8 +80,6 @@ class Kind(IntEnum):
     #: Long: an increasing read number. CONFIRMED answers it and all lower numbers, but only while there is a leader.
     READ = 13
     CONFIRMED = 14
-    #: What 0.9 sends in place of `TELL`.
-    TELL_OF_0_9 = 15
     #: TELL frames may have been lost: the proxy reports its sessions again, and repeats its reads after that.
     RETELL = 16
     #: A tenant usage report, in either direction.
@@ -97,11 +94,8 @@ class Kind(IntEnum):
     DIGEST = 31
     #: In either direction: a message of a `ClusterSurvey`.
     SURVEY = 32
-    #: A session report, for `Backend.send_to_leader`. An empty one is a keep-alive. It needs feature level 7.
+    #: A session report, for `Backend.send_to_leader`. An empty one is a keep-alive.
     TELL = 33
-
-
-TELLS = (Kind.TELL, Kind.TELL_OF_0_9)
 
 
 class Position(NamedTuple):
@@ -192,11 +186,6 @@ def rest(reader: Reader) -> bytes:
     return reader.data[reader.position :]
 
 
-def decode_health(reader: Reader) -> tuple[int, int, bool]:
-    """Return the `HEALTH` at the end of a CONFIRMED frame. A missing field is 0, which as a grade is `FIT`."""
-    return HEALTH.unpack_from(rest(reader) + bytes(HEALTH.size))
-
-
 def encode_list(kind: Kind, items: Sequence[bytes], head: bytes = b"") -> bytes:
     """Encode a frame that contains `head` followed by a list of `items`."""
     return encode(kind, head, pack(f">{len(items) + 1}I", len(items), *map(len, items)), *items)
@@ -236,29 +225,17 @@ def command_frames(first_index: int, commands: Sequence[bytes]) -> Iterator[byte
         first_index += len(chunk)
 
 
-def encode_report(report: bytes, level: int) -> bytes:
-    """Encode a session report for an upstream that supports the feature level `level`."""
-    if release_0_9.is_spoken(level):
-        return encode(Kind.TELL_OF_0_9, release_0_9.report_for(report))
-    return encode(Kind.TELL, report)
+def encode_welcome(welcome: Welcome) -> bytes:
+    return encode(Kind.WELCOME, json.dumps(welcome._asdict()).encode())
 
 
-def decode_report(kind: int, reader: Reader) -> bytes:
-    return release_0_9.report_from(rest(reader)) if kind == Kind.TELL_OF_0_9 else rest(reader)
-
-
-def encode_welcome(welcome: Welcome, level: int) -> bytes:
-    """Encode a WELCOME frame for a proxy that supports the feature level `level`."""
-    return encode(Kind.WELCOME, json.dumps(release_0_9.welcome_for(level, welcome._asdict())).encode())
-
-
-def decode_welcome(reader: Reader, level: int) -> Welcome:
-    """Decode the WELCOME of an upstream that supports `level`, without fields of later versions. Raises JuteError."""
+def decode_welcome(reader: Reader) -> Welcome:
+    """Decode a WELCOME frame, ignoring fields from later versions. Raises JuteError."""
     fields = _json(reader)
     if isinstance(fields, dict) and all(type(fields.get(name)) is kind for name, kind in _WELCOME_TYPES.items()):
         welcome = Welcome._make(map(fields.get, Welcome._fields))
         if {*map(type, welcome.members)} <= {int} and {*map(type, welcome.left_behind)} <= {str}:
-            return welcome._replace(settings=release_0_9.settings_from(level, welcome.settings))
+            return welcome
     raise JuteError("invalid welcome frame")
 
 

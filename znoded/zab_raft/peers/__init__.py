@@ -4,6 +4,5 @@ Start at `peers.py`, the replica's interface to this package. An outgoing messag
 through `link.py` (reconnection) and `lanes.py` (two connections per member) to a connection made by `dialler.py`.
 Incoming connections arrive at `acceptor.py`. Both ends run `handshake.py`, and `gate.py` accepts or rejects the peer. A
 member that has no cluster yet polls the others in `join.py`, and `bootstrap.py` decides what it does. Snapshots go from
-`snapshot_send.py` to `snapshot_receive.py` on a connection of their own. `release_0_9.py` has the last release's
-wire formats.
+`snapshot_send.py` to `snapshot_receive.py` on a connection of their own.
 """

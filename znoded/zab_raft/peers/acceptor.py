@@ -12,9 +12,8 @@ from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, PeerConnection
 from znoded.zab_raft.peers.gate import Gate, not_joined
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Hello, Mistrusted, Purpose, Refused
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, Refused, verdict
 from znoded.zab_raft.peers.refusal_log import RefusalLog
-from znoded.zab_raft.peers.release_0_9 import Accepting
 
 #: The maximum number of connections with an unfinished handshake, from all hosts together.
 MAX_HANDSHAKES = 64
@@ -71,7 +70,7 @@ class Incoming(PeerConnection):
         self._accepted = True
         self.sends_bulk = self.hello.purpose is Purpose.PROXY
         self._acceptor.remove_pending(self)
-        self.send_handshake(self.handshake.format.verdict())
+        self.send_handshake(verdict())
         self._acceptor.handler.accepted(self, self.hello)
 
     def _hello_received(self, payload: bytes, gate: Gate) -> None:

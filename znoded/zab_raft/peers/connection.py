@@ -23,7 +23,7 @@ from znoded.net.sender import sender_for
 from znoded.net.socket_options import allow_bulk, detect_dead_peer, fit_reads, push, retransmit_quickly, tcp_socket_of
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 from znoded.zab_raft.causes import Reason
-from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Accepting, Dialling, Mistrusted, Refused
+from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Accepting, Dialling, Mistrusted, Refused, verdict
 
 #: The approximate size of each write when the queue is flushed to the transport.
 FLUSH_BYTES = 1 << 20
@@ -236,7 +236,7 @@ class PeerConnection(Protocol):
         try:
             self.handshake_received(payload)
         except Mistrusted as error:
-            self.send_handshake(self.handshake.format.verdict(error.reason))
+            self.send_handshake(verdict(error.reason))
             self.refused(error.reason)
             self.close_when_sent()
         except Refused as error:

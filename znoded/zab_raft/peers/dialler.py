@@ -21,13 +21,19 @@ from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.causes import HANDSHAKE_FAILS, Cause, cause_of
 from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
 from znoded.zab_raft.peers.gate import Gate, not_joined, why_not_expected
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Hello, Mistrusted, Purpose, Refused
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
 from znoded.zab_raft.peers.identity import Identity
-from znoded.zab_raft.peers.join_wire import REQUEST_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, Lines, Query
+from znoded.zab_raft.peers.join_wire import (
+    REQUEST_BYTES_LIMIT,
+    RESPONSE_BYTES_LIMIT,
+    Lines,
+    Query,
+    decode_response,
+    encode_request,
+)
 from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.refusal_log import RefusalLog
-from znoded.zab_raft.peers.release_0_9 import Dialling, join_format
 
 #: The initial connect timeout. Short, so that a restarted host is reached soon; it doubles for slow addresses.
 CONNECT_TIMEOUT_S = 1.0
@@ -126,16 +132,15 @@ class Dialled(PeerConnection):
     def request(self, query: Query) -> Deferred[str]:
         """Send one query, fire with the lines and close. Fires with "" if the peer closes; fails on a timeout."""
         response: Deferred[str] = Deferred(lambda _: self.close())
-        form = join_format(self.handshake.format)
 
         def end(lines: object) -> None:
             if not response.called:
                 response.callback(lines.text if isinstance(lines, Lines) else "")
             self.close()
 
-        self.open(REQUEST_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, lambda payload: end(form.decode_response(payload)))
+        self.open(REQUEST_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, lambda payload: end(decode_response(payload)))
         self.on_ended = end
-        self.send(frame(form.encode_request(query)))
+        self.send(frame(encode_request(query)))
         return response.addTimeout(SILENCE_S, self._reactor)
 
     def connectionMade(self) -> None:
@@ -147,9 +152,7 @@ class Dialled(PeerConnection):
         self.send_handshake(self.handshake.hello)
 
     def handshake_received(self, payload: bytes) -> None:
-        if self.handshake.starts_over(payload):
-            self.send_handshake(self.handshake.hello)
-        elif not self._replied:
+        if not self._replied:
             self._check_reply(payload)
             self._replied = True
             self.send_handshake(self.handshake.proof)

@@ -11,7 +11,8 @@ therefore be neither replayed nor reflected. Without a secret, the proof is empt
 side may send a verdict with a reason and close.
 
 A hello in another format is answered by a verdict with `Cause.FORMAT`. The dialler may then send one more hello, in the
-verdict's format. That lets a later release change the format.
+verdict's format. That lets a release change the format. A proxy of 0.10 needs it, as does a member of 0.10 below
+feature level 7: their first hello has format 1, which is that of earlier releases.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from znoded.common.input_files import secret_text
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.zab_raft.causes import Cause, Reason, cause_of, decode_reason, encode_reason
 from znoded.zab_raft.peers.identity import Identity
-from znoded.zab_raft.peers.levels import PROCESS_BYTES, Versions
+from znoded.zab_raft.peers.levels import PROCESS_BYTES, Versions, too_old
 
 #: The maximum size of a handshake payload.
 HANDSHAKE_BYTES_LIMIT = 1024
@@ -34,6 +35,7 @@ ADDRESS_BYTES_LIMIT = 300
 REASON_BYTES_LIMIT = 400
 
 _MAGIC = b"znoded peer\n"
+_FORMAT = 2
 _HEAD = Struct(f">{len(_MAGIC)}sHB")
 _IDENTITY = Struct(">16sIQ16s")
 _HELLO = Struct(">BI")
@@ -88,102 +90,40 @@ class Hello(NamedTuple):
     nonce: bytes
 
 
-class Format:
-    """Encodes and decodes the messages of a handshake. Decoding raises JuteError, or Mistrusted for another format."""
+def encode_hello(hello: Hello) -> bytes:
+    target = _HELLO.pack(hello.purpose, hello.to_number) + encode_buffer(hello.address.encode())
+    versions = _encode_versions(hello.versions, hello.nonce)
+    return _head(_HELLO_KIND) + _encode_identity(hello.identity) + target + versions
 
-    number = 2
 
-    def encode_versions(self, versions: Versions, nonce: bytes) -> bytes:
-        supported, required, allowed, release, process = versions
-        return encode_buffer(_VERSIONS.pack(supported, required, allowed, *release, process)) + nonce
-
-    def decode_versions(self, reader: Reader) -> tuple[Versions, bytes]:
-        supported, required, allowed, *release, process = Reader(reader.buffer() or b"").unpack(_VERSIONS)
-        (nonce,) = reader.unpack(_NONCE)
-        return Versions(supported, required, allowed, tuple(release), process), nonce
-
-    def encode_reason(self, reason: str) -> bytes:
-        return encode_reason(reason)
-
-    def decode_reason(self, payload: bytes) -> Reason:
-        return decode_reason(payload)
-
-    def encode_hello(self, hello: Hello) -> bytes:
-        target = _HELLO.pack(hello.purpose, hello.to_number) + encode_buffer(hello.address.encode())
-        versions = self.encode_versions(hello.versions, hello.nonce)
-        return self.head(_HELLO_KIND) + _encode_identity(hello.identity) + target + versions
-
-    def decode_hello(self, payload: bytes) -> Hello:
-        reader = self.body(payload, _HELLO_KIND)
-        identity = _decode_identity(reader)
-        purpose, to_number = reader.unpack(_HELLO)
-        address = reader.buffer() or b""
-        versions, nonce = self.decode_versions(reader)
-        if reader.remaining or len(address) > ADDRESS_BYTES_LIMIT or purpose not in Purpose._value2member_map_:
-            raise JuteError("invalid hello message")
-        try:
-            return Hello(Purpose(purpose), identity, to_number, address.decode(), versions, nonce)
-        except UnicodeDecodeError as error:
-            raise JuteError("the address in a hello is not text") from error
-
-    def verdict(self, reason: str = "") -> bytes:
-        """Encode the final handshake message: a rejection for `reason`, or an acceptance if `reason` is empty."""
-        return self.head(_VERDICT_KIND) + (self.encode_reason(reason)[:REASON_BYTES_LIMIT] if reason else b"")
-
-    def head(self, kind: int) -> bytes:
-        return _HEAD.pack(_MAGIC, self.number, kind)
-
-    def body(self, payload: bytes, kind: int) -> Reader:
-        """Check a message's format and kind, and return a reader for the rest. Raises Refused for a rejection."""
-        if why := self.why_not(payload):
-            raise Mistrusted(why)
-        reader = Reader(payload)
-        *_, found = reader.unpack(_HEAD)
-        if found == _VERDICT_KIND and reader.remaining:
-            raise Refused(self.decode_reason(payload[_HEAD.size : _HEAD.size + REASON_BYTES_LIMIT]))
-        if found != kind:
-            raise JuteError(f"expected handshake part {kind}, got part {found}")
-        return reader
-
-    def why_not(self, payload: bytes) -> str:
-        """Return an error text if a message has another format, or else ""."""
-        magic, number, _ = Reader(payload).unpack(_HEAD)
-        if magic != _MAGIC:
-            raise JuteError("the peer is not a znoded member")
-        if number == self.number:
-            return ""
-        text = f"peer protocol mismatch: one side uses format {number}, the other {self.number}; upgrade the older one"
-        return Reason(text, Cause.FORMAT)
+def verdict(reason: str = "") -> bytes:
+    """Encode the final handshake message: a rejection for `reason`, or an acceptance if `reason` is empty."""
+    return _head(_VERDICT_KIND) + (encode_reason(reason)[:REASON_BYTES_LIMIT] if reason else b"")
 
 
 class Dialling:
     """The dialler's side of one handshake. The caller sends `hello`, and then `proof` after the reply."""
 
     def __init__(self, hello: Hello, secret: bytes) -> None:
-        self.format = Format()
-        self._hello = hello
+        self.hello = encode_hello(hello)
         self._secret = secret
-
-    @property
-    def hello(self) -> bytes:
-        return self.format.encode_hello(self._hello)
 
     def receive_reply(self, payload: bytes) -> Identity:
         """Verify the acceptor's reply, set `proof` and `versions`, and return the acceptor's identity.
 
         Raises JuteError, Mistrusted or Refused.
         """
-        reader = self.format.body(payload, _REPLY_KIND)
+        reader = _body(payload, _REPLY_KIND)
         identity = _decode_identity(reader)
-        self.versions, _ = self.format.decode_versions(reader)
+        self.versions, _ = _decode_versions(reader)
         transcript = _transcript(self.hello, payload[: reader.position])
         _check_proof(self._secret, b"acceptor", transcript, payload[reader.position :])
-        self.proof = self.format.head(_PROOF_KIND) + _proof(self._secret, b"dialer", transcript)
+        self.proof = _head(_PROOF_KIND) + _proof(self._secret, b"dialer", transcript)
         return identity
 
     def receive_verdict(self, payload: bytes) -> None:
         """Check the acceptor's final message. Raises Refused if it is a rejection, or JuteError if it is malformed."""
-        self.format.body(payload, _VERDICT_KIND)
+        _body(payload, _VERDICT_KIND)
 
 
 class Accepting:
@@ -191,7 +131,6 @@ class Accepting:
 
     def __init__(self, nonce: bytes, secret: bytes, proxy_secret: bytes | None = None) -> None:
         """Prepare the handshake. If `proxy_secret` is given, proxies authenticate with it instead of `secret`."""
-        self.format = Format()
         self.reply = b""
         self._nonce = nonce
         self._secret = secret
@@ -202,23 +141,76 @@ class Accepting:
 
         Raises JuteError, Mistrusted or Refused.
         """
-        if not self.reply and (why := self.format.why_not(payload)):
-            self.reply = self.format.verdict(why)
+        if not self.reply and (why := _why_other_format(payload)):
+            self.reply = verdict(why)
             return None
-        hello = self.format.decode_hello(payload)
+        hello = _decode_hello(payload)
         if hello.purpose is Purpose.PROXY and self._proxy_secret is not None:
             self._secret = self._proxy_secret
-        body = (
-            self.format.head(_REPLY_KIND) + _encode_identity(own) + self.format.encode_versions(versions, self._nonce)
-        )
+        body = _head(_REPLY_KIND) + _encode_identity(own) + _encode_versions(versions, self._nonce)
         self._transcript = _transcript(payload, body)
         self.reply = body + _proof(self._secret, b"acceptor", self._transcript)
         return hello
 
     def receive_proof(self, payload: bytes) -> None:
         """Verify the dialler's proof of the shared secret. Raises JuteError, Mistrusted or Refused."""
-        reader = self.format.body(payload, _PROOF_KIND)
+        reader = _body(payload, _PROOF_KIND)
         _check_proof(self._secret, b"dialer", self._transcript, payload[reader.position :])
+
+
+def _head(kind: int) -> bytes:
+    return _HEAD.pack(_MAGIC, _FORMAT, kind)
+
+
+def _body(payload: bytes, kind: int) -> Reader:
+    """Check a message's format and kind, and return a reader for the rest. Raises JuteError, Mistrusted or Refused."""
+    if why := _why_other_format(payload):
+        raise Mistrusted(why)
+    reader = Reader(payload)
+    *_, found = reader.unpack(_HEAD)
+    if found == _VERDICT_KIND and reader.remaining:
+        raise Refused(decode_reason(payload[_HEAD.size : _HEAD.size + REASON_BYTES_LIMIT]))
+    if found != kind:
+        raise JuteError(f"expected handshake part {kind}, got part {found}")
+    return reader
+
+
+def _why_other_format(payload: bytes) -> str:
+    """Return an error text if a message has another format, or else ""."""
+    magic, number, _ = Reader(payload).unpack(_HEAD)
+    if magic != _MAGIC:
+        raise JuteError("the peer is not a znoded member")
+    if number == _FORMAT:
+        return ""
+    if number < _FORMAT:
+        return Reason(too_old("the peer", "0.9 or earlier"), Cause.FORMAT)
+    text = f"peer protocol mismatch: one side uses format {number}, the other {_FORMAT}; upgrade the older one"
+    return Reason(text, Cause.FORMAT)
+
+
+def _decode_hello(payload: bytes) -> Hello:
+    reader = _body(payload, _HELLO_KIND)
+    identity = _decode_identity(reader)
+    purpose, to_number = reader.unpack(_HELLO)
+    address = reader.buffer() or b""
+    versions, nonce = _decode_versions(reader)
+    if reader.remaining or len(address) > ADDRESS_BYTES_LIMIT or purpose not in Purpose._value2member_map_:
+        raise JuteError("invalid hello message")
+    try:
+        return Hello(Purpose(purpose), identity, to_number, address.decode(), versions, nonce)
+    except UnicodeDecodeError as error:
+        raise JuteError("the address in a hello is not text") from error
+
+
+def _encode_versions(versions: Versions, nonce: bytes) -> bytes:
+    supported, required, allowed, release, process = versions
+    return encode_buffer(_VERSIONS.pack(supported, required, allowed, *release, process)) + nonce
+
+
+def _decode_versions(reader: Reader) -> tuple[Versions, bytes]:
+    supported, required, allowed, *release, process = Reader(reader.buffer() or b"").unpack(_VERSIONS)
+    (nonce,) = reader.unpack(_NONCE)
+    return Versions(supported, required, allowed, tuple(release), process), nonce
 
 
 def _encode_identity(identity: Identity) -> bytes:

@@ -27,8 +27,7 @@ from znoded.zab_raft.peers.bootstrap import (
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
-from znoded.zab_raft.peers.join_wire import RESPONSE_BYTES_LIMIT, Lines
-from znoded.zab_raft.peers.release_0_9 import join_format
+from znoded.zab_raft.peers.join_wire import RESPONSE_BYTES_LIMIT, Lines, decode_response, encode_request
 
 #: The timeout of a round, which ends earlier if every member has responded or failed. After a timeout it doubles, up to
 #: the maximum, because the network may be slow or a member busy.
@@ -117,10 +116,10 @@ class Joiner:
             RESPONSE_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, partial(self._response_received, number, connection)
         )
         connection.on_ended = partial(self._ended, number)
-        connection.send(frame(join_format(connection.handshake.format).encode_request(self.table.request)))
+        connection.send(frame(encode_request(self.table.request)))
 
     def _response_received(self, number: int, connection: Dialled, payload: bytes) -> None:
-        response = join_format(connection.handshake.format).decode_response(payload)
+        response = decode_response(payload)
         if isinstance(response, Lines):
             raise JuteError("server lines in response to a join request")
         self._responses[number] = response

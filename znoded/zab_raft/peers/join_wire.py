@@ -26,9 +26,9 @@ REQUEST_BYTES_LIMIT = 64
 RESPONSE_BYTES_LIMIT = 1 << 20
 
 #: A `SeedMark`.
-MARK = Struct(f">{HISTORY_BYTES}sq")
+_MARK = Struct(f">{HISTORY_BYTES}sq")
 #: A raft id.
-DENIED = Struct(">Q")
+_DENIED = Struct(">Q")
 _BYTE = Struct(">B")
 _JOIN_HEAD = Struct(">B?")
 _WELCOME = Struct(">16sQ?I")
@@ -67,58 +67,60 @@ class Kind(IntEnum):
     LINES = 6
 
 
-class JoinFormat:
-    """Encodes and decodes requests and responses. Decoding raises JuteError."""
-
-    def encode_request(self, request: Request) -> bytes:
-        if isinstance(request, Query):
-            return bytes([request])
-        return bytes([_JOIN, request.wants_empty]) + (MARK.pack(*request.seed) if request.seed else b"")
-
-    def decode_request(self, payload: bytes) -> Request:
-        reader = Reader(payload)
-        if payload[:1] != bytes([_JOIN]):
-            return _decode_code(reader, Query)
-        _, wants_empty = reader.unpack(_JOIN_HEAD)
-        return JoinRequest(SeedMark(*reader.unpack(MARK)) if reader.remaining else None, wants_empty)
-
-    def encode_response(self, response: Response | Lines) -> bytes:
-        match response:
-            case Empty(digest, voters):
-                return bytes([Kind.EMPTY]) + encode_buffer(digest) + encode_buffer(voters)
-            case Seeded(digest, zxid, history, was_standalone, voters):
-                seed = MARK.pack(history, zxid) + bytes([was_standalone])
-                return bytes([Kind.SEEDED]) + encode_buffer(digest) + encode_buffer(voters) + seed
-            case Blocked():
-                return bytes([Kind.BLOCKED, response])
-            case Welcome():
-                return bytes([Kind.WELCOME]) + encode_bindings(response.bindings.items()) + encode_welcome(response)
-            case Denied(raft_id, reason):
-                return bytes([Kind.DENIED]) + DENIED.pack(raft_id) + encode_reason(reason)
-            case Lines(query, text):
-                return bytes([Kind.LINES, query]) + text.encode()
-
-    def decode_response(self, payload: bytes) -> Response | Lines:
-        reader = Reader(payload)
-        match _decode_code(reader, Kind):
-            case Kind.EMPTY:
-                return Empty(reader.buffer() or b"", reader.buffer() or b"")
-            case Kind.SEEDED:
-                digest, voters, (history, zxid) = reader.buffer() or b"", reader.buffer() or b"", reader.unpack(MARK)
-                return Seeded(digest, zxid, history, any(reader.unpack(_BYTE)), voters)
-            case Kind.BLOCKED:
-                return _decode_code(reader, Blocked)
-            case Kind.WELCOME:
-                bindings = dict(read_bindings(reader))
-                return decode_welcome(reader)._replace(bindings=bindings)
-            case Kind.DENIED:
-                (raft_id,) = reader.unpack(DENIED)
-                return Denied(raft_id, decode_reason(payload[reader.position :]))
-            case Kind.LINES:
-                return Lines(_decode_code(reader, Query), payload[reader.position :].decode(errors="replace"))
+def encode_request(request: Request) -> bytes:
+    if isinstance(request, Query):
+        return bytes([request])
+    return bytes([_JOIN, request.wants_empty]) + (_MARK.pack(*request.seed) if request.seed else b"")
 
 
-def encode_welcome(welcome: Welcome) -> bytes:
+def decode_request(payload: bytes) -> Request:
+    """Decode a request. Raises JuteError."""
+    reader = Reader(payload)
+    if payload[:1] != bytes([_JOIN]):
+        return _decode_code(reader, Query)
+    _, wants_empty = reader.unpack(_JOIN_HEAD)
+    return JoinRequest(SeedMark(*reader.unpack(_MARK)) if reader.remaining else None, wants_empty)
+
+
+def encode_response(response: Response | Lines) -> bytes:
+    match response:
+        case Empty(digest, voters):
+            return bytes([Kind.EMPTY]) + encode_buffer(digest) + encode_buffer(voters)
+        case Seeded(digest, zxid, history, was_standalone, voters):
+            seed = _MARK.pack(history, zxid) + bytes([was_standalone])
+            return bytes([Kind.SEEDED]) + encode_buffer(digest) + encode_buffer(voters) + seed
+        case Blocked():
+            return bytes([Kind.BLOCKED, response])
+        case Welcome():
+            return bytes([Kind.WELCOME]) + encode_bindings(response.bindings.items()) + _encode_welcome(response)
+        case Denied(raft_id, reason):
+            return bytes([Kind.DENIED]) + _DENIED.pack(raft_id) + encode_reason(reason)
+        case Lines(query, text):
+            return bytes([Kind.LINES, query]) + text.encode()
+
+
+def decode_response(payload: bytes) -> Response | Lines:
+    """Decode a response. Raises JuteError."""
+    reader = Reader(payload)
+    match _decode_code(reader, Kind):
+        case Kind.EMPTY:
+            return Empty(reader.buffer() or b"", reader.buffer() or b"")
+        case Kind.SEEDED:
+            digest, voters, (history, zxid) = reader.buffer() or b"", reader.buffer() or b"", reader.unpack(_MARK)
+            return Seeded(digest, zxid, history, any(reader.unpack(_BYTE)), voters)
+        case Kind.BLOCKED:
+            return _decode_code(reader, Blocked)
+        case Kind.WELCOME:
+            bindings = dict(read_bindings(reader))
+            return _decode_welcome(reader)._replace(bindings=bindings)
+        case Kind.DENIED:
+            (raft_id,) = reader.unpack(_DENIED)
+            return Denied(raft_id, decode_reason(payload[reader.position :]))
+        case Kind.LINES:
+            return Lines(_decode_code(reader, Query), payload[reader.position :].decode(errors="replace"))
+
+
+def _encode_welcome(welcome: Welcome) -> bytes:
     """Encode a `Welcome` without its bindings."""
     head = _WELCOME.pack(welcome.cell, welcome.raft_id, welcome.is_initial, len(welcome.members))
     members = [
@@ -128,7 +130,7 @@ def encode_welcome(welcome: Welcome) -> bytes:
     return b"".join((head, *members, welcome.membership))
 
 
-def decode_welcome(reader: Reader) -> Welcome:
+def _decode_welcome(reader: Reader) -> Welcome:
     cell, raft_id, is_initial, count = reader.unpack(_WELCOME)
     if count * (_MEMBER.size + 4) > reader.remaining:
         raise JuteError(f"{count} members in {reader.remaining} bytes")

@@ -38,7 +38,7 @@ from znoded.zab_raft.peers.wire import FrameKind
 #: the leader for the read that follows.
 REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
 #: The frame kinds that use the control connection, besides Raft messages other than appends.
-CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL, FrameKind.TELL_OF_0_9, FrameKind.TRANSFER}
+CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL, FrameKind.TRANSFER}
 #: The size limit of each connection's send queue, and of the queue of held-back control frames.
 QUEUE_BYTES_LIMIT = 32 << 20
 #: Reports are buffered up to this size, so that they still fit into one small packet.

@@ -38,13 +38,16 @@ class Versions(NamedTuple):
 
     def why_unsupported(self, name: str) -> str:
         """Return an error text if this peer, called `name`, is older than the last release, or else ""."""
-        if self.release >= LAST_RELEASE:
-            return ""
-        last = release_name(LAST_RELEASE)
-        return (
-            f"{name} runs znoded {release_name(self.release)}, and {__version__} works only beside {last} or later; "
-            f"stop all servers and upgrade them together, or go through {last}, one server at a time"
-        )
+        return "" if self.release >= LAST_RELEASE else too_old(name, release_name(self.release))
+
+
+def too_old(name: str, release: str) -> str:
+    """Return the error text for a peer, called `name`, that runs a `release` before the last one."""
+    last = release_name(LAST_RELEASE)
+    return (
+        f"{name} runs znoded {release}, and {__version__} works only beside {last} or later; "
+        f"stop all servers and upgrade them together, or go through {last}, one server at a time"
+    )
 
 
 class Levels:

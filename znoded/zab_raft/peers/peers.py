@@ -45,7 +45,15 @@ from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.join import Joiner
-from znoded.zab_raft.peers.join_wire import REQUEST_BYTES_LIMIT, RESPONSE_BYTES_LIMIT, Lines, Query, Request
+from znoded.zab_raft.peers.join_wire import (
+    REQUEST_BYTES_LIMIT,
+    RESPONSE_BYTES_LIMIT,
+    Lines,
+    Query,
+    Request,
+    decode_request,
+    encode_response,
+)
 from znoded.zab_raft.peers.lanes import LaneDialler, Receipts
 from znoded.zab_raft.peers.link import Link
 from znoded.zab_raft.peers.liveness import SilenceWatch
@@ -54,7 +62,6 @@ from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.proxies import ProxyAccess
 from znoded.zab_raft.peers.refusal_log import RefusalLog
-from znoded.zab_raft.peers.release_0_9 import join_format
 from znoded.zab_raft.peers.snapshot_receive import SnapshotHandler, SnapshotReceiver
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream, StreamEvents
 from znoded.zab_raft.peers.wire import (
@@ -384,11 +391,6 @@ class Peers:
         """Return whether any packet to any member was lost recently."""
         return any(link.has_any_loss for link in self._links.values())
 
-    def level_of(self, raft_id: int) -> int:
-        """Return the feature level that the member supports; 0 while it is disconnected."""
-        link = self._links.get(raft_id)
-        return link.level if link else 0
-
     def allowed_level_of(self, raft_id: int) -> int:
         """Return the member's supported feature level, capped by its operator's limit; 0 while it is disconnected."""
         link = self._links.get(raft_id)
@@ -607,8 +609,7 @@ class Peers:
         self._handler.received(raft_id, kind, record)
 
     def _handle_request(self, connection: Incoming, payload: bytes) -> None:
-        form = join_format(connection.handshake.format)
-        connection.send(frame(form.encode_response(self._response_to(connection, form.decode_request(payload)))))
+        connection.send(frame(encode_response(self._response_to(connection, decode_request(payload)))))
 
     def _response_to(self, connection: Incoming, request: Request) -> Response | Lines:
         """Answer a peer that asks to join the cluster, or asks for `server.N` lines of this member's configuration."""

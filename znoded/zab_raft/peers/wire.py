@@ -49,8 +49,6 @@ class FrameKind(IntEnum):
     FORWARD = 2
     #: A `Change`: one change of the membership for the leader to propose.
     CHANGE = 3
-    #: Bytes, for the leader: what 0.9 sends in place of `TELL` and `TRANSFER`.
-    TELL_OF_0_9 = 4
     #: A `Required`: the feature level of everything that follows. The handler never sees it.
     LEVEL = 5
     #: A `DigestRequest` of the leader.

@@ -6,7 +6,6 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import AppendRequest, InstallSnapshot
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import ClusterAbandoned, Excluded
-from znoded.zab_raft.peers import release_0_9
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.wire import RAFT, Change, Forward, FrameKind, FrameRecord
@@ -39,7 +38,6 @@ class PeerEvents:
         elif isinstance(record, (Forward, Change)):
             running.proposals.forwarded(node, raft_id, record)
         elif isinstance(record, bytes):
-            kind, record = release_0_9.frame_from(kind, record)
             if kind not in (FrameKind.TELL, FrameKind.TRANSFER):
                 self._bus.deliver(raft_id, kind, record)
             elif node.role is Role.LEADER and kind is FrameKind.TRANSFER:

@@ -15,7 +15,6 @@ from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import CheckpointFailed, FilesChanged
 from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.peers import release_0_9
 from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
@@ -563,5 +562,4 @@ class Replica:
         return {raft.leader} - {NOBODY} if kind in TO_LEADER else self.membership.members.keys() - {raft.id}
 
     def _send(self, raft_id: int, kind: FrameKind, payload: bytes) -> None:
-        peers = self._startup.peers
-        peers.send(raft_id, *release_0_9.frame_for(peers.level_of(raft_id), kind, payload))
+        self._startup.peers.send(raft_id, kind, payload)

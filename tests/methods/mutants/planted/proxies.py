@@ -31,8 +31,8 @@ BUGS = by_name(
     Mutant(
         "a-proxy-reports-no-sessions",
         UPSTREAM,
-        "if (link := self._subscription.link) is not None:\n            self._subscription.send(wire.encode_report",
-        "return\n        if link := None:\n            self._subscription.send(wire.encode_report",
+        "if self._subscription.link is not None:\n            self._subscription.send(wire.encode(Kind.TELL",
+        "return\n        if None:\n            self._subscription.send(wire.encode(Kind.TELL",
     ),
     Mutant(
         "a-proxy-gives-proposals-once",

@@ -1,4 +1,4 @@
-"""Each exclusive lock of ours beside every other lock, with the real clients and with those of release 0.9.
+"""Each exclusive lock of ours beside every other lock, with the real clients and with those of the last release.
 
 A contender is a program that reads a lock's path, and prints `held` once it has the lock. After another line it
 releases the lock, and prints `released`.
@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.contract.upgrade.conftest import COMMITS, check_out, python_of, toml
-from tests.support.server_process import ServerProcess, free_port
+from tests.contract.upgrade.conftest import COMMITS, LAST, check_out, python_of, toml
+from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.systems.interop.java_programs import MODULE_SOURCES, compile_files, curator_class_path
 from tests.systems.interop.programs import Conversation
@@ -26,10 +26,10 @@ from znoded.recipes import FencedLock
 HERE = Path(__file__).parent
 OURS = ["recipe", "http", "command", "java"]
 OTHERS = ["kazoo-Lock", "kazoo-WriteLock", "kazoo-ReadLock", "curator-mutex", "curator-write", "curator-read", "go"]
-#: The server names the contenders of the HTTP API, so only a server of 0.9 has the old ones.
+#: The server names the contenders of the HTTP API, so only its own server has those of the last release.
 PAIRS = [
-    *product(["current"], OURS, [*OTHERS, *OURS, *(f"{each} 0.9" for each in OURS)]),
-    *product(["0.9"], OURS, ["http 0.9"]),
+    *product(["current"], OURS, [*OTHERS, *OURS, *(f"{each} {LAST}" for each in OURS)]),
+    *product([LAST], OURS, [f"http {LAST}"]),
 ]
 #: A release's environment has no h11, so it borrows ours.
 RUN_PYTHON = (
@@ -47,12 +47,10 @@ def command_of(parts, tmp_path_factory):
     @cache
     def java(release):
         directory = tmp_path_factory.mktemp("java")
-        sources = [MODULE_SOURCES / "FencedMutex.java", MODULE_SOURCES / "Lease.java"]
-        if release:  # its users copied the files, and added their package
-            check_out(COMMITS[release], directory, "examples/java")
-            sources = [directory / "examples/java" / source.name for source in sources]
-            for source in sources:
-                source.write_text(f"package znoded;\n{source.read_text()}")
+        folder = MODULE_SOURCES.relative_to(ROOT)
+        if release:
+            check_out(COMMITS[release], directory, str(folder))
+        sources = [(directory if release else ROOT) / folder / name for name in ("FencedMutex.java", "Lease.java")]
         sources.append(HERE / "Contender.java")
         return compile_files(parts, curator_class_path(parts), sources, directory)
 

@@ -59,7 +59,7 @@ class Report(NamedTuple):
     zone: str = ""
     #: Whether the sender has just seen that its data files are in place.
     has_files: bool = False
-    #: Whether a start would not find the sender's data. znoded 0.9 never says so.
+    #: Whether a start would not find the sender's data.
     has_lost_files: bool = False
 
     def encode(self) -> bytes:

@@ -323,7 +323,7 @@ class Digests:
             if raft_id not in voters or latest.values.get(raft_id) == verdict.value:
                 self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)
             elif raft_id in latest.values and (self._in_repair == raft_id or self._in_repair not in voters):
-                is_sent = self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)  # false for an old release
+                is_sent = self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)
                 self._in_repair = raft_id if is_sent else self._in_repair
 
 
