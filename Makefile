@@ -65,7 +65,7 @@ help: ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
 	@echo 'Each part of `make full` is a target too: $(PARTS)'
 
-run: $(VENV)/installed ## run one member: clients on 2181, admin on 127.0.0.1:8080, data in ./znoded-data
+run: $(VENV)/installed ## run one member: clients on localhost:2181, admin on 127.0.0.1:8080, data in ./znoded-data; ARGS="--client :2181" serves other machines
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
 
 # tests/support/tiers/tiers.toml says which tests a --tier has.

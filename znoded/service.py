@@ -28,7 +28,7 @@ class Options(FrontEndOptions):
     After parsing, `config` is the validated configuration, and `notes` has messages for the operator at startup.
     """
 
-    longdesc = "A coordination service for ZooKeeper clients. Without options: one member, ./znoded-data, tcp:2181."
+    longdesc = "A coordination service for ZooKeeper clients. Without options: ./znoded-data, and localhost:2181."
     optParameters = parameters(MEMBER_OPTIONS)
 
     def load(self, overrides: dict[str, object]) -> None:

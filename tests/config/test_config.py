@@ -34,7 +34,7 @@ def test_nothing_said_is_one_member_on_2181_with_its_admin_on_loopback() -> None
     config = parse({})
     assert config.member == 1
     assert config.data_dir == str(Path("znoded-data").absolute())
-    assert config.client.listen == ("tcp:2181",)
+    assert config.client.listen == ("tcp:2181:interface=localhost",)
     assert config.client.tls is None
     assert config.admin.listen == "tcp:8080:interface=127.0.0.1"
     assert config.limits == Limits()
@@ -228,7 +228,8 @@ def test_control_characters_and_quotes_survive_the_conversion_to_toml() -> None:
 def test_a_configuration_survives_its_conversion_to_toml(workdir: Path) -> None:
     proxy = {"cells": {"a": {"upstream": ["a:1"]}}, "routes": [{"port": 2181, "cell": "a"}]}
     table = {"admin": {"listen": ""}, "limits": {"keyspace_bytes": 0}, "words": {"allow": []}, "proxy": proxy}
-    assert tomllib.loads(to_toml(parse(table, {"tick_ms": 2000}))) == table | {"data_dir": f"{workdir}/znoded-data"}
+    always = {"data_dir": f"{workdir}/znoded-data", "client": {"listen": ["tcp:2181"]}}
+    assert tomllib.loads(to_toml(parse(table, {"tick_ms": 2000}))) == table | always
 
 
 names = st.sampled_from(["listen", "members", "1", "allow", "sasl_users", "x"])

@@ -6,10 +6,12 @@ import contextvars
 import dataclasses
 import os
 from collections.abc import Mapping
+from typing import cast
 
 from znoded.common.input_files import read_tables
 from znoded.config import zoo_cfg
 from znoded.config.checks import contradictions
+from znoded.config.default_listener import with_default_listener
 from znoded.config.fields import read_section
 from znoded.config.schema import Config
 from znoded.config.values import BASE_DIRECTORY, Problem, directory
@@ -97,6 +99,8 @@ def parse(
             merged["data_dir"] = directory(merged["data_dir"], "data_dir", []) or merged["data_dir"]
     config = reading.run(read_section, Config, merged, "", problems)
     if config:
+        if "listen" not in cast(Mapping[str, object], merged.get("client", {})):
+            config = with_default_listener(config, has_file=bool(table))
         problems.extend(contradictions(config))
     if config is None or problems:
         written = (dataclasses.replace(problem, key=_as_written(problem.key, origins or {})) for problem in problems)

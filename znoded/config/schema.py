@@ -43,6 +43,7 @@ NETWORKS = values.list_of(values.network, '["192.0.2.7", "10.0.0.0/24"]')
 class ClientConfig:
     """Where clients connect, and how their reads are answered."""
 
+    #: A standalone server has another default: see `default_listener`.
     listen: tuple[str, ...] = key(values.list_of(values.endpoint, '["127.0.0.1:2181"]'), ("tcp:2181",))
     reads: str = key(values.choice("linearizable", "serializable"), "linearizable", proxy=OnProxy.INHERITED)
     #: The load balancers whose connections begin with a PROXY header.

@@ -10,10 +10,12 @@ from znoded.config.schema import Config
 
 
 def to_toml(config: Config) -> str:
-    """Serialize `config` as TOML, with the data directory and every key that differs from its default."""
+    """Serialize `config` as TOML, with every key that differs from its default or whose default varies."""
     import tomlkit  # slow to import, and systemd runs `check-config` before each start
 
-    return tomlkit.dumps({"data_dir": config.data_dir} | _table(config))
+    table = {"data_dir": config.data_dir} | _table(config)
+    table["client"] = {"listen": list(config.client.listen)} | _table(config.client)
+    return tomlkit.dumps(table)
 
 
 def _table(section: Any) -> dict[str, Any]:

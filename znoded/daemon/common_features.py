@@ -16,6 +16,7 @@ from znoded.admin.listener.listeners import OperatorListeners
 from znoded.admin.listener.router import Router
 from znoded.api.transport.site import ApiSite
 from znoded.config import Config
+from znoded.config.default_listener import how_to_open
 from znoded.daemon.features import Feature
 from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.server import Hosting, Server, api_backend
@@ -119,6 +120,7 @@ class Workers:
     """Owns a server's client listeners and, if `client.workers` is set, the worker processes that serve its clients."""
 
     def __init__(self, config: Config, reactor: Reactor) -> None:
+        self._config = config
         self._pool = Pool(reactor, config) if config.client.workers else None
         self._listeners = self._pool.listeners if self._pool else Listeners(reactor)
 
@@ -168,3 +170,4 @@ class Workers:
         for how, addresses in (("", self._listeners.plain_addresses), (" with TLS", self._listeners.tls_addresses)):
             if addresses:
                 yield f"Clients connect{how} to {','.join(map(reached_at, addresses))}"
+        yield from how_to_open(self._config)

@@ -87,13 +87,16 @@ def test_the_options_are_those_of_the_plugin(command, plugin):
 @pytest.mark.parametrize(
     ("arguments", "listen"),
     [
-        (["serve"], ("tcp:2181:interface=127.0.0.1",)),
+        (["serve"], ("tcp:2181:interface=localhost",)),
         (["proxy", "--upstream=a:1", "--upstream=b:1"], ("tcp:2181:interface=127.0.0.1",)),
         (["serve", "--client=tcp:1", "--client=:2"], ("tcp:1", "tcp:2")),
-        (["serve", "--config=own.toml"], ("tcp:2181",)),
+        (["serve", "--config=own.toml"], ("tcp:2181:interface=localhost",)),
+        (["proxy", "--upstream=a:1", "--config=own.toml"], ("tcp:2181",)),
     ],
 )
-def test_only_without_a_configuration_it_listens_on_loopback(arguments, listen, monkeypatch, tmp_path):
+def test_without_an_address_a_server_and_a_proxy_without_a_file_listen_on_loopback(
+    arguments, listen, monkeypatch, tmp_path
+):
     def parse_only(options, arguments, _make_service):
         options.parseOptions(arguments)
         click.echo(options.config.client.listen)

@@ -72,7 +72,7 @@ FEATURES = [
     PLAIN("skipACL=no"),
 ]
 
-_NO_DIRECTORY = EMPTY("clientPort=2181")
+_NO_DIRECTORY = EMPTY("clientPort=2181", {"client.listen": ["tcp:2181"]})
 _LOG = PLAIN("dataLogDir=wal", {"log.dir": "wal"})
 _ELSEWHERE = {"data_dir": "new"}
 _FENCE = "version-2/snapshot.7fffffffffffffff"

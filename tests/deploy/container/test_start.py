@@ -13,6 +13,7 @@ from tests.deploy.container.file_system import root as root
 from tests.migrate.zookeeper_files import unpack
 from tests.support.server_process import ROOT
 from znoded.common.volume import KEEP_LOG_FILE
+from znoded.config import parse
 from znoded.deploy.container import ContainerError, probes, start
 from znoded.zab_raft.storage.directory import DataDirectory
 
@@ -150,6 +151,12 @@ def test_a_shell_can_add_to_zoo_cfg_before_the_start(root):
     with (root / "conf/zoo.cfg").open("a") as file:
         file.write("maxCnxns=77\n")
     assert configured().limits.connections == 77
+
+
+def test_a_toml_file_in_the_image_serves_every_interface(root):
+    start.prepare_program("znoded", ["serve", "--config", "znoded.toml"])
+    assert parse({"data_dir": "/data"}).client.listen == ("tcp:2181",)
+    assert parse({}).client.listen == ("tcp:2181:interface=localhost",)
 
 
 def test_java_env_counts_where_conf_cannot_be_written(root, monkeypatch):

@@ -18,6 +18,7 @@ from znoded.common.units import counted
 from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
+from znoded.config.default_listener import how_to_open
 from znoded.config.loading import read_toml
 from znoded.config.protections import protection_warnings
 from znoded.config.proxy_file import parse_proxy
@@ -111,6 +112,7 @@ def _summary(config: Config) -> Iterator[str]:
     width = max(len(where) for _, _, where in rows)
     for name, protection, where in rows:
         yield f"  {name:<11}  {where:<{width}}  {protection}"
+    yield from how_to_open(config)
 
 
 def _proxy_summary(config: Config) -> Iterator[str]:

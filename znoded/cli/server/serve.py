@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
     from znoded.service import Options
 
-#: Where clients connect if there is no configuration. The twistd plugins listen on every interface instead.
-LOOPBACK_CLIENT = "127.0.0.1:2181"
+#: Where the clients of `znoded proxy` connect if there is no configuration.
+PROXY_CLIENT = "127.0.0.1:2181"
 #: The default data directory with `--members`. It differs from a single server's, so both can be tried in one folder.
 CLUSTER_DIRECTORY = "znoded-cluster"
 MAX_MEMBERS = 9
@@ -34,8 +34,6 @@ def _flag(option: ServerOption) -> Callable[[Any], Any]:
 
 def _arguments(flags: Mapping[str, Any]) -> list[str]:
     """Convert click's option values into command-line arguments for the twistd plugins."""
-    if not (flags["config"] or flags.get("zoo_cfg") or flags["client"]):
-        flags = {**flags, "client": LOOPBACK_CLIENT}
     return [
         f"--{name.replace('_', '-')}={value}"
         for name, values in flags.items()
@@ -102,4 +100,6 @@ def proxy(**flags: Any) -> None:
     from znoded import proxy_service
     from znoded.daemon import foreground
 
+    if not (flags["config"] or flags["client"]):
+        flags["client"] = PROXY_CLIENT
     foreground.run(proxy_service.Options(), _arguments(flags), proxy_service.makeService)

@@ -12,6 +12,7 @@ from znoded.common.atomic_file import atomic_file
 from znoded.common.input_files import read_text
 from znoded.common.volume import KEEP_LOG_FILE
 from znoded.config import Config, ConfigError, load_zoo_cfg, zoo_cfg
+from znoded.config.default_listener import IMAGE_VARIABLE
 from znoded.config.values import bind_address
 from znoded.config.znoded_data import is_znoded_directory
 from znoded.config.zoo_cfg.servers import WILDCARDS
@@ -56,6 +57,7 @@ def prepare_program(name: str, arguments: list[str]) -> None:
     that a script can add to that file before it starts the server.
     """
     variables = Variables(os.environ)
+    os.environ[IMAGE_VARIABLE] = "1"
     if name in ("znoded", "twistd"):
         user.drop_root(variables.user, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
     else:
