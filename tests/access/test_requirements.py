@@ -10,13 +10,19 @@ from cryptography import x509
 from OpenSSL.crypto import X509
 
 from znoded.access.client_certificates import client_identities
-from znoded.access.requirements import inspect_sockets, requirements, requirements_at, why_api_is_closed
+from znoded.access.requirements import (
+    inspect_sockets,
+    needs_known_address,
+    requirements,
+    requirements_at,
+    why_api_is_closed,
+)
 from znoded.common.certificates import certificate_pem, issue
 from znoded.config import AuthConfig, Config
 from znoded.config.inherited import InheritedConfig
 from znoded.config.reach import Reach, reach_of
-from znoded.config.schema import ApiConfig, ClientConfig
-from znoded.config.tls_tables import ServerTlsConfig, TlsConfig
+from znoded.config.schema import ApiConfig, ClientConfig, ClusterConfig, MemberConfig
+from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
 from znoded.tree.acl import SUPER
 
 PRIVATE, PUBLIC, LOOPBACK = "unix:/znoded.sock:mode=660", "unix:/znoded.sock", "tcp:2181:interface=127.0.0.1"
@@ -112,3 +118,29 @@ def test_no_request_reads_the_directories_of_a_socket(tmp_path, monkeypatch):
     with monkeypatch.context() as patched:
         patched.setattr("znoded.config.reach.os", None)
         assert requirements(config).private_socket
+
+
+NEEDS_LOGIN = {"auth": AuthConfig(require=("sasl",))}
+CERTIFICATE_PORT = TlsConfig(listen=("tcp:2281",), certificate="own.pem", client_ca="ca.crt")
+PEER_FILES = {"certificate": "own.pem", "ca": "ca.crt"}
+
+
+@pytest.mark.parametrize(
+    ("clients", "peers", "is_needed"),
+    [
+        ({}, {}, False),
+        ({"auth": AuthConfig(require=("ip",))}, {}, False),
+        (NEEDS_LOGIN, {}, True),
+        ({"client": ClientConfig(listen=(), tls=CERTIFICATE_PORT)}, {}, True),
+        ({"client": ClientConfig(tls=CERTIFICATE_PORT)}, {}, False),
+        ({"client": ClientConfig(tls_offloaded=True)}, {}, True),
+        ({"client": ClientConfig(listen=("unix:/run/znoded.sock:mode=660",))}, {}, True),
+        (NEEDS_LOGIN, {"secret": "shared by the members"}, False),
+        (NEEDS_LOGIN, {"tls": CellTlsConfig(**PEER_FILES)}, False),
+        (NEEDS_LOGIN, {"tls": CellTlsConfig(**PEER_FILES, port_unification=True)}, True),
+        (NEEDS_LOGIN, {"tls": CellTlsConfig(**PEER_FILES, client_auth="none")}, True),
+    ],
+)
+def test_an_empty_server_needs_a_known_address_if_only_clients_prove_something(clients, peers, is_needed):
+    cluster = ClusterConfig(members={1: MemberConfig("zk1.example:2888")}, **peers)
+    assert needs_known_address(Config(cluster=cluster, **clients)) is is_needed

@@ -19,8 +19,7 @@ from znoded.zab_raft.peers.proxies import Proxies, ProxyAccess
 
 def is_unprotected(config: Config, endpoint: str) -> bool:
     """Return whether other machines can connect to a peer or proxy endpoint without a secret or a certificate."""
-    cell = config.cluster
-    if cell.secret_file or cell.secret or (cell.tls and cell.tls.authenticates):
+    if config.cluster.authenticates:
         return False
     place = bind_address(endpoint)
     return place is not None and place.interface != LOCALHOST and not is_loopback(place.interface)

@@ -1,7 +1,7 @@
 """Decides what a caller must prove. Every way in asks `requirements`, so none gives more than the members' ports.
 
-The ways in are the client ports, the HTTP API and the admin listener, at members, proxies and workers, and the stream
-that a proxy follows.
+The ways in are the client ports, the HTTP API and the admin listener, at members, proxies and workers, the stream
+that a proxy follows, and the snapshot that an empty member gets.
 """
 
 from __future__ import annotations
@@ -106,6 +106,16 @@ def why_not_anonymous_proxy(config: Config, is_local: bool) -> str:
         f"a proxy needs a secret or a certificate, since {cause}: give it and its upstreams the same "
         "proxy.secret_file or cluster.secret_file, or [cluster.tls]"
     )
+
+
+def needs_known_address(config: Config) -> bool:
+    """Return whether an empty server gets the tree only at the address that an operator has given its member.
+
+    That is so if clients must prove something and peers prove nothing: the address is then a member's only credential.
+    """
+    if not config.cluster.members or config.cluster.authenticates:
+        return False
+    return any(requirements(config, reach_of(config.peer_listen)))
 
 
 def why_api_is_closed(config: Config) -> str:

@@ -279,6 +279,11 @@ class ClusterConfig:
     #: Whether this member, while it leads, replaces a member that comes back without its data.
     auto_replace: bool = key(values.boolean, True, proxy=OnProxy.IGNORED)
 
+    @property
+    def authenticates(self) -> bool:
+        """Whether every peer must prove a secret or present a certificate."""
+        return bool(self.secret_file or self.secret or (self.tls and self.tls.authenticates))
+
 
 @dataclass(frozen=True, slots=True)
 class ProxyConfig:

@@ -8,6 +8,7 @@ from functools import partial
 from twisted.logger import Logger
 
 from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_tls, proxy_access
+from znoded.access.requirements import needs_known_address
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes, unstored_limit_bytes
 from znoded.member.membership import configured_membership
@@ -97,6 +98,7 @@ def make_peers(
             each.number: Listing(each.peer, each.line) for each in configured_membership(config).members.values()
         },
         proxy_access=proxy_access(lambda: config, proxies) if cluster.members and proxies is not None else None,
+        needs_known_address=needs_known_address(config),
     )
 
 

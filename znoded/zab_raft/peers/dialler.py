@@ -111,7 +111,9 @@ class Dialled(PeerConnection):
     other: Identity
     why_ended = ""
 
-    def __init__(self, dialler: Dialler, purpose: Purpose, raft_id: int, number: int, address: str) -> None:
+    def __init__(
+        self, dialler: Dialler, purpose: Purpose, raft_id: int, number: int, address: str, *, why_not: str = ""
+    ) -> None:
         super().__init__(dialler.reactor)
         self.opened: Deferred[Dialled] = Deferred(lambda _: self.close())
         self.on_ended: Callable[[bool], None] = lambda by_other: None
@@ -121,6 +123,7 @@ class Dialled(PeerConnection):
         self._raft_id = raft_id
         self._number = number
         self._address = address
+        self._why_not = why_not
         self._replied = False
         self._refusal: Refused | None = None
 
@@ -200,7 +203,7 @@ class Dialled(PeerConnection):
     def _check_reply(self, payload: bytes) -> None:
         gate = self._dialler.gate
         identity = self.other = self.handshake.receive_reply(payload)
-        why = gate.why_not_number(identity, self._number)
+        why = self._why_not or gate.why_not_number(identity, self._number)
         why = why or gate.why_not_certificate(identity, self._purpose, self.transport, incoming=False)
         # Two kinds of peer will reject us, but still get our proof, as they may know nobody to dial: an unjoined member
         # learns that a cluster expects it, and a member from before a recovery that its cluster was replaced.
@@ -230,10 +233,14 @@ class Dialler:
         self.failed_handshakes: dict[int, str] = {}
         self._connect = connect
 
-    def dial(self, purpose: Purpose, raft_id: int, number: int, address: str) -> Deferred[Dialled]:
-        """Connect to a member, and fire with the connection after the handshake. The caller must `open` it at once."""
+    def dial(self, purpose: Purpose, raft_id: int, number: int, address: str, why_not: str = "") -> Deferred[Dialled]:
+        """Connect to a member, and fire with the connection after the handshake. The caller must `open` it at once.
+
+        With `why_not`, the handshake only tells the member that reason for a refusal, and fails.
+        """
+        factory = SimpleFactory(lambda: Dialled(self, purpose, raft_id, number, address, why_not=why_not))
         try:
-            connecting = self._connect(address, SimpleFactory(lambda: Dialled(self, purpose, raft_id, number, address)))
+            connecting = self._connect(address, factory)
         except ValueError as error:  # not "host:port"
             return fail(error)
         return connecting.addErrback(self._not_reached, number).addCallback(lambda connection: connection.opened)

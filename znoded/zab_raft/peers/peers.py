@@ -61,6 +61,7 @@ from znoded.zab_raft.peers.own_line import WAITS_FOR_LINE, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.proxies import ProxyAccess
+from znoded.zab_raft.peers.recipients import Recipients
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 from znoded.zab_raft.peers.snapshot_receive import SnapshotHandler, SnapshotReceiver
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream, StreamEvents
@@ -169,6 +170,7 @@ class Peers:
         connect: Connect | None = None,
         configured: Mapping[int, Listing] | None = None,
         proxy_access: ProxyAccess | None = None,
+        needs_known_address: bool = False,
     ) -> None:
         """Set up the peer network without listening yet. Raises DirectoryError if the file `peers` is corrupt.
 
@@ -176,7 +178,7 @@ class Peers:
         `directory` is the data directory, which holds `peers` and `incoming`. `secret`, unless empty, authenticates the
         members. `random` returns numbers from 0 to 1, and `random_bytes(n)` cryptographically secure bytes. `connect`
         opens connections; the default uses TCP, with TLS if `tls` is given. `configured` is the member list in this
-        member's configuration, by number.
+        member's configuration, by number. With `needs_known_address`, `Recipients` decides who gets the tree.
         """
         self._reactor = reactor
         self._listen = listen
@@ -212,6 +214,7 @@ class Peers:
         self.levels.on_raised = self._level_raised
         connect = connect or connector(reactor, tls.client if tls else None)
         self._dialler = Dialler(reactor, self._gate, self._refusals, connect, random_bytes)
+        self._recipients = Recipients(self._dialler, self.placement) if needs_known_address else None
         self.failed_handshakes = self._dialler.failed_handshakes
         self.acceptor = Acceptor(reactor, self._gate, self._refusals, self, random_bytes)
         self._port: Listener | None = None
@@ -257,6 +260,8 @@ class Peers:
             self._own_line.cancel()
         if self._probe is not None:
             self._probe.cancel()
+        if self._recipients is not None:
+            self._recipients.stop()
         if self._joiner is not None:
             self._joiner.decided.cancel()
         for link in self._links.values():
@@ -413,10 +418,11 @@ class Peers:
             source.close()
             self._reactor.callLater(0, self.snapshot_finished, raft_id, False)
             return
+        dial = partial(self._dialler.dial, Purpose.SNAPSHOT, raft_id, link.number, link.dialled)
         stream = SnapshotStream(
             self._reactor,
             self._sending_pool,
-            partial(self._dialler.dial, Purpose.SNAPSHOT, raft_id, link.number, link.dialled),
+            partial(self._recipients.dial_for_snapshot, raft_id, link) if self._recipients else dial,
             message=message,
             source=source,
             bytes_per_second=self._snapshot_bytes_per_second,
@@ -633,9 +639,13 @@ class Peers:
     def _join_response(self, connection: Incoming, other: Identity, seed: SeedMark | None) -> Response:
         if self._gate.identity.unjoined:
             return self._joiner.table.response if self._joiner else Empty(b"")
-        is_listed = any(number == other.number for number, _ in self._gate.members.values())
-        if is_listed and (why := self._why_not_pinned(connection)):  # the peer may have been added since its handshake
-            return Denied(NO_RAFT_ID, why)
+        if listed := [raft_id for raft_id, (number, _) in self._gate.members.items() if number == other.number]:
+            raft_id = max(listed)
+            why = self._why_not_pinned(connection)  # the peer may have been added since its handshake
+            if not why and self._recipients and not self.incarnations.has(raft_id, other.incarnation):
+                why = self._recipients.why_not_join(other, self._gate.members[raft_id][1])
+            if why:
+                return Denied(NO_RAFT_ID, why)
         welcome = self._handler.welcome(other, seed, _announced(connection))
         if not isinstance(welcome, Welcome):
             return welcome or Denied(NO_RAFT_ID, f"member {other.number} is not in the cluster; {HOW_TO_ADD}")
