@@ -297,3 +297,18 @@ def _own(node: bytes | None) -> bytes | None:
 
 TestHistoryAgainstCopies = HistoryAgainstCopies.TestCase
 TestHistoryAgainstCopies.settings = settings(max_examples=30, stateful_step_count=40, deadline=None)
+
+
+def test_the_rest_of_a_dropped_long_revision_leaves_the_checkpoints_tail():
+    state = HistoryAgainstCopies()
+    try:
+        state.begin(block_changes=2, split_at=2, segment_bytes=509, kept=2000)
+        state.long_multi(count=1)
+        state.change_one_a_lot(count=1, size=0)
+        state.long_multi(count=2)
+        state.restart()
+        state.put_quota()
+        state.the_checkpoint_holds_what_is_kept_and_nothing_else()
+        state.every_revision_is_as_it_was()
+    finally:
+        state.teardown()

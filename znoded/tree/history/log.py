@@ -287,11 +287,16 @@ class HistoryLog:
         )
         for revision, time_ms in takewhile(lambda change: is_expired(*change), changes):
             self.oldest, self.dropped_time_ms = revision, time_ms
-        # Only whole segments are deleted, so seal the open segment once it holds an expired change.
-        if self._newest and self._newest[0][0] <= self.oldest:
+        self._seal_dropped()
+
+    def _seal_dropped(self) -> bool:
+        """Seal the open segment if it holds a dropped change, since only whole segments are deleted. True if it did."""
+        if has_dropped := bool(self._newest) and self._newest[0][0] <= self.oldest:
             self._close_newest()
         if self._unsealed and first_revision(self._unsealed[0]) <= self.oldest:
             self._seal()
+            return True
+        return has_dropped
 
     def compact(self) -> None:
         """Drop the oldest segments while they are expired, or the size or memory limit is exceeded."""
@@ -364,6 +369,8 @@ class HistoryLog:
         self.stored()
         self.pack_if_long()
         self.compact()
+        while self._seal_dropped():  # the rest of a long revision whose start was dropped
+            self.compact()
         self.dropped_time_ms = self.dropped_time_ms or now_ms
         self._sealed_in_flight = len(self._sealed)
         self._dropped_in_flight, self._dropped = self._dropped, []
