@@ -73,7 +73,7 @@ def test_a_contender_that_is_committed_after_its_request_failed_is_removed(api, 
 
 
 def test_a_contender_that_may_not_be_deleted_is_reported(api, wish):
-    api.put("/l", acl=[{"scheme": "world", "id": "anyone", "perms": ["read", "create"]}])
+    api.put("/l", acl=[{"scheme": "world", "id": "anyone", "perms": ["read", "write", "create"]}])
     hold(api)
     answer = api.ask("lock/acquire", wish | {"timeout_ms": 0})
     assert outcome(answer) == {"code": "lock_timeout", "lock": "/l", "withdrawn": False}

@@ -13,6 +13,7 @@ from znoded.net.http.errors import RouteError
 from znoded.tree.acl import READ
 from znoded.tree.history.history import Compacted, FutureRevision
 from znoded.tree.history.segment import Unreadable
+from znoded.tree.inheritance import LOCKED_OUT
 from znoded.tree.settings import Needs
 
 
@@ -100,6 +101,14 @@ def no_auth(key: str = "") -> ApiError:
     """Return the error for an operation that an ACL denies."""
     action = "Authenticate as an identity that the ACL allows."
     return ApiError("no_auth", 403, "permission denied by the ACL of a key", action, key=key)
+
+
+def locked_out(key: str) -> ApiError:
+    """Return the error for a new key that its anonymous creator could not use with an inherited ACL."""
+    message = "permission denied: the new key would get its parent's ACL, which does not let this caller use it"
+    return ApiError(
+        "no_auth", 403, message, "Log in, so that your identity is added to that ACL, or give acl.", key=key
+    )
 
 
 def no_role(key: str, is_write: bool) -> ApiError:
@@ -388,6 +397,8 @@ def of_refusal(error: int, key: str = "", op: int | None = None, rule: tuple[str
     """
     if rule and rule[0] in _SETTING_NEEDS:
         api_error = no_setting_right(key, rule[0])
+    elif rule and rule[0] == LOCKED_OUT:
+        api_error = locked_out(key)
     elif rule:
         api_error = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)
     else:

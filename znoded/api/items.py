@@ -92,7 +92,7 @@ def _as_text(value: str | None) -> str | None:
 
 
 def acl_of(entries: list[Fields] | None) -> Acls | None:
-    """Convert a request's JSON ACL entries to the tree's format. None stands for the open ACL."""
+    """Convert a request's JSON ACL entries to the tree's format. None stands for an inherited ACL."""
     if entries is None:
         return None
     return tuple(

@@ -12,6 +12,7 @@ from znoded.jute.stat import STAT
 from znoded.tree import keyspace, memory, quota, settings
 from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
+from znoded.tree.inheritance import inherited_acl, requested_use
 from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import NUL, check_name, is_plain_name, numbered
 from znoded.tree.request_fields import create_fields, create_ttl_fields
@@ -72,8 +73,11 @@ def create_node(
     flags: int,
     is_container: bool = False,
     ttl_ms: int | None = None,
+    use: int = 0,
 ) -> tuple[bytes, bytes]:
     """Create a znode, and return its final path and encoded Stat. `data` is a jute buffer; `acl` None is the open ACL.
+
+    With a `Use` in `use`, the znode inherits its ACL instead.
 
     Raises JuteError or Refused. The checks run in ZooKeeper's order, so that clients get the same error code.
     """
@@ -85,7 +89,8 @@ def create_node(
     if not slash or NUL in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if acl is not None:
-        acl = tree.requested_acl(acl)
+        use = requested_use(tree, acl)
+        acl = None if use else tree.requested_acl(acl)
     nodes, parent = tree.nodes, above or b"/"
     old_created = tree.created.get(parent)
     created = old_created or 0
@@ -112,6 +117,8 @@ def create_node(
     cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
     if parent_owner:
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
+    if use and parent_acl is not None:
+        acl = inherited_acl(tree, parent_acl, use)
     has_numbers = 0 <= created < INT32_MAX
     if not has_numbers and flags in _SEQUENTIAL and tree.level >= Level.ACCESS:
         raise Refused(ErrorCode.QUOTA_EXCEEDED, "sequence_number", INT32_MAX - 1)

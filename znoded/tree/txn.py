@@ -10,6 +10,7 @@ import operator
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from znoded.common.acl_rule import Use
 from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags
@@ -55,6 +56,9 @@ _RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
 }
 _EPHEMERAL = frozenset((CreateFlags.EPHEMERAL, CreateFlags.EPHEMERAL_SEQUENTIAL))
 _SEQUENTIAL = frozenset((CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERAL_SEQUENTIAL))
+#: What a new znode and its missing parents are for.
+_VALUE_USES, _EPHEMERAL_USES = (Use.VALUE, Use.VALUE), (Use.EPHEMERAL, Use.PARENT_OF_EPHEMERALS)
+_INHERITED_ACLS = Level.INHERITED_ACLS
 
 
 def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
@@ -151,24 +155,28 @@ def _apply_op(tree: Tree, owner: Session | None, session: Session, op: TxnOp) ->
 
 
 def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
-    """Create a znode and return its final path. With `op.parents`, also create missing parents, with the same ACL.
+    """Create a znode and return its final path. With `op.parents`, also create missing parents.
+
+    All get `op.acl`. Without one, they inherit an ACL from level 8, and are open below it.
 
     With `op.infix`, a sequential name ends in number + infix + number. One name thus sorts correctly for lock
     recipes that expect the number in different positions. From level 7, a NUL in the infix is the number once more.
     """
+    uses = _EPHEMERAL_USES if op.flags in _EPHEMERAL else _VALUE_USES
+    use, parent_use = uses if op.acl is None and tree.level >= _INHERITED_ACLS else (0, 0)
     if op.parents:
-        _create_parents(tree, owner, path, op.acl)
+        _create_parents(tree, owner, path, op.acl, parent_use)
     if op.infix is not None and op.flags in _SEQUENTIAL:
         number = numbered(b"", tree.created.get(parent_of(path), 0))
         path += number + (op.infix.replace(b"\0", number) if tree.level >= Level.ACCESS else op.infix)
-    new_path, _ = create_node(tree, owner, path, encode_buffer(op.data), op.acl, op.flags)
+    new_path, _ = create_node(tree, owner, path, encode_buffer(op.data), op.acl, op.flags, False, None, use)
     return new_path
 
 
-def _create_parents(tree: Tree, owner: Session, path: bytes, acl: Acls | None) -> None:
+def _create_parents(tree: Tree, owner: Session, path: bytes, acl: Acls | None, use: int) -> None:
     end = path.find(b"/", len(nearest(path, tree.nodes)))
     while end > 0:
         if path[:end] not in tree.nodes:
             tree.pulse()
-            create_node(tree, owner, path[:end], _EMPTY, acl, CreateFlags.PERSISTENT)
+            create_node(tree, owner, path[:end], _EMPTY, acl, CreateFlags.PERSISTENT, use=use)
         end = path.find(b"/", end + 1)

@@ -2,8 +2,8 @@
 
 request   long owner, vector<compare>, vector<op> then, vector<op> otherwise
 compare   ustring path, int target, int relation, buffer value, long number
-op        int kind, ustring path, buffer data, vector<ACL> or null (open), int flags, int version, ustring infix
-          or null, boolean parents
+op        int kind, ustring path, buffer data, vector<ACL> or null (inherited), int flags, int version,
+          ustring infix or null, boolean parents
 reply     boolean holds, int failed op or -1, int its error, vector<{ustring path, buffer znode}>
 """
 

@@ -8,9 +8,11 @@ from znoded.admin.listener.route import Answer, Call
 from znoded.admin.ui.views import filter_paths, tree_view
 from znoded.api.items import session_id_of, text_of, value_of
 from znoded.api.reads import SLICE, Reads, ZnodeReader, first_paths
+from znoded.common.acl_rule import NoAcl, Use
 from znoded.jute.primitives import Reader
 from znoded.net.http.errors import bad_request
-from znoded.tree.acl import OPEN_ACL, Acls, redacted
+from znoded.tree.acl import OPEN_ACL, Acls, Identities, redacted
+from znoded.tree.inheritance import child_acl
 from znoded.tree.tenants.state import ROOT
 from znoded.tree.znode import parsed_stat, pzxid_of
 
@@ -38,6 +40,7 @@ class TreeViews:
         tree, reader = self.reads.tree, ZnodeReader(self.reads, call.viewer.identities)
         path, node, stored_acl, _ = reader.current(path_of(call))
         acl = OPEN_ACL if stored_acl is None else stored_acl
+        shown_acl = acl if tree.may_see_hashes(path, acl, reader.identities) else redacted(acl)
         stat = parsed_stat(node)
         return {
             "value": None if call.text("have") == b"%d" % stat.mzxid else value_of(node),
@@ -45,7 +48,8 @@ class TreeViews:
             **_summary(node),
             **{name: str(getattr(stat, name)) for name in ("czxid", "mzxid", "pzxid")},
             **{name: getattr(stat, name) for name in ("ctime", "mtime", "version", "cversion", "aversion")},
-            "acl": _entries(acl if tree.may_see_hashes(path, acl, reader.identities) else redacted(acl)),
+            "acl": _entries(shown_acl),
+            "child_acl": _child_acl(acl, reader.identities) if shown_acl == acl else None,
             "roles": self._roles(path, reader),
         }
 
@@ -83,6 +87,14 @@ class TreeViews:
         ]
         index = bisect_left(found, path.rstrip(b"/") + b"/" + call.text("locate"))
         return {"total": len(found), "offset": offset, "children": rows, "place": index}
+
+
+def _child_acl(parent: Acls, identities: Identities) -> list[Answer] | None:
+    """Return the ACL that a new child would inherit, or None if its creator could not use it."""
+    try:
+        return _entries(child_acl(parent, identities, Use.VALUE))
+    except NoAcl:
+        return None
 
 
 def _entries(acl: Acls) -> list[Answer]:

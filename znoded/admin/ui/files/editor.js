@@ -27,7 +27,8 @@ export function openEditor(action, path, znode) {
   const isDirty = () => text.value !== text.defaultValue;
   const key = () => (isNew ? childOf(path, name.value) : path);
   const hidesHashes = znode.acl.some(({ scheme, id }) => scheme === "digest" && id.endsWith(":x"));
-  const acls = hidesHashes ? ACLS : { [isNew ? "Same as the parent" : "Same as before"]: znode.acl.filter((each) => each.perms), ...ACLS };
+  const same = isNew ? znode.child_acl : !hidesHashes && znode.acl;
+  const acls = same ? { [isNew ? "Same as the parent" : "Same as before"]: same.filter((each) => each.perms), ...ACLS } : ACLS;
 
   const [name, format, acl] = [h("input.mono", { required: true, pattern: "[^\\/]+", title: "A name without a slash" }), select(ENCODINGS, encoding), select(acls)];
   const text = h("textarea.mono", { rows: 14, spellcheck: "false", autofocus: !isNew, "aria-label": "Value", oninput: showOrder });
