@@ -41,6 +41,9 @@ class AsyncResult(Protocol[T_co]):
 class Transaction(Protocol):
     """Collects the operations of one multi request."""
 
+    #: The requests so far, as named tuples.
+    operations: list[Any]
+
     def create(
         self,
         path: str,
@@ -76,6 +79,7 @@ class KazooLike(Protocol):
     handler: KazooHandler
     hosts: Sequence[tuple[str, int]]
     chroot: str
+    default_acl: Sequence[Any] | None
     auth_data: set[tuple[str, str]]
     state: str
     state_listeners: set[StateListener]
@@ -137,7 +141,7 @@ class KazooLike(Protocol):
         makepath: bool = ...,
         include_data: bool = ...,
     ) -> AsyncResult[Any]: ...
-    def ensure_path_async(self, path: str) -> AsyncResult[object]: ...
+    def ensure_path_async(self, path: str, acl: Sequence[Any] | None = ...) -> AsyncResult[object]: ...
     def set_async(self, path: str, value: bytes | None, version: int = ...) -> AsyncResult[ZnodeStat]: ...
     def set_acls_async(self, path: str, acls: Sequence[Any], version: int = ...) -> AsyncResult[ZnodeStat]: ...
     def delete_async(self, path: str, version: int = ...) -> AsyncResult[bool]: ...

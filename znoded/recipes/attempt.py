@@ -19,12 +19,15 @@ from kazoo.exceptions import (
     SessionExpiredError,
 )
 
+from znoded.common.acl_rule import Use
+from znoded.common.acls import Acl
 from znoded.common.lock_queue import Contender, name_prefixes
 from znoded.common.tenure import Tenure
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, cap_backoff, per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply, Send
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ChrootDenied, PathUnavailable
+from znoded.recipes.inheritance import Inheritance
 from znoded.recipes.keeper import CONFIRMATIONS
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.listings import Listings
@@ -82,6 +85,8 @@ class Attempt:
         self._wakeups = per_client(self._client, Wakeups)
         self._is_cancelled = False
         self._own_id = ""
+        self._inheritance = Inheritance(self._client, lambda send: self._request(lambda: [send()]))
+        self._acl: Acl = ()
         #: The request that creates this contender's znodes, and the znodes once their names are known.
         self._create: Reply | None = None
         self._znodes: list[Contender] = []
@@ -102,7 +107,11 @@ class Attempt:
             self._recipe_connection.wait(lambda: self._wait(0.0))
             # Start the dispatcher's thread now and keep it alive. If `submit` failed to start the thread, its request
             # would stay queued and be sent later.
-            with self._dispatcher.after_each_loss(lambda: None), self._wakeups.registered(self._wake):
+            with (
+                self._dispatcher.after_each_loss(lambda: None),
+                self._wakeups.registered(self._wake),
+                self._inheritance.explaining(self._spec.path),
+            ):
                 lease = self._contend()
             return lease
         finally:
@@ -200,6 +209,7 @@ class Attempt:
             timeout_s / CONFIRMATIONS,
             spec.on_standing,
             spec.clock,
+            self._acl,
         )
 
     def _join_queue(self) -> int | None:
@@ -215,17 +225,18 @@ class Attempt:
         if self._create is not None:
             return self._create.session
         with suppress(NoNodeError):
-            return self._create_znodes()
+            return self._create_znodes(self._inheritance.below(path, Use.EPHEMERAL))
+        acl = self._inheritance.for_missing(path, Use.PARENT_OF_EPHEMERALS)
         try:
-            self._create_path()
+            is_new = self._create_path(acl)
         except NoAuthError:
             if self._request(lambda: [client.exists_async("/")]):
                 raise
             raise ChrootDenied(f"the chroot {client.chroot} does not exist, and may not be created") from None
-        return self._create_znodes()
+        return self._create_znodes(acl if is_new else self._inheritance.below(path, Use.EPHEMERAL))
 
-    def _create_znodes(self) -> int | None:
-        self._own_id = uuid.uuid4().hex
+    def _create_znodes(self, acl: Acl) -> int | None:
+        self._acl, self._own_id = acl, uuid.uuid4().hex
         self._create = self._dispatcher.submit(self._send_create)
         try:
             results = self._await(self._create)
@@ -238,21 +249,25 @@ class Attempt:
         self._znodes = own((node.rpartition("/")[2] for node in results), self._own_id)
         return self._create.session
 
-    def _create_path(self) -> None:
-        """Create the lock's znode, its ancestors and the chroot's last level. Kazoo's `makepath` retries unpaused."""
+    def _create_path(self, acl: Acl) -> bool:
+        """Create the lock's znode, its ancestors and the chroot's last level. Return whether this call made the first.
+
+        Kazoo's `makepath` would retry without a pause.
+        """
         client, path = self._client, self._spec.path
         with suppress(NodeExistsError):
             with suppress(NoNodeError):  # this comes first, since it needs no right to read
-                self._request(lambda: [client.create_async(path)])
-                return
+                self._request(lambda: [client.create_async(path, acl=acl)])
+                return True
             with suppress(NoNodeError):
-                self._request(lambda: [client.ensure_path_async(path.rpartition("/")[0])])
-                self._request(lambda: [client.create_async(path)])
-                return
+                self._request(lambda: [client.ensure_path_async(path.rpartition("/")[0], acl)])
+                self._request(lambda: [client.create_async(path, acl=acl)])
+                return True
             try:  # an ancestor was deleted meanwhile, or the chroot has no parent
-                self._request(lambda: [client.ensure_path_async("/")])
+                self._request(lambda: [client.ensure_path_async("/", acl)])
             except NoNodeError:
                 raise PathUnavailable(f"the chroot {client.chroot} does not exist; create it first") from None
+        return False
 
     def _leave(self) -> Event | None:
         """Start deleting this attempt's znodes. Return a completion event, or None if this process created none."""
@@ -268,7 +283,8 @@ class Attempt:
     def _send_create(self) -> list[Any]:
         transaction = self._client.transaction()
         for prefix in name_prefixes(self._own_id, self._spec.is_shared):
-            transaction.create(f"{self._spec.path}/{prefix}", self._spec.identifier, ephemeral=True, sequence=True)
+            path = f"{self._spec.path}/{prefix}"
+            transaction.create(path, self._spec.identifier, self._acl, ephemeral=True, sequence=True)
         return [transaction.commit_async()]
 
     # ---- waiting

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import Any, Self
 
 from kazoo.exceptions import BadVersionError, NoNodeError, RolledBackError
+from kazoo.protocol.serialization import Create
 
+from znoded.common.acl_rule import Use
+from znoded.common.acls import Acl
 from znoded.common.forks import Origin
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher
 from znoded.recipes.errors import LeaseLost
+from znoded.recipes.inheritance import Inheritance
 
 #: The version of a lock's znode, whose data is never set. If another client sets it, guarded transactions fail.
 HELD_VERSION = 0
@@ -32,12 +37,16 @@ class GuardedTransaction:
         self._node = node
         self._transaction = self._client.transaction()
         self._transaction.check(node, HELD_VERSION)
+        #: The creates that inherit an ACL, by their index in the transaction.
+        self._uses: dict[int, Use] = {}
 
     def create(
         self, path: str, value: bytes = b"", acl: Any = None, ephemeral: bool = False, sequence: bool = False
     ) -> None:
-        """Create a znode."""
+        """Create a znode. Without `acl` or the client's `default_acl`, it inherits its parent's ACL."""
         self._transaction.create(path, value, acl, ephemeral, sequence)
+        if not (acl or self._client.default_acl):
+            self._uses[len(self._transaction.operations) - 1] = Use.EPHEMERAL if ephemeral else Use.VALUE
 
     def delete(self, path: str, version: int = -1) -> None:
         """Delete a znode."""
@@ -58,13 +67,33 @@ class GuardedTransaction:
         ConnectionLoss, the transaction may or may not have been applied.
         """
         check_process(self._origin, self._node)
-        results = per_client(self._client, Dispatcher).call(lambda: [self._transaction.commit_async()])
+        dispatcher = per_client(self._client, Dispatcher)
+        inheritance = Inheritance(self._client, lambda send: dispatcher.call(lambda: [send()]))
+        try:
+            self._inherit_acls(inheritance)
+        except NoNodeError:
+            GuardedTransaction(self._client, self._node, self._token).commit()  # a lost lock is reported first
+            raise
+        results = dispatcher.call(lambda: [self._transaction.commit_async()])
         if isinstance(results[0], NoNodeError | BadVersionError):
             raise LeaseLost(f"{self._node} with token {self._token} no longer holds its lock")
-        for result in results:
+        for index, result in enumerate(results):
             if isinstance(result, Exception) and not isinstance(result, RolledBackError):
-                raise result
+                path = self._transaction.operations[index].path
+                with inheritance.explaining(path) if index in self._uses else nullcontext():
+                    raise result
         return list(results[1:])
+
+    def _inherit_acls(self, inheritance: Inheritance) -> None:
+        """Choose the ACL of each create that names none. Raises NoNodeError if a parent is missing."""
+        operations, acls = self._transaction.operations, dict[str, Acl]()
+        for index, operation in enumerate(operations):
+            if use := self._uses.get(index):
+                if (parent := operation.path.rpartition("/")[0]) not in acls:
+                    acls[parent] = inheritance.read(parent)
+                operations[index] = operation._replace(acl=inheritance.below_acl(acls[parent], use))
+            if isinstance(operation, Create):
+                acls[operation.path] = operations[index].acl
 
     def __enter__(self) -> Self:
         return self

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Self
 
+from znoded.common.acls import Acl
 from znoded.common.forks import Origin
 from znoded.common.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock, Event
@@ -52,6 +53,7 @@ class Lease:
         confirm_every_s: float,
         on_standing: OnStanding | None,
         clock: Clock,
+        acl: Acl = (),
     ) -> None:
         self.path = path
         self.node = nodes[0]
@@ -74,7 +76,7 @@ class Lease:
         self._has_ended: Event = client.handler.event_object()
         #: An event for each thread that is blocked in `wait_until_safe`.
         self._paused: set[Event] = set()
-        self._delay = LockDelay(client, path, nodes, clock)
+        self._delay = LockDelay(client, path, nodes, acl, clock)
         self._removal: Event | None = None
         self._removing = client.handler.lock_object()
         keeper = per_client(client, Keeper, clock)

@@ -16,6 +16,7 @@ from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import GetData
 from kazoo.protocol.states import KazooState
 
+from znoded.common.acls import Acl
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.lock_queue import DELAY_ROOT, KEPT, MAX_DELAY_MS, parse_delay_ms
 from znoded.recipes.clock import Clock, Event
@@ -29,7 +30,7 @@ _PREFIX = f"{KEPT.decode()}lost-"
 class LockDelay:
     """Keeps others from taking a lost lock for a configured time (the lock-delay), so that its holder can stop."""
 
-    def __init__(self, client: KazooLike, path: str, nodes: Sequence[str], clock: Clock) -> None:
+    def __init__(self, client: KazooLike, path: str, nodes: Sequence[str], acl: Acl, clock: Clock) -> None:
         #: Set once the delay has begun, or is known not to apply.
         self.is_decided: Event = client.handler.event_object()
         #: The znodes' new paths. They exist only if the renaming succeeded.
@@ -39,6 +40,7 @@ class LockDelay:
         self._client = client
         self._path = path
         self._nodes = nodes
+        self._acl = acl
         self._clock = clock
         self._ended = Reply()
 
@@ -100,7 +102,7 @@ class LockDelay:
         transaction = self._client.transaction()
         for (node, data), kept in zip(left.items(), self.kept, strict=True):
             transaction.delete(node)
-            transaction.create(kept, data, ephemeral=True)
+            transaction.create(kept, data, self._acl, ephemeral=True)
         return [transaction.commit_async()]
 
 

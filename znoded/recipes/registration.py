@@ -17,11 +17,13 @@ from kazoo.exceptions import (
     SessionExpiredError,
 )
 
+from znoded.common.acl_rule import Use
 from znoded.common.config_cache import check_seconds
 from znoded.common.instances import LEAVE_TIMEOUT_S, Entry
-from znoded.common.kazoo_types import KazooLike
+from znoded.common.kazoo_types import KazooLike, ZnodeStat
 from znoded.recipes.connection import Connection, check_client
 from znoded.recipes.follower import Follower
+from znoded.recipes.inheritance import Inheritance
 from znoded.recipes.retry import Retry
 
 #: The errors that a reconnect or a watch event follows.
@@ -102,6 +104,7 @@ class _Registrar:
         self.follower = follower
         self._client = follower.client
         self._entry = entry
+        self._inheritance = Inheritance(self._client, lambda send: follower.result(send()))
         self._refusal: Exception | None = None
         self._is_answered, self._has_left = self._client.handler.event_object(), self._client.handler.event_object()
 
@@ -129,8 +132,9 @@ class _Registrar:
                 if is_reconnected:
                     entry.is_listed = False
                     self._client.sync_async(entry.path)
-                if self._register() and self._register():
-                    continue  # another client changed the new znode, so pause
+                with self._inheritance.explaining(entry.path):
+                    if self._register() and self._register():
+                        continue  # another client changed the new znode, so pause
             except _PASSING:
                 continue
             except Exception as error:
@@ -152,21 +156,28 @@ class _Registrar:
             raise ConnectionLoss
         if not entry.needs_write((stat.ephemeralOwner, stat.czxid) if stat else None, session[0]):
             return False
+        try:
+            self._write(stat)
+        except NoNodeError:  # with `makepath`, Kazoo might send the create after `_leave` has looked
+            acl = self._inheritance.for_missing(entry.service, Use.PARENT_OF_EPHEMERALS)
+            result(client.ensure_path_async(entry.service, acl))
+            self._write(None)
+        entry.written()
+        return True
+
+    def _write(self, stat: ZnodeStat | None) -> None:
+        """Create the znode, in place of the one with `stat` if given. Raises NoNodeError if the service is missing."""
+        client, entry, result = self._client, self._entry, self.follower.result
+        acl = self._inheritance.below(entry.service, Use.EPHEMERAL)
         if stat:
             txn = client.transaction()
             txn.delete(entry.path, stat.version)
-            txn.create(entry.path, entry.data, ephemeral=True)
+            txn.create(entry.path, entry.data, acl, ephemeral=True)
             for outcome in result(txn.commit_async()):
                 if isinstance(outcome, Exception) and not isinstance(outcome, RolledBackError):
                     raise BadVersionError if isinstance(outcome, NoNodeError) else outcome
         else:
-            try:
-                result(client.create_async(entry.path, entry.data, ephemeral=True))
-            except NoNodeError:  # with `makepath`, Kazoo might send the create after `_leave` has looked
-                result(client.ensure_path_async(entry.service))
-                result(client.create_async(entry.path, entry.data, ephemeral=True))
-        entry.written()
-        return True
+            result(client.create_async(entry.path, entry.data, acl, ephemeral=True))
 
     def _leave(self) -> None:
         """Delete the znode if it is this registration's. The retries end with the session, which deletes it too."""

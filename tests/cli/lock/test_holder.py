@@ -73,7 +73,6 @@ def sim(monkeypatch):
 def job(monkeypatch, sim):
     job = Job(sim)
     monkeypatch.setattr(Connection, "open", lambda _, **options: job.open(**options))
-    monkeypatch.setattr(holder, "lock_acl", lambda _tree, _path: None)
     monkeypatch.setattr(holder, "subprocess", SimpleNamespace(Popen=job.popen))
     monkeypatch.setattr(holder, "select", SimpleNamespace(poll=job.poll, POLLIN=select.POLLIN))
     monkeypatch.setattr(holder_process, "run_holder", job.run_holder)

@@ -91,7 +91,7 @@ def test_a_handover_has_no_pause_and_no_further_request(sim, app, client, other)
 @pytest.mark.parametrize("path", ["/", "/nightly", "/jobs/nightly"])
 def test_a_chroot_without_a_parent_is_named(sim, other, sent_s, chroot, path):
     lock = FencedLock(f"a{chroot}", path)
-    with sim.takes(4.5, 0.1), pytest.raises(NoNodeError, match=f"chroot {chroot} "):
+    with sim.takes(4.55, 0.1), pytest.raises(NoNodeError, match=f"chroot {chroot} "):
         lock.acquire()
     other.ensure_path(chroot.rpartition("/")[0])
     with sim.takes(0, 0.1), lock:
@@ -148,7 +148,7 @@ def test_creating_the_lock_needs_no_right_to_read_its_parent(app, client, other)
     app.refusals[Op.EXISTS] = NoAuthError
     app.spawn(FencedLock(client, "/locks/new").acquire)
     app.run_to_request(Op.GET_CHILDREN)
-    assert app.requests == [Op.MULTI, Op.CREATE, Op.MULTI, Op.GET_CHILDREN]
+    assert app.requests == [Op.GET_ACL, Op.GET_ACL, Op.CREATE, Op.MULTI, Op.GET_CHILDREN]
 
 
 def test_an_ephemeral_parent_is_raised(client, other, sent_s):
@@ -170,7 +170,8 @@ def test_a_path_that_is_deleted_again_and_again_is_logged_and_outlasted(sim, cli
         assert thread.result().standing is Standing.SAFE
     else:
         pytest.raises(AcquireTimeout, thread.result)
-        assert gaps_s(sent_s[Op.MULTI][::2])[-3:] == pytest.approx([2] * 3, abs=0.01)
+        starts_s = [after for before, after in pairwise(sent_s[Op.GET_ACL]) if after - before > 1]
+        assert gaps_s(starts_s)[-3:] == pytest.approx([2] * 3, abs=0.01)
 
 
 def test_a_waiter_that_has_to_queue_anew_outlasts_the_deletions_too(sim, client, other, sent_s):

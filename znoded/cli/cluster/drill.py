@@ -36,8 +36,10 @@ from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.cli.subtree.walk import Walk
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
+from znoded.common.acl_rule import Use
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import counted
+from znoded.recipes.inheritance import Inheritance
 
 WRITE_PAUSE_S = 0.01
 
@@ -231,12 +233,14 @@ def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
     hosts = connection.probed_addresses()
     with connection.open(hosts, writes=True) as client, errors_for(root):
         connection.require_same_cluster(client)
-        connection.result(client.create_async(root))
+        acl = Inheritance(client, lambda send: connection.result(send())).for_missing(root, Use.VALUE)
+        connection.result(client.create_async(root, acl=acl))
         try:
             with ExitStack() as stack:
                 clients = []
                 for number, host in enumerate(hosts):
                     session = stack.enter_context(connection.open(hosts[number:] + hosts[:number]))
+                    session.default_acl = acl
                     clients.append(DrillClient(connection, session, f"{root}/{number}", str(host)))
                     stack.callback(clients[-1].stop)
                 for number, each in enumerate(clients):

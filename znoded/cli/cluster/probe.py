@@ -20,7 +20,9 @@ from znoded.cli.output import print_json, print_line, time_text
 from znoded.cli.retries import Retrier
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.subtree.paths import child_path
+from znoded.common.acl_rule import Use
 from znoded.common.addresses import Address
+from znoded.recipes.inheritance import Inheritance
 
 LOCK_NAME = "znoded-probe"
 BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
@@ -37,14 +39,13 @@ def take_lock(connection: Connection, lock: str) -> float:
     result, hosts = connection.result, connection.probed_addresses()
     with connection.open(random.sample(hosts, len(hosts)), writes=True, waits=True) as client, errors_for(lock):
         retrier = Retrier(count=QUEUE_TRIES - 1, jitter=random.random)
+        inheritance = Inheritance(client, lambda send: result(send()))
         while True:
             with suppress(NodeExistsError):
-                result(client.create_async(lock))
-            start_s = time.monotonic()
+                result(client.create_async(lock, acl=inheritance.for_missing(lock, Use.PARENT_OF_EPHEMERALS)))
             try:
-                own = result(
-                    client.create_async(f"{lock}/{secrets.token_hex(16)}__rlock__", b"probe", None, True, True)
-                )
+                acl, start_s = inheritance.below(lock, Use.EPHEMERAL), time.monotonic()
+                own = result(client.create_async(f"{lock}/{secrets.token_hex(16)}__rlock__", b"probe", acl, True, True))
                 break
             except NoNodeError:
                 if not retrier.pause():

@@ -13,15 +13,14 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, cast
 
 import click
 
 from znoded.cli.connection.kazoo_errors import errors_for
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.lock import holder_process, watchdog
-from znoded.cli.lock.lock_acl import lock_acl
 from znoded.cli.subtree.tree_reader import LiveTree
+from znoded.common.acls import Acl
 from znoded.common.kazoo_types import KazooLike
 from znoded.recipes import (
     AcquireCancelled,
@@ -33,7 +32,7 @@ from znoded.recipes import (
     Standing,
 )
 from znoded.recipes.connection import Removals, per_client
-from znoded.recipes.errors import ChrootDenied, PathUnavailable
+from znoded.recipes.errors import AclUnknown, ChrootDenied, PathUnavailable
 from znoded.recipes.keeper import CONFIRMATIONS
 
 assert sys.platform == "linux"
@@ -194,6 +193,7 @@ class LockHolder:
     is_shared: bool
     wait_s: float | None
     grace_s: float
+    acl: Acl = ()
 
     def run(self, command: Sequence[str]) -> int:
         """Run the command under the lock, and return the exit status for `znoded lock`."""
@@ -227,7 +227,7 @@ class LockHolder:
         connection = self.connection
         # Stay with the given hosts: dialling an unreachable member would use up the lease's remaining time.
         with connection.open(any_member=not connection.hosts, writes=True, waits=True) as client, errors_for(self.path):
-            cast(Any, client).default_acl = lock_acl(LiveTree(connection, client), self.path)  # the recipe names none
+            client.default_acl = self.acl or None
             fenced = (FencedReadLock if self.is_shared else FencedLock)(
                 client,
                 self.path,
@@ -263,6 +263,8 @@ class LockHolder:
             return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
         except (SessionTimeoutUnknown, PathUnavailable, ChrootDenied) as error:
             raise click.ClickException(f"{self.path}: {error}") from error
+        except AclUnknown as error:
+            raise click.ClickException(str(AclUnknown(self.path, "give --acl"))) from error
         except CommandStopped as error:
             return self._stopped(str(error))
         note = f"{self.path}: the command left a daemon, which was stopped before the lock was released"

@@ -11,6 +11,7 @@ import click
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.seconds import Seconds
+from znoded.cli.subtree.acl_text import acl_option, parse_arguments
 from znoded.cli.subtree.limits import require_target
 from znoded.common.platforms import has_linux_processes, needs_linux
 
@@ -35,6 +36,7 @@ from znoded.common.platforms import has_linux_processes, needs_linux
     help="In an outage, pause the command for up to this long, such as 45s, and resume it if the lock was kept.",
 )
 @click.option("--owner", metavar="NAME", help="What `znoded locks` shows of this holder.  [default: HOST:PID]")
+@acl_option("For the znodes of the lock, in place of their parent's ACL; repeatable.")
 @connection_options
 def lock(
     connection: Connection,
@@ -44,6 +46,7 @@ def lock(
     wait_s: float | None,
     grace_s: float,
     owner: str | None,
+    entries: tuple[str, ...],
 ) -> int:
     """Run a command while holding a lock, with the fencing token in ZNODED_TOKEN.
 
@@ -59,4 +62,6 @@ def lock(
         raise click.UsageError("PATH cannot be /: a lock needs a znode of its own, such as /locks/backup")
     require_target(connection.chroot + path)
     owner = os.fsencode(owner or f"{socket.gethostname()}:{os.getpid()}").decode(errors="replace")
-    return lock_holder.LockHolder(connection, path, owner, shared, wait_s, grace_s).run(command)
+    return lock_holder.LockHolder(connection, path, owner, shared, wait_s, grace_s, parse_arguments(entries)).run(
+        command
+    )

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 from kazoo.security import ACL, Id
@@ -15,6 +15,7 @@ from kazoo.security import ACL, Id
 from znoded.cli.output import printable
 from znoded.common.login_schemes import AUTH, SCHEMES, scheme_of
 
+_Command = TypeVar("_Command", bound=Callable[..., Any])
 _BITS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
 SHA1_BYTES = 20
 #: Matches a comma that ends an ACL entry. Commas in an x509 subject do not match: they are followed by `KEY=`.
@@ -62,6 +63,11 @@ def lacks_hash(entry: Any) -> bool:
     with suppress(ValueError):
         return len(base64.b64decode((entry.id.id or "").partition(":")[2], validate=True)) < SHA1_BYTES
     return True
+
+
+def acl_option(description: str) -> Callable[[_Command], _Command]:
+    """Return a decorator that adds the option `--acl`, whose texts are the argument `entries`."""
+    return click.option("--acl", "entries", metavar="SCHEME:ID:PERMISSIONS", multiple=True, help=description)
 
 
 def parse_arguments(texts: Iterable[str]) -> list[Any]:
