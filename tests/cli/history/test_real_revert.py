@@ -61,7 +61,7 @@ def test_it_shows_and_makes_every_kind_of_change_and_can_be_undone(znoded, clien
     changed, fired = state(client), []
     client.exists("/a/b", watch=fired.append)
 
-    command = "revert", "/a", "--to", then, *ANN
+    command = "revert", "/a", "--to", then, "--widen-acls", "--show-values", *ANN
     rows = [line.split("\t") for line in znoded.ok(*command, "--dry-run").splitlines()]
     assert [row[:2] for row in rows[:-1]] == [
         *(["delete", "/a/new"], ["delete", "/a/new/child"], ["create", "/a/b"], ["create", "/a/b/secret\u202e"]),

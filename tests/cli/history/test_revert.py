@@ -216,9 +216,11 @@ def test_what_is_hidden_or_denied_changes_nothing(server, znoded, client):
     assert "/a/hashes: only the admin permission" in znoded.fails("revert", "/a", "--to", first, "-y")
     assert "/a/secret: permission denied" in znoded.fails("revert", "/a", "--to", second, "-y")
     client.set_acls("/", READ_ONLY)
-    assert "does not give this identity create" in znoded.fails("revert", "/a", "--to", second, "-y", *ANN)
+    assert "open below a protected" in znoded.fails("revert", "/a", "--to", second, "-y", "--data-dir", server.data_dir)
+    exact = "revert", "/a", "--to", second, "-y", "--widen-acls"
+    assert "does not give this identity create" in znoded.fails(*exact, *ANN)
     assert client.get_children("/") == []
-    znoded.ok("revert", "/a", "--to", second, "-y", "--data-dir", server.data_dir)
+    znoded.ok(*exact, "--data-dir", server.data_dir)
     assert client.exists("/a/secret/name")
 
     route, seen = f"/znode/subtree?path={client.chroot}/a&revision={second}&limit=1", []
@@ -252,7 +254,7 @@ def test_no_value_is_ever_under_the_other_acl(server, znoded, client):
     client.set_acls("/a", ONLY_BOB)
     client.set("/a", b"of bob")
     start, operator = now(client), ("--data-dir", server.data_dir)
-    znoded.ok("revert", "/a", "--to", then, "-y", *operator)
+    znoded.ok("revert", "/a", "--to", then, "-y", "--widen-acls", *operator)
     assert state(client, "/a") == {"/a": (b"of ann", ONLY_ANN)}
     for revision in range(start, now(client) + 1):
         (znode,) = json.loads(znoded.ok("dump", "/a", "--at", revision, *operator))["znodes"]

@@ -208,7 +208,7 @@ class Run:
     def plan_cp(self, name="cp"):
         source, target, overwrite = self.existing(), self.path(), self.random.random() < 0.7
         case = Case(
-            [name, *["--overwrite"] * overwrite, *["-r", "--widen-acls"] * (name == "cp")], [source, target], None
+            [name, *["--overwrite"] * overwrite, *["-r"] * (name == "cp"), "--widen-acls"], [source, target], None
         )
         originals = below(self.tree, source)
         copies = {target + path[len(source) :]: node for path, node in originals.items() if not node.is_ephemeral}
@@ -302,7 +302,9 @@ class Run:
         for path, node in self.tree.items():
             old = without(old, below(old, path)) if node.is_ephemeral else old
         extra = [path for path, node in below(self.tree, root).items() if path not in old and not node.is_ephemeral]
-        return Case(["revert", "--to", revision, "--yes"], [root], pruned(written(self.tree, old), extra))
+        return Case(
+            ["revert", "--to", revision, "--yes", "--widen-acls"], [root], pruned(written(self.tree, old), extra)
+        )
 
     def draw(self, name):
         """Return a case after which every znode still fits a plain create, and a chroot for it."""

@@ -8,13 +8,12 @@ from kazoo.exceptions import UnimplementedError
 from kazoo.security import ACL, Id
 
 from tests.cli.scene import acl, short
-from tests.cli.subtree.states import ADDRESS, ANNS_LOGIN, AS_ANN, node
+from tests.cli.subtree.states import ADDRESS, ANNS_LOGIN, AS_ANN
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.access_rights import Rights, stored_acl
-from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, intersection, is_open, without_hashes
+from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.acl_text import entry_text, lacks_hash, parse_arguments, parse_entries, parse_entry
-from znoded.cli.subtree.new_acls import new_parent
-from znoded.cli.subtree.refusal import Refusal
+from znoded.common.acls import grants_more, has_no_other_readers, intersection, is_open
 from znoded.jute.ops import Op, Perm
 from znoded.tree.acl import SUPER
 
@@ -85,13 +84,3 @@ def test_only_a_password_hash_is_cut_off():
     entries = [*acl("ann:r bob?:w"), ACL(4, Id("ip", "fe::1")), ACL(8, Id("auth", None))]
     assert without_hashes(entries) == {(1, "digest", "ann"), (2, "digest", "bob"), (4, "ip", "fe::1"), (8, "auth", "")}
     assert stored_acl(entries[2:]) == ((4, b"ip", b"fe::1"), (8, b"auth", b""))
-
-
-def test_a_new_parent_has_the_acl_above_and_admits_its_creator():
-    table = {"bob all:cdr": "bob all:cdr", "bob? all:cdr": "all:cdr", "ann?": "ann"}
-    for above, expected in (table | {f"all:{each}": f"all:{each} ann" for each in ("cd", "cr", "dr")}).items():
-        parent = new_parent("/p", node("value", above), AS_ANN)
-        assert (parent.path, parent.value, short(parent.acl)) == ("/p", b"", expected)
-    assert short(new_parent("/p", None, Rights([ADDRESS])).acl) == "here"
-    with pytest.raises(Refusal, match="/p"):
-        new_parent("/p", None, Rights([], is_complete=False))

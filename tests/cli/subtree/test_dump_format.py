@@ -26,7 +26,7 @@ def test_a_written_dump_is_read_back_with_parents_first():
         Entry("/null", None, next_sequence=MAX_COUNTER),
         Entry("/x/e", is_ephemeral=True),
     ]
-    assert parse_dump(file.getvalue().encode()) == Dump(entries, {"", "/a", "/a/b"}, ["/hidden"], False)
+    assert parse_dump(file.getvalue().encode()) == Dump(entries, {"", "/a", "/a/b"}, ["/hidden"], False, "/r", None)
     assert parse_dump(dump({"/": {"value_base64": "YW\n Jj", "ephemeral": True}})).entries[0].value == b"abc"
 
 
@@ -35,7 +35,7 @@ def test_a_temporary_dump_is_partial_and_is_removed_if_the_disk_fills(tmp_path, 
     with pytest.raises(OSError, match=f"{errno.ENOSPC}.*full.*{tmp_path}"):
         temporary_dump("undo", "/r", iter(Mock(side_effect=OSError(errno.ENOSPC, "full")), None))
     assert list(tmp_path.iterdir()) == []
-    assert parse_dump(Path(temporary_dump("undo", "/r", [])).read_bytes()) == Dump([], set(), [], True)
+    assert parse_dump(Path(temporary_dump("undo", "/r", [])).read_bytes()) == Dump([], set(), [], True, "/r", None)
 
 
 def test_a_bad_field_is_named_with_its_znode():

@@ -5,13 +5,9 @@ import pytest
 from tests.admin.harness import SUPER
 from tests.cli.running import Znoded, connected
 from tests.cli.scene import ANN, BOB, dump, entries, short
-from znoded.cli.connection.zk_client import Connection
-from znoded.cli.lock.lock_acl import lock_acl
-from znoded.cli.subtree.refusal import Refusal
-from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.jute.ops import Op
 
-WIDEN = "--widen-acls"
+WIDEN, NARROW = "--widen-acls", "--narrow-acls"
 #: Each command makes /v/p/new.
 CREATORS = ["create -p /v/p/new", "set --create /v/p/new 1", "load /v/p/new", "load /v/p/new --no-acl"]
 #: Each command gives /to the value and ACL of /from.
@@ -55,29 +51,73 @@ def test_the_acl_of_create_is_for_the_znode_alone(scene):
     assert acls(scene) == inherited | {"/v/p/given": "all", "/v/own": "bob"}
 
 
-@pytest.mark.parametrize("command", ["load /v/a", "apply /v/a -"])
+@pytest.mark.parametrize("command", [*CREATORS, "apply /v/p/new -"])
+@pytest.mark.parametrize(("above", "expected"), [("all:cr", "all:cr bob"), ("bob:cr", "bob:cr bob"), ("all:crw",) * 2])
+def test_a_creator_is_added_to_an_acl_that_would_lock_it_out_or_else_refused(scene, command, above, expected):
+    words, file = command.split(), dump({"/": "1"})
+    scene.put({"/v": ("", above)})
+    if above == "all:cr":
+        assert "has no login" in scene.znoded.fails(*words, stdin=file)
+        assert list(scene.state()) == ["/v"]
+    scene.znoded.ok(*words, *BOB, stdin=file)
+    assert acls(scene) == {"/v": above, "/v/p": expected, "/v/p/new": expected}
+
+
+@pytest.mark.parametrize("command", ["load /v/a", "apply /v/a -", "cp -r /from /v/a", "mv /from /v/a"])
 @pytest.mark.parametrize(
-    ("above", "options", "expected", "named"),
+    ("above", "options", "expected"),
     [
-        ("all", [], "all, ann all:r, all, ann all:r", []),
-        ("ann", [], "ann, ann all:r, ann all:r, ann all:r", ["/v/a /v/a/b/open"]),
-        ("ann", [WIDEN], "all, ann all:r, all, ann all:r", ["/v/a /v/a/b/open"]),
+        ("all", [], "all, all, ann all:r, all"),
+        ("ann", [], None),
+        ("ann", [NARROW], "ann, ann, ann all:r, all"),
+        ("ann", [WIDEN], "all, all, ann all:r, all"),
     ],
 )
-def test_the_open_acl_of_a_dump_yields_to_a_protected_znode_above(scene, command, above, options, expected, named):
-    scene.put({"/v": ("", above)})
-    file = dump({"/": ("", "all"), "/b": ("", "ann all:r"), "/b/open": ("", "all"), "/b/plain": ""})
+def test_an_open_source_goes_below_a_protected_znode_only_with_a_flag(scene, command, above, options, expected):
+    source = {"/": ("", "all"), "/a": ("", "all"), "/b": ("", "ann all:r"), "/b/open": ("", "all")}
+    scene.put({"/v": ("", above)} | {f"/from{path}".rstrip("/"): each for path, each in source.items()})
     for dry_run in ["-n"], []:
-        assert scene.run(*command.split(), *options, *dry_run, *ANN, stdin=file).err == named
-    assert list(acls(scene).values()) == [above, *expected.split(", ")]
+        done = scene.znoded(*command.split(), *options, *dry_run, *ANN, stdin=dump(source))
+        assert (done.status, NARROW in done.err, WIDEN in done.err) == (
+            int(not expected),
+            not expected,
+            not expected or NARROW in options,
+        )
+    assert [each for path, each in acls(scene).items() if "/v/" in path] == (expected.split(", ") if expected else [])
+
+
+def test_only_one_answer_is_taken(scene):
+    assert scene.znoded("cp", "/a", "/b", WIDEN, NARROW).status == 2
 
 
 @pytest.mark.parametrize("option", ["--overwrite", "--skip-existing"])
-@pytest.mark.parametrize(("present", "expected"), [("ann bob:r", "all"), ("ann", "ann")])
-def test_a_restore_is_exact_where_the_tree_is_as_the_dump_says(scene, option, present, expected):
-    scene.put({"/a": ("", present)})
-    scene.znoded.ok("load", "/a", option, *ANN, stdin=dump({"/": ("", "ann bob:r"), "/open": ("", "all")}))
-    assert acls(scene) == {"/a": present, "/a/open": expected}
+def test_a_restore_is_exact_where_the_tree_is_as_the_dump_says(scene, option):
+    file = dump({"/": ("", "ann bob:r"), "/open": ("", "all")})
+    scene.put({"/a": ("", "ann")})
+    assert scene.refusal("load", "/a", option, *ANN, stdin=file) == ["/a/open"]
+    scene.put({"/a": ("", "ann bob:r")})
+    scene.znoded.ok("load", "/a", option, *ANN, stdin=file)
+    assert acls(scene) == {"/a": "ann bob:r", "/a/open": "all"}
+
+
+@pytest.mark.parametrize(("flag", "expected"), [(WIDEN, "all"), (NARROW, "ann")])
+def test_a_revert_removes_a_protection_only_with_a_flag(scene, flag, expected):
+    then = scene.put({"/a": "old", "/a/gone": "old"})
+    scene.delete("/a/gone")
+    scene.put({"/a": ("new", "ann")})
+    for path in "/a", "/a/gone":
+        assert scene.refusal("revert", path, "--to", then, "-y", *ANN) == [path]
+    scene.znoded.ok("revert", "/a", "--to", then, "-y", flag, *ANN)
+    assert acls(scene) == {"/a": expected, "/a/gone": expected}
+    assert scene.znoded.ok("get", "/a", *ANN) == "old"
+
+
+@pytest.mark.parametrize("options", [[], ["--deleted-only"]])
+def test_a_revert_needs_no_flag_where_the_parent_was_protected_already(scene, options):
+    then = scene.put(was := {"/a": ("", "ann"), "/a/open": "1"})
+    scene.delete("/a/open")
+    scene.znoded.ok("revert", "/a/open", "--to", then, "-y", *options, *ANN)
+    assert scene.state() == was
 
 
 def test_a_load_with_the_needed_rights_sets_no_acl(scene):
@@ -103,11 +143,12 @@ def test_overwriting_exposes_neither_the_znode_nor_the_value(scene, command, sou
     scene.put({"/from": ("new", source), "/to": ("old", target)})
     words, file = [*command.split(), *ANN], dump({"/": ("new", source)})
     named = [] if expected == source else ["/to"]
-    for options in [], [WIDEN]:
-        assert scene.run(*words, *options, "-n", stdin=file).err == named
+    assert scene.run(*words, "-n", stdin=file).err == named
     done = scene.znoded(*words, stdin=file)
     assert (done.status, WIDEN in done.err) == (int(not expected), bool(named))
     assert scene.state()["/to"] == (("new", expected) if expected else ("old", target))
+    scene.znoded.ok(*words, NARROW, stdin=file)
+    assert scene.state()["/to"] == ("new", expected or "ann")
     scene.znoded.ok(*words, WIDEN, stdin=file)
     assert scene.state()["/to"] == scene.state()["/from"]
 
@@ -117,28 +158,6 @@ def test_load_takes_an_unreadable_acl_neither_for_closed_nor_for_open(scene):
     assert scene.refusal("load", "/a", "--overwrite", *BOB, stdin=dump({"/": ("secret", "bob")})) == ["/a"]
     scene.znoded.ok("load", "/a", "--overwrite", *BOB, stdin=dump({"/": ("new", "all")}))
     assert scene.state() == {"/a": ("new", "ann bob:w")}
-
-
-@pytest.mark.parametrize(
-    ("above", "path", "expected"),
-    [
-        ("all", "/v/p/lock", "all"),
-        ("ann bob", "/v/p/lock", "ann bob"),
-        ("ann bob", "/v", "ann bob"),
-        ("ann bob:cdr", "/v", "all:r bob"),
-        ("ann bob:cdr", "/v/lock", None),
-        ("all:cr", "/v/lock", None),
-    ],
-)
-def test_a_lock_is_protected_as_the_znode_above(scene, above, path, expected):
-    scene.put({"/v": ("", above)})
-    connection = Connection(scene.hosts, BOB[1])
-    with connection.open() as client:
-        if expected:
-            assert short(lock_acl(LiveTree(connection, client), path)) == expected
-        else:
-            with pytest.raises(Refusal, match="create it first"):
-                lock_acl(LiveTree(connection, client), path)
 
 
 def test_a_tenant_without_roles_is_protected_as_the_root(memory_server):

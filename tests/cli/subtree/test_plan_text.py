@@ -9,6 +9,7 @@ from tests.cli.scene import entries, facts
 from tests.cli.subtree.states import AS_ANN, EPHEMERAL, counted, node, state
 from znoded.cli.subtree import plan_text
 from znoded.cli.subtree.plan import compare, plan_writes
+from znoded.cli.subtree.protected_values import Protected
 from znoded.cli.subtree.writes import Action
 
 
@@ -25,7 +26,7 @@ def of_every_kind(*counts):
 
 def test_each_kind_has_its_fields_and_its_row(capsys):
     found = of_every_kind(*[1] * 6)
-    assert plan_text.difference_fields(found) == {
+    assert plan_text.difference_fields(found, Protected()) == {
         "delete": [{"path": "/d0", "value": "old"}],
         "create": [{"path": "/c0", "value": "new", "acl": entries("ann")}],
         "value": [{"path": "/v0", "from": {"value": "from"}, "to": {"value": "to"}}],
@@ -33,7 +34,7 @@ def test_each_kind_has_its_fields_and_its_row(capsys):
         "counter": [{"path": "/q0", "to": 9}],
         "leave": [{"path": "/l0", "reason": found.left["/l0"]}],
     }
-    plan_text.print_difference(found)
+    plan_text.print_difference(found, Protected())
     *rows, acl, counter, left = capsys.readouterr().out.splitlines()
     assert rows == ["delete\t/d0\told", "create\t/c0\tnew", "value\t/v0\tfrom -> to"]
     assert acl == "acl\t/a0\tworld:anyone:cdrwa -> ip:127.0.0.1:r"
@@ -48,13 +49,13 @@ def test_the_summary_counts_each_kind():
 @pytest.mark.parametrize(("is_terminal", "rest"), [(True, ["3"]), (False, ["/c12", "/c13", "/c14"])])
 def test_a_terminal_gets_twelve_rows_of_a_kind(capsys, monkeypatch, is_terminal, rest):
     monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
-    plan_text.print_difference(of_every_kind(15, 12, 0, 0, 0, 0))
+    plan_text.print_difference(of_every_kind(15, 12, 0, 0, 0, 0), Protected())
     assert facts(capsys.readouterr().out) == [f"/{name}{each}" for name in "dc" for each in range(12)] + rest
 
 
 def test_long_values_are_shown_from_just_before_they_differ(capsys):
     for same, shown in (30, "x" * 30), (31, "..." + "x" * 15):
-        plan_text.print_difference(difference({"/a": "x" * same + "new"}, {"/a": "x" * same + "old"}))
+        plan_text.print_difference(difference({"/a": "x" * same + "new"}, {"/a": "x" * same + "old"}), Protected())
         assert capsys.readouterr().out == f"value\t/a\t{shown}old -> {shown}new\n"
 
 
@@ -62,11 +63,11 @@ def test_only_a_text_that_is_too_long_for_its_row_gets_a_diff(capsys, monkeypatc
     monkeypatch.setattr(plan_text, "DIFF_LINES", 3)
     table = {"x" * 60: False, "x" * 61: True, "x\n": False, "x\ny": True, "x\n" * 3: True, "x\n" * 4: False}
     for new, has_diff in (table | {"x\n\0": False}).items():
-        plan_text.print_changed_lines(difference({"/a": new}, {"/a": "old"}))
+        plan_text.print_changed_lines(difference({"/a": new}, {"/a": "old"}), Protected())
         lines = [each for each in capsys.readouterr().out.splitlines() if not each.startswith("@@")]
         assert lines == ["/a", "-old", *(f"+{each}" for each in new.split())] * has_diff
-    plan_text.print_changed_lines(difference({"/a": "x"}, {"/a": node()._replace(value=None)}))
-    plan_text.print_changed_lines(difference({"/a": "x\ny\n"}, {"/a": "x\r\ny"}))
+    plan_text.print_changed_lines(difference({"/a": "x"}, {"/a": node()._replace(value=None)}), Protected())
+    plan_text.print_changed_lines(difference({"/a": "x\ny\n"}, {"/a": "x\r\ny"}), Protected())
     assert capsys.readouterr().out == ""
 
 

@@ -96,12 +96,11 @@ class Undos(Chrooted):
         undo(znoded, command)
         assert (state(client, "/a"), client.exists("/b")) == (was, None)
 
-    def test_a_creator_without_a_login_can_use_its_new_parent(self, znoded, client):
-        client.create("/p", acl=[*ONLY_ANN, make_acl("world", "anyone", create=True, read=True)])
-        client.create("/a", b"1")
-        done = znoded("mv", "/a", "/p/new/a")
-        assert "ip:127.0.0.1" in done.err
-        undo(znoded, last_undo(done))
+    def test_a_creator_without_a_login_gets_no_parent_that_it_could_not_use(self, znoded, client):
+        client.create("/p", acl=[make_acl("world", "anyone", create=True, read=True)])
+        client.create("/a", b"1", READ_ONLY)
+        assert "has no login" in znoded.fails("mv", "/a", "/p/new/a")
+        undo(znoded, last_undo(znoded("mv", "/a", "/p/new/a", *ANN)), *ANN)
         assert client.get("/a")[0] == b"1"
 
     def test_a_move_onto_equal_znodes_is_undone(self, znoded, client):
@@ -163,14 +162,14 @@ class UndoCommands(Undos):
     def test_a_new_parent_is_protected_and_its_creator_can_use_it(self, znoded, client, rights):
         client.create("/shop", acl=[*ONLY_ANN, make_digest_acl("bob", "pw", **dict.fromkeys(rights.split(), True))])
         client.create("/a", b"1")
-        done = znoded("mv", "/a", "/shop/x/y/a", *BOB)
-        assert (done.status, "admits only" in done.err) == (0, rights != "all")
-        assert "create --acl" in done.err
+        done = znoded("mv", "/a", "/shop/x/y/a", "--widen-acls", *BOB)
+        if rights != "all":  # Bob cannot read this ACL whole
+            assert (done.status, "create --acl" in done.err, client.exists("/shop/x")) == (1, True, None)
+            return
         assert "permission denied" in znoded.fails("rm", "/shop/x/y/a")
         assert "permission denied" in znoded.fails("create", "/shop/x/other")
         assert znoded.ok("ls", "/shop/x/y", *BOB) == "a\n"
-        if rights == "all":
-            assert client.get_acls("/shop/x")[0] == client.get_acls("/shop")[0]
+        assert client.get_acls("/shop/x")[0] == client.get_acls("/shop")[0]
         undo(znoded, last_undo(done), *BOB)
         assert client.get("/a")[0] == b"1"
 
@@ -224,6 +223,6 @@ class UndoCommands(Undos):
         assert "/a: its ACL does not let" in znoded("rm", "-rn", "/a").err
         client.create("/c")
         for source, target, verb in ("/a/b", "/d", "delete"), ("/c", "/a/c", "create"):
-            done = znoded("mv", "-n", source, target)
+            done = znoded("mv", "-n", "--widen-acls", source, target)
             assert (done.status, done.err) == (0, f"/a: its ACL does not let this identity {verb} its children\n")
-            assert znoded("mv", source, target).status == 1
+            assert znoded("mv", "--widen-acls", source, target).status == 1

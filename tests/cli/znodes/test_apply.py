@@ -136,7 +136,7 @@ def test_the_saved_znodes_are_the_changed_ones_and_the_emptied_parents(scene):
     scene.put({"/a/hashed": ("old", "bob all:rw"), "/a/secret": ("old", "ann"), "/a/leaf": ""})
     options = [f"--delete=/a/{name}/x" for name in ("emptied/in", "refilled", "shared")]
     file = dump({"/refilled/y": "", "/hashed": "new", "/secret": "new", "/leaf/x": ""})
-    scene.run("apply", "/a", "-", *options, *ANN, stdin=file)
+    scene.run("apply", "/a", "-", "--show-values", *options, *ANN, stdin=file)
     _, top, name, _, footprint, *rest = scene.printed[0]
     saved = {each.path: bool(each.acl) for each in parse_dump(Path(name).read_bytes()).entries}
     with_acl = "/emptied", "/emptied/in", "/emptied/in/x", "/refilled/x", "/secret", "/shared/x"

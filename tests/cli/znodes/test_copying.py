@@ -18,7 +18,7 @@ def test_cp_counts_each_znode_once(scene):
     scene.put(SOURCE | {"/to": "old", "/to/b": ("old", "ann"), "/to/d": ("4", "ann"), "/to/other": ("", "bob")})
     scene.client.create("/a/lock", ephemeral=True)
     was, command = scene.state(), ("cp", "-r", "/a", "/to", "--overwrite", "--widen-acls", *ANN)
-    report, warned = {"created": 2, "overwritten": 3, "atomic": False, "skipped_ephemeral": 1}, ["/to/b /to/d", "1"]
+    report, warned = {"created": 2, "overwritten": 3, "atomic": False, "skipped_ephemeral": 1}, ["1"]
     assert (scene.run(*command, "-n"), scene.state()) == ((0, report | {"undo": None, "dry_run": True}, warned), was)
     assert (scene.run(*command), scene.state()) == ((0, report | {"undo": ANY, "dry_run": False}, warned), was | COPY)
     assert (scene.undo(*ANN).status, scene.state()) == (0, was)
@@ -59,7 +59,7 @@ def test_a_refusal_names_its_znodes(scene, command):
         ("/a", "/lock/b/x/y", ["/lock/b"]),
     ]:
         assert scene.run(*command, source, target, "--overwrite", "-n") == (1, None, expected)
-    done = scene.run(*command, "/a", "/closed/x", "-n")
+    done = scene.run(*command, "/a", "/closed/x", "--widen-acls", "-n")
     assert (done.status, done.err) == (command[0] == "cp", ["/closed"])
     assert scene.refusal(command[0], "/a", "/a", "--overwrite") == ["/a /a"]
 
@@ -97,10 +97,9 @@ def test_mv_sets_no_acl_and_brings_back_no_vanished_container(scene):
     assert (scene.run("mv", "/a", "/c").status, list(scene.state())) == (1, ["/b"])
 
 
-def test_the_first_new_parent_is_named_with_its_users_but_no_hash(scene):
-    scene.put({"/a": "1", "/p": ("", "ann bob:c")})
-    message = scene.znoded("cp", "/a", "/p/x/y/a", *BOB).err
-    assert (facts(message), "digest:bob," in message, scene.state()["/p/x/y"]) == (["/p/x"], True, ("", "bob"))
+def test_no_parent_is_created_below_an_acl_that_is_hidden(scene):
+    scene.put({"/a": ("1", "bob"), "/p": ("", "ann bob:c")})
+    assert scene.refusal("cp", "/a", "/p/x/y/a", *BOB) == ["/p/x"]
 
 
 def test_a_new_copy_that_stops_prints_no_undo(scene):
@@ -128,7 +127,6 @@ def test_a_copy_is_of_one_revision_or_else_of_the_present(scene):
     assert (scene.state(), scene.printed[0][0]) == ({"/b": "old", "/c": "new"}, "apply")
 
 
-def test_the_superusers_new_parent_is_closed_below_an_acl_that_no_password_matches(scene):
-    scene.put({"/a": "1", "/p": ("", "ann?")})
-    message = scene.znoded("cp", "/a", "/p/new/a", "--data-dir", scene.server.data_dir).err
-    assert (scene.state()["/p/new"], facts(message), "superuser" in message) == (("", "all:"), ["/p/new"], True)
+def test_an_acl_that_no_password_matches_is_not_passed_on(scene):
+    scene.put({"/a": ("1", "bob"), "/p": ("", "ann?")})
+    assert scene.refusal("cp", "/a", "/p/new/a", "--data-dir", scene.server.data_dir) == ["/p/new"]

@@ -128,7 +128,7 @@ def test_an_old_value_that_cannot_be_replaced_gets_no_new_readers(scene):
     scene.server.before(WRITES, QuotaExceededError, containing="public", times=ALWAYS)
     for new in "all", "all:r", "bob":
         file = dump({"/a": ("public", new), "/a/child": ("", "all")})
-        assert scene.run("load", "/", "--overwrite", "--widen-acls", *ANN, stdin=file) == (1, None, ["/a", "/a"])
+        assert scene.run("load", "/", "--overwrite", "--widen-acls", *ANN, stdin=file) == (1, None, ["/a"])
         assert scene.state() == {"/a": ("secret", "ann"), "/a/child": ""}
 
 
@@ -179,9 +179,10 @@ def test_the_counter_of_an_unreadable_znode_is_not_guessed(scene):
     assert scene.counter("/q") == 5
 
 
-def test_it_fails_if_a_tenants_roles_do_not_let_it_remove_its_entry(memory_network):
+def test_it_refuses_if_a_tenants_roles_would_not_let_it_remove_its_entry(memory_network):
     server = memory_network.start()
     znoded = Znoded(server.address)
     znoded.ok("tenant", "set", "t", "--grant", "writer", "world:anyone", "--data-dir", server.data_dir)
-    done = znoded("load", "/t/a", stdin=dump({"/": ("", "bob"), "/b": ("", "all")}))
-    assert (done.status, facts(done.err)) == (1, ["/t/a", "1"])
+    done = znoded("load", "/t/a", "--widen-acls", stdin=dump({"/": ("", "bob"), "/b": ("", "all")}))
+    assert (done.status, facts(done.err), znoded.ok("ls", "/t")) == (1, ["/t/a /t"], "")
+    assert "a writer of /t may not set its ACL" in done.err

@@ -55,7 +55,7 @@ class TestOnZnoded(WatchCommands):
         done = znoded("tenant", "set", "biling", *operator)
         assert (done.status, done.err) == (0, "created biling as a new tenant; did you mean billing?\n")
         for name in "billing", "biling":
-            znoded.ok("tenant", "remove", name, *operator)
+            znoded.ok("tenant", "remove", name, "--drop-roles", *operator)
 
     def test_sasl(self, znoded):
         znoded.ok("create", "/b", "x", "--acl", "sasl:bob:cdrwa")

@@ -26,6 +26,7 @@ from tests.methods.mutants import (
     log,
     memory,
     migrate,
+    new_acls,
     receipts,
     recipes,
     refusals,
@@ -207,6 +208,7 @@ TARGETS += [
     Target("znoded", cli.STARTS, cli.START_TESTS),
     Target("znoded/cli", age_and_depth.MUTANTS, age_and_depth.TESTS),
     Target("znoded/cli", undo.MUTANTS, undo.TESTS),
+    Target("znoded", new_acls.MUTANTS, new_acls.TESTS),
     Target("znoded", rollout.MUTANTS, rollout.TESTS),
     Target("znoded/migrate", migrate.MUTANTS, migrate.TESTS),
 ]

@@ -1,4 +1,4 @@
-"""Faults of an undo, and of the ACLs that commands give to znodes."""
+"""Faults of an undo, and of the order in which commands write."""
 
 from __future__ import annotations
 
@@ -20,16 +20,11 @@ MUTANTS = [
     Mutant("undo-ignores-the-landmark", PLAN, "stat.ctime != ctime", "False"),
     Mutant("undo-runs-on-any-cluster", "subtree/footprint.py", 'self.cluster_id not in ("",', 'not ("",'),
     Mutant("undo-is-never-corrected", "subtree/undo.py", "self._correct(writer) and fits", "False"),
-    Mutant("new-parent-locks-its-creator-out", "subtree/new_acls.py", "CREATE | DELETE | READ", "0"),
-    Mutant("dump-opens-a-protected-subtree", "subtree/new_acls.py", "acl if widens else ()", "acl"),
-    Mutant("overwriting-widens-an-acl", "subtree/new_acls.py", "return set(wider)", "return set()"),
-    Mutant("overwriting-exposes-a-value", "subtree/new_acls.py", "if not has_no_other_readers(", "if False and ("),
     Mutant("load-writes-before-it-protects", "znodes/load.py", "*closing, *writes", "*writes, *closing"),
     Mutant("writer-ignores-the-frame-limit", "subtree/writer.py", "self._limit.allows_batch(batch_bytes)", "True"),
     Mutant("writer-claims-what-others-deleted", "subtree/writer.py", "is_mixed and not self.plan.is_guarded", "False"),
 ]
 TESTS = [
-    "tests/cli/subtree/test_new_acls.py",
     "tests/cli/subtree/test_undo.py",
     "tests/cli/subtree/test_writer.py",
     "tests/cli/znodes/test_load.py",

@@ -13,12 +13,9 @@ from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.profile import profile_path
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_table
-from znoded.cli.subtree.access_rights import who_am_i
+from znoded.cli.subtree.access_rights import own_roles, who_am_i
 from znoded.common.addresses import Address
-from znoded.common.kazoo_types import KazooLike
-from znoded.jute.primitives import encode_int
 from znoded.tree.acl import SUPER
-from znoded.tree.tenants.policy import MORE_ROLES, ROLES, ROLES_REQUEST
 
 
 @click.command()
@@ -27,7 +24,8 @@ from znoded.tree.tenants.policy import MORE_ROLES, ROLES, ROLES_REQUEST
 def whoami(connection: Connection, as_json: bool) -> None:
     """Show the cluster, and your identities and roles as the server sees them."""
     with connection.open() as client:
-        identities, roles = who_am_i(connection, client), _roles(connection, client)
+        identities = who_am_i(connection, client)
+        roles = [{"role": role, "path": path} for role, path in own_roles(connection, client)]
         server = str(Address(*dialled_by(client)))
     caller, listener = _at_admin_listener(connection)
     report: dict[str, Any] = {
@@ -50,18 +48,6 @@ def whoami(connection: Connection, as_json: bool) -> None:
     rows += [("role", "superuser")] * report["superuser"]
     rows += [("role", f"{each['role']} of {each['path']}") for each in roles]
     print_table((), [*rows, ("admin listener", _admin_text(caller, listener))])
-
-
-def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
-    """Fetch the user's tenant roles with a whoAmI request. ZooKeeper reports none."""
-    roles: list[dict[str, str]] = []
-    start: bytes | None = b"0"
-    while start is not None:
-        page = who_am_i(connection, client, ROLES_REQUEST + encode_int(int(start)))
-        texts = ((role.decode(errors="replace"), path.decode(errors="replace")) for role, path in page)
-        roles += [{"role": role, "path": path} for role, path in texts if role in ROLES]
-        start = dict(page).get(MORE_ROLES)
-    return roles
 
 
 def _at_admin_listener(connection: Connection) -> tuple[Caller | None, dict[str, str]]:

@@ -29,17 +29,23 @@ from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit, revert_bytes
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType
+from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
+from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
 from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, State, compare, with_counters
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary
 from znoded.cli.subtree.present import Present, read_paths, read_subtree, require_outside_system
+from znoded.cli.subtree.protected_values import protected_in, show_option
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.revisions import BeyondHistory, Point, history_reach, point_of
+from znoded.cli.subtree.tenant_roles import TenantRoles
 from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, missing_hint, missing_levels
 from znoded.cli.subtree.undo import Undo, command_line, print_command
 from znoded.cli.subtree.undo_plan import only_deleted, undo_difference
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
+from znoded.common.acl_rule import Answer
+from znoded.common.acls import is_open
 from znoded.common.platforms import require_posix
 from znoded.common.units import counted
 
@@ -60,8 +66,10 @@ class _Options:
     allow_other_cluster: bool
     deleted_only: bool
     only: Footprint | None
+    answer: Answer | None
     yes: bool
     dry_run: bool
+    show_values: bool
     skip_denied: bool
     max_sequence_steps: int
     allow_sequence_reuse: bool
@@ -87,8 +95,10 @@ class _Source(NamedTuple):
 @click.option(ALLOW_OTHER_CLUSTER, is_flag=True, help="Accept a backup with another cluster id.")
 @click.option("--deleted-only", is_flag=True, help="Only bring back the znodes deleted since, as they last were.")
 @only_option
+@answer_options
 @click.option("-y", "--yes", is_flag=True, help="Do not ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
+@show_option
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
 @sequence_options
 @json_option
@@ -148,7 +158,10 @@ class _Revert:
         self._source = backup or self._find_revision()
         self._present = Present(connection, live.client)
         self._then, self._now, difference = self._compare()
+        if not options.only:  # an undo leaves what would be there without the command
+            difference = self._with_acls(difference)
         self._difference = _with_counters(connection, difference, self._source.point.revision, options)
+        self._protected = protected_in(self._present, difference, is_shown=options.show_values)
         self._undo: Undo | None = None
         self.has_begun = False
 
@@ -179,6 +192,26 @@ class _Revert:
         top = min([path, *chosen], key=len)
         return then, now, only_deleted(chosen, now, top, rights, skip_denied=skip_denied)
 
+    def _with_acls(self, difference: Difference) -> Difference:
+        """Return `difference` with the ACLs that the rule chooses for the znodes that get their old ones back."""
+        then, now, old, root = difference.then, difference.now, self._source.tree, self._options.path
+        written = {*difference.created, *difference.acls, *difference.values}
+        tops = sorted({parent_path(path) for path in difference.created}.difference(difference.created))
+        existing = {**now, **{each.path: each for each in self._live.read_acls(filter(None, tops))}}
+        closed = [path for path in tops if path in existing and not is_open(existing[path].acl)]
+        if "" in tops and (above := surroundings(self._live, self._connection.chroot)[1]):  # the chroot is missing
+            existing[""] = above
+        given = {each.path: each.acl for each in old.read(closed, full=True) if each.path not in written}
+        given |= {path: znode.acl for path, znode in then.items() if path in written}
+        with_roles = TenantRoles(old).tenants_at(self._connection.server_path(root)) if self._options.backup else ()
+        origin = Origin("/", self._connection.server_path("/"), with_roles)
+        chooser = AclChooser(self._live, self._present.roles, origin, self._options.answer, CREATE_FIRST)
+        acls = chooser.choose(given, existing, written, is_restored=True)
+        changed = {path: then[path]._replace(acl=acl) for path, acl in acls.items() if acl != then[path].acl}
+        differing = [path for path in difference.acls if path not in changed or set(acls[path]) != set(now[path].acl)]
+        differing += (path for path in difference.values if path in changed and path not in difference.acls)
+        return replace(difference, then={**then, **changed}, acls=differing)
+
     def carry_out(self) -> None:
         """Show the difference, ask, and write it. Only the undo of a `mv` is atomic, if it fits into one request."""
         connection, live, options, difference = self._connection, self._live, self._options, self._difference
@@ -187,7 +220,7 @@ class _Revert:
         above = next((each for each in parents if each.stat), None)
         change = Change(self._present, replace(difference, restores=True), path, above, in_steps=not difference.is_move)
         if not options.as_json:
-            print_difference(difference)
+            print_difference(difference, self._protected)
             print_line(_headline(difference, bool(change.plan), self._source, options))
         if not (self._then or self._now):
             hint = missing_hint(self._source.tree, path) or hint_with_deleted(connection, history, path)
@@ -208,7 +241,8 @@ class _Revert:
         self.has_begun = True
         footprint = Footprint.of(difference, self._present.rights, connection, revision)
         top = common_root(footprint.paths or [path])
-        self._undo = Undo(connection, footprint, top, history.url, limit, skips_denied=options.skip_denied)
+        is_secret = not footprint.values.keys().isdisjoint(self._protected.paths)
+        self._undo = Undo(connection, footprint, top, history.url, limit, "", options.skip_denied, is_secret)
         self._write(change, limit)
 
     def _write(self, change: Change, limit: HistoryLimit) -> None:
@@ -225,7 +259,8 @@ class _Revert:
                 warn("the history no longer has the old state, so this command cannot be repeated")
                 raise
             words = ["revert", options.path, *self._source.arguments]
-            words += only_arguments(options.only) if options.only else []
+            words += only_arguments(options.only, is_secret=bool(self._protected.paths)) if options.only else []
+            words += [FLAGS[options.answer]] if options.answer else []
             words += ["--deleted-only"] * options.deleted_only + ["--skip-denied"] * options.skip_denied
             if options.max_sequence_steps != MAX_SEQUENCE_STEPS:
                 words += ["--max-sequence-steps", str(options.max_sequence_steps)]
@@ -243,7 +278,7 @@ class _Revert:
         if options.as_json:
             taken = {"path": path, "revision": point.revision, "time_ms": point.time_ms}
             flags = {"deleted_only": options.deleted_only, "dry_run": options.dry_run}
-            print_json({**taken, **flags, "undo": undo, **difference_fields(difference)})
+            print_json({**taken, **flags, "undo": undo, **difference_fields(difference, self._protected)})
         elif self.has_begun:
             outcome = f"that command's changes in {path} are undone" if options.only else f"{path} is back at {name}"
             if options.deleted_only:

@@ -9,14 +9,16 @@ from kazoo.exceptions import UnimplementedError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree.acl_comparison import ANYONE
+from znoded.common.acl_rule import Caller
+from znoded.common.acls import ALL, ANYONE
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.login_schemes import AUTH, DIGEST, IP, WORLD, scheme_of
 from znoded.jute.ops import Op, Perm
-from znoded.jute.primitives import Reader
+from znoded.jute.primitives import Reader, encode_int
 from znoded.jute.records import Acl, WhoAmIReply
 from znoded.recipes.connection import send_request
 from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_id
+from znoded.tree.tenants.policy import MORE_ROLES, ROLES, ROLES_REQUEST
 
 
 class Rights:
@@ -54,12 +56,19 @@ class Rights:
 
     def resolved(self, acl: Sequence[Any]) -> list[Any]:
         """Return the ACL as the server would store it, with `auth` entries expanded to this connection's logins."""
-        logins = [
-            Id(of.decode(), name.decode(errors="replace")) for of, name in self._identities if scheme_of(of).is_user
-        ]
+        logins = self._logins()
         return [
             ACL(perms, each) for perms, who in acl for each in (logins if logins and who.scheme == AUTH.text else [who])
         ]
+
+    def _logins(self) -> list[Any]:
+        users = ((of, name) for of, name in self._identities if scheme_of(of).is_user)
+        return [Id(of.decode(), name.decode(errors="replace")) for of, name in users]
+
+    @property
+    def caller(self) -> Caller:
+        """This connection, as the rule for new ACLs takes it."""
+        return Caller(lambda acl: ALL - sum(self.missing(acl, ALL)), self._logins)
 
     def own_entries(self) -> list[Any]:
         """Return ACL entries that let this client write to a znode, now and in a later run of the command.
@@ -85,3 +94,15 @@ def who_am_i(connection: Connection, client: KazooLike, record: bytes = b"") -> 
         send_request(client, Op.WHO_AM_I, record, lambda data, at: WhoAmIReply.decode(Reader(data, at)))
     )
     return [(each.scheme or b"", each.user or b"") for each in reply.client_infos or ()]
+
+
+def own_roles(connection: Connection, client: KazooLike) -> list[tuple[str, str]]:
+    """Fetch the client's tenant roles as (role, path), with a whoAmI request. ZooKeeper reports none."""
+    roles: list[tuple[str, str]] = []
+    start: bytes | None = b"0"
+    while start is not None:
+        page = who_am_i(connection, client, ROLES_REQUEST + encode_int(int(start)))
+        texts = ((role.decode(errors="replace"), path.decode(errors="replace")) for role, path in page)
+        roles += [(role, path) for role, path in texts if role in ROLES]
+        start = dict(page).get(MORE_ROLES)
+    return roles

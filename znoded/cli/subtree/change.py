@@ -81,6 +81,7 @@ class Change:
             limit = "the server's limits.frame_bytes or jute.maxbuffer"
             reason = f"{write.znode.path}: its request of {size} bytes is larger than {limit}"
             raise Refusal(reason, "raise that limit, or choose paths without this znode")
+        present.roles.require_for(writer.plan)
         self.writer, self.plan = writer, writer.plan
         self.is_atomic = self.fits and all(each.action is not Action.SET_ACL for each in self.plan.writes)
 

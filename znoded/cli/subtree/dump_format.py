@@ -29,7 +29,7 @@ PARENTS_PER_ENTRY = 8
 #: Marks an unreadable znode in a dump. It is listed as an ephemeral, since older releases skip those but reject new
 #: keys. Its counter is MAX_SEQUENCE. Either marker suffices, in case a script has rewritten all values or counters.
 DENIED_VALUE = b"znoded-dump: permission denied; left out with its children"
-_FILE_KEYS = {"format", "version", "root", "partial", "znodes"}
+_FILE_KEYS = {"format", "version", "root", "partial", "roles", "znodes"}
 _ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence"}
 
 
@@ -47,6 +47,15 @@ class Entry(NamedTuple):
     next_sequence: int = 0
 
 
+class DumpedRoles(NamedTuple):
+    """Says that tenant roles protected a dump's znodes, whose ACLs do not show that."""
+
+    #: The dump's root, with the chroot.
+    root: str
+    #: The tenants in the dump that had roles.
+    tenants: Sequence[str]
+
+
 class Dump(NamedTuple):
     """A parsed dump file. All paths are relative to the dump's root."""
 
@@ -58,6 +67,9 @@ class Dump(NamedTuple):
     denied: list[str]
     #: Whether the dump lists only selected znodes, so that a znode's absence means nothing.
     is_partial: bool
+    #: The path that was dumped.
+    root: str
+    roles: DumpedRoles | None
 
 
 def read_dump(file: BinaryIO, *, with_acls: bool = True) -> Dump:
@@ -124,9 +136,17 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
     denied = [path for path, entry in entries.items() if _is_denied(entry)]
     for path in denied:
         del entries[path]
-    return Dump(
-        [entries[path] for path in sorted(entries, key=tree_order)], _implied_parents(entries), denied, is_partial
-    )
+    ordered = [entries[path] for path in sorted(entries, key=tree_order)]
+    return Dump(ordered, _implied_parents(entries), denied, is_partial, root or "/", _roles(document.get("roles")))
+
+
+def _roles(fields: Any) -> DumpedRoles | None:
+    if fields is None:
+        return None
+    names = fields.get("tenants") if isinstance(fields, dict) and fields.keys() == {*DumpedRoles._fields} else None
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+        raise BadDump('"roles" must be an object such as {"root": "/billing/config", "tenants": ["billing"]}')
+    return DumpedRoles(_path(fields, "root"), names)
 
 
 def _is_denied(entry: Entry) -> bool:
@@ -211,10 +231,18 @@ def _parse_acl(*texts: str) -> list[Any]:
     return acl
 
 
-def write_dump(file: IO[str], root: str, znodes: Iterable[tuple[Znode, bool]], *, is_partial: bool = False) -> None:
+def write_dump(
+    file: IO[str],
+    root: str,
+    znodes: Iterable[tuple[Znode, bool]],
+    *,
+    is_partial: bool = False,
+    roles: DumpedRoles | None = None,
+) -> None:
     """Write a dump from (znode, whether to include its ACL) pairs. Writes nothing if `znodes` raises at once."""
-    partial = '"partial": true, ' if is_partial else ""
-    head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, {partial}"znodes": ['
+    notes = '"partial": true, ' if is_partial else ""
+    notes += f'"roles": {json.dumps(roles._asdict())}, ' if roles else ""
+    head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, {notes}"znodes": ['
     for znode, with_acl in znodes:
         file.write(f"{head or ','}\n  {json.dumps(_fields(znode, with_acl))}")
         head = ""

@@ -20,9 +20,10 @@ import click
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_comparison import intersection, without_hashes
+from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.plan import Difference
 from znoded.cli.subtree.refusal import Refusal
+from znoded.common.acls import intersection
 from znoded.common.platforms import IS_POSIX
 
 #: The version of the encoding, which is compressed JSON in base64.

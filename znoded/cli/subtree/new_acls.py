@@ -1,100 +1,129 @@
-"""Chooses the ACLs that commands write, so that nothing becomes more open unless the user asks for it."""
+"""Applies `common/acl_rule.py` to the znodes that `cp`, `mv`, `load`, `apply` and `revert` write."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from itertools import filterfalse
-from typing import Any
+from collections.abc import Callable, Collection, Container, Mapping
+from functools import cache, wraps
+from typing import Any, NamedTuple
 
 import click
-from kazoo.security import ACL, OPEN_ACL_UNSAFE
 
-from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, hides_hashes, is_open
-from znoded.cli.subtree.acl_text import lacks_hash
-from znoded.cli.subtree.parent_acl import CREATE_FIRST, inherited_acl
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.subtree.acl_comparison import hides_hashes, without_hashes
+from znoded.cli.subtree.dump_format import Dump
+from znoded.cli.subtree.parent_acl import caller_of, refusal_of
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.plan import State
 from znoded.cli.subtree.plan_text import warn_of_names
 from znoded.cli.subtree.refusal import Refusal
-from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode
-from znoded.jute.ops import Perm
-from znoded.tree.acl import CREATE, DELETE, READ
+from znoded.cli.subtree.tenant_roles import TenantRoles, tenant_name
+from znoded.cli.subtree.tree_reader import LiveTree, Znode
+from znoded.common.acl_rule import NO_ROLES, Answer, Copy, NoAcl, Roles, TwoAnswers, choose_acl, unmasked
+from znoded.common.acls import Acl
 
-#: Path -> the ACL that a command's source gives to that znode, parents first. An empty ACL means that it gives none.
-SourceAcls = Mapping[str, Sequence[Any]]
-WIDEN = "--widen-acls"
-
-widen_option = click.option(
-    WIDEN, "widens", is_flag=True, help="Write the source's ACLs also where that makes a znode more open."
-)
+WIDEN, NARROW = "--widen-acls", "--narrow-acls"
+FLAGS = {Answer.WIDEN: WIDEN, Answer.NARROW: NARROW}
 
 
-def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
-    """Return an empty znode to create as a missing parent, with the ACL of its ancestor `above`. Raises Refusal.
+def answer_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Decorate a command with --widen-acls and --narrow-acls, which it gets as the argument `answer`."""
 
-    Entries with a hidden password hash are left out. If the rest would lock this client out, entries for its logins, or
-    else for its IP address, are added.
-    """
-    acl = list(filterfalse(lacks_hash, above.acl if above else ()))
-    if not acl or rights.missing(acl, CREATE | DELETE | READ):
-        acl += [ACL(int(Perm.ALL), each.id) if each.perms else each for each in rights.own_entries()]
-    if not acl:  # ZooKeeper before 3.7 has no whoAmI
-        advice = f"{CREATE_FIRST}, or give --auth with any digest login"
-        raise Refusal(f"the ACL above {path} cannot be read", advice)
-    return Znode(path, EMPTY_STAT, b"", acl)
+    @click.option(WIDEN, "widens", is_flag=True, help="Write the source's ACLs, also where somebody gains access.")
+    @click.option(NARROW, "narrows", is_flag=True, help="Write stricter ACLs where somebody would gain access.")
+    @wraps(command)
+    def with_answer(*arguments: Any, widens: bool, narrows: bool, **others: Any) -> Any:
+        if widens and narrows:
+            raise click.UsageError(f"give only one of {WIDEN} and {NARROW}")
+        return command(*arguments, answer=Answer.WIDEN if widens else Answer.NARROW if narrows else None, **others)
 
-
-def acls_for_new(
-    given: SourceAcls, existing: State, advice: str, *, widens: bool, default: Sequence[Any] = ()
-) -> dict[str, Sequence[Any]]:
-    """Return the ACLs for the znodes in `given` that are not `existing`. Raises Refusal, as `inherited_acl` does.
-
-    A znode without an ACL gets `default`, or else its parent's. Unless the user `widens`, so does a znode with the open
-    ACL below an existing one that is protected otherwise than the source says. `existing` has the parents of the new
-    znodes, with the ACLs that they will have after the command.
-    """
-    guarded = {path for path in existing.keys() - given.keys() if not is_open(existing[path].acl)}
-    acls, opened = dict[str, Sequence[Any]](), list[str]()
-    for path, acl in given.items():
-        parent = parent_path(path)
-        if old := existing.get(path):
-            if not is_open(old.acl) and (parent in guarded or not acl or set(acl) != set(old.acl)):
-                guarded.add(path)
-            continue
-        if parent in guarded:
-            guarded.add(path)
-            if is_open(acl):
-                opened.append(path)
-                acl = acl if widens else ()
-        if not (acl or default or parent in acls):
-            acls[parent] = inherited_acl(path, existing.get(parent), advice)
-        acls[path] = acl or default or acls[parent]
-    if widens:
-        warn_of_names(f"{WIDEN} gives these the open ACL, below a protected znode", opened)
-    else:
-        warn_of_names(f"below a protected znode, these get the open ACL of the source only with {WIDEN}", opened)
-    return {path: acls[path] for path in given if path not in existing}
+    return with_answer
 
 
-def readable_whole(state: State) -> State:
-    """Return the znodes whose ACLs this identity can read whole. `compare` lets no other znode get a new ACL."""
-    return {path: znode for path, znode in state.items() if znode.stat and not hides_hashes(znode)}
+class Origin(NamedTuple):
+    """Says where the znodes that a command writes at `target` come from."""
+
+    target: str
+    #: The path of the source's root, with the chroot.
+    source: str
+    #: The tenants that had roles in the source, which may be of another time or cluster.
+    with_roles: Collection[str] = ()
+
+    @classmethod
+    def of_dump(cls, dump: Dump, target: str, connection: Connection) -> Origin:
+        """Return the origin of a dump's znodes. A dump before 0.11 records no roles, so those here count for it."""
+        if dump.roles:
+            return cls(target, *dump.roles)
+        return cls(target, connection.server_path(target) if dump.root == target else dump.root)
+
+    def roles_of(self, path: str, roles: TenantRoles) -> Roles:
+        """Return the roles that protect the source of the znode at `path`."""
+        source = self.source.rstrip("/") + path[len(self.target.rstrip("/")) :]
+        if (name := tenant_name(source)) in self.with_roles and not roles.of_tenant(name):
+            return Roles(f"/{name}", None)
+        return roles.at(source)
 
 
-def kept_acls(given: SourceAcls, existing: State, *, widens: bool) -> set[str]:
-    """Return the `existing` znodes that keep their ACL when they are overwritten, since the source's grants more.
+class AclChooser:
+    """Chooses the ACLs for one command. `advice` says how the user can name the ACL of a znode without a source."""
 
-    Raises Refusal if such a znode may have readers that the source's ACL denies, as neither ACL is safe then.
-    """
-    changed = (path for path, old in existing.items() if given.get(path, old.acl) != old.acl)
-    wider = [path for path in changed if grants_more(given[path], existing[path].acl)]
-    if widens:
-        warn_of_names(f"{WIDEN} makes the ACLs of these more open", wider)
-        return set()
-    for path in wider:
-        if not has_no_other_readers(existing[path].acl or OPEN_ACL_UNSAFE, given[path]):
-            reason = f"{path}: the source's ACL may grant more than the znode's, and the znode's may expose the value"
-            raise Refusal(reason, f"{WIDEN} gives it the source's ACL; `znoded acl` sets another beforehand")
-    warn_of_names(f"these keep their ACLs, since the source's grant more; {WIDEN} replaces them", wider)
-    return set(wider)
+    def __init__(self, tree: LiveTree, roles: TenantRoles, origin: Origin, answer: Answer | None, advice: str) -> None:
+        self._server_path = tree.connection.server_path
+        self._caller = caller_of(tree)
+        self._roles, self._origin, self._answer, self._advice = roles, origin, answer, advice
+
+    def choose(
+        self,
+        given: Mapping[str, Acl],
+        existing: State,
+        overwritten: Container[str],
+        *,
+        default: Acl = (),
+        is_restored: bool = False,
+    ) -> dict[str, Acl]:
+        """Return the ACL of each znode in `given` that is new, or is `overwritten` and has one there. Raises Refusal.
+
+        `given` has the source's ACLs, parents first; an empty one is none, and a new znode then gets `default` if
+        given. `existing` includes the parents of the new znodes.
+        """
+        acls, chosen, changed = dict[str, Acl](), dict[object, Acl](), list[str]()
+        has_roles = any(given.values()) and (self._roles.names != set() or bool(self._origin.with_roles))
+        is_same = cache(lambda acl, other: without_hashes(acl) == without_hashes(other))
+        for path, source in given.items():
+            old, above = existing.get(path), parent_path(path)
+            if old and not (source and path in overwritten):
+                continue
+            parent = tuple(acls[above] if above in acls else existing[above].acl if above in existing else ())
+            roles = self._roles_around(path) if has_roles and source else (NO_ROLES,) * 3
+            has_parent = bool(parent) and is_same(tuple(given.get(above, ())), parent)
+            replaced = tuple(old.acl) if old else None
+            key = parent, tuple(source), has_parent, replaced, roles[0].path, roles[1].path, roles[2].path
+            if key not in chosen:
+                copy = Copy(source, *roles, has_parent, replaced, is_restored) if source else None
+                chosen[key] = self._choose(path, parent, copy) if source or not default else default
+            acls[path] = acl = chosen[key]
+            if source and acl is not source and tuple(acl) != key[1]:
+                changed.append(path)
+        warn_of_names(
+            f"these get a stricter ACL than the source's, or keep theirs; {WIDEN} writes the source's", changed
+        )
+        return acls
+
+    def _roles_around(self, path: str) -> tuple[Roles, Roles, Roles]:
+        """Return the roles at a znode's source, at the znode and at its parent."""
+        full_path, at = self._server_path(path), self._roles.at
+        return self._origin.roles_of(path, self._roles), at(full_path), at(parent_path(full_path))
+
+    def _choose(self, path: str, parent: Acl, copy: Copy | None) -> Acl:
+        try:
+            return choose_acl(unmasked(parent, self._caller), self._caller, copy=copy, answer=self._answer)
+        except TwoAnswers as error:
+            advice = f"{WIDEN} writes the source's ACLs, and {NARROW} ACLs by which nobody gains access"
+            raise Refusal(f"{path}: {error}", advice) from None
+        except NoAcl as error:
+            raise refusal_of(path, error, f"give {WIDEN}" if copy else self._advice) from None
+
+
+def as_compared(existing: State, given: Mapping[str, Acl]) -> dict[str, Znode]:
+    """Return `existing` with the `given` ACL in place of each that is hidden, since `compare` refuses a difference."""
+    hidden = (znode for path, znode in existing.items() if given.get(path) and (not znode.stat or hides_hashes(znode)))
+    return {**existing, **{znode.path: znode._replace(acl=given[znode.path]) for znode in hidden}}

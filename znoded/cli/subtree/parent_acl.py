@@ -1,16 +1,17 @@
-"""Finds the deepest existing ancestor of a new znode, whose ACL that znode inherits."""
+"""Applies `common/acl_rule.py` to a new znode without a source, and finds the ancestor whose ACL it inherits."""
 
 from __future__ import annotations
 
-from typing import Any
+from functools import cache
 
 from kazoo.exceptions import NoAuthError
 
 from znoded.cli.connection.kazoo_errors import failure
-from znoded.cli.subtree.acl_comparison import hides_hashes
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_levels
+from znoded.common.acl_rule import Caller, NoAcl, ParentHidden, choose_acl, unmasked
+from znoded.common.acls import Acl
 
 CREATE_FIRST = "create it first, with `znoded create --acl`"
 
@@ -33,9 +34,27 @@ def surroundings(tree: LiveTree, full_path: str) -> tuple[list[str], Znode | Non
         return missing, found
 
 
-def inherited_acl(path: str, above: Znode | None, advice: str) -> list[Any]:
-    """Return the ACL of `above` for the new znode `path`. Raises Refusal if this identity cannot read all of it."""
-    if above is None or not above.acl or hides_hashes(above):
-        reason = f"{path}: permission denied: it would get its parent's ACL, which this identity may not read whole"
-        raise Refusal(reason, f"give --auth with an identity that has the admin permission there, or {advice}")
-    return list(above.acl)
+def inherited_acl(path: str, above: Znode | None, caller: Caller, advice: str = CREATE_FIRST) -> Acl:
+    """Return the ACL for the new znode `path`, whose deepest existing ancestor is `above`. Raises Refusal."""
+    try:
+        return choose_acl(unmasked(above.acl if above else (), caller), caller)
+    except NoAcl as error:
+        raise refusal_of(path, error, advice) from None
+
+
+def refusal_of(path: str, error: NoAcl, advice: str) -> Refusal:
+    """Return the refusal of a znode for which no ACL is right. `advice` says how the user can name one."""
+    login = "an identity that has the admin permission there" if isinstance(error, ParentHidden) else "a login"
+    return Refusal(f"{path}: permission denied: {error}", f"give --auth with {login}, or {advice}")
+
+
+def caller_of(tree: LiveTree) -> Caller:
+    """Return the tree's client as a `Caller`, which asks the server for its identities only if they matter."""
+
+    @cache
+    def known() -> Caller:
+        from znoded.cli.subtree.access_rights import Rights  # slow to import
+
+        return Rights.of(tree.connection, tree.client).caller
+
+    return Caller(lambda acl: known().perms(acl), lambda: known().logins())

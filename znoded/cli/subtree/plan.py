@@ -10,11 +10,12 @@ from typing import Any, TypeVar
 from kazoo.exceptions import NoNodeError
 
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_comparison import has_no_other_readers, hides_hashes, intersection, without_hashes
+from znoded.cli.subtree.acl_comparison import hides_hashes, without_hashes
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.writes import Action, Plan, Write
+from znoded.common.acls import has_no_other_readers, intersection
 from znoded.common.lock_queue import sequence_of
 from znoded.jute.stat import Stat
 from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
-from itertools import takewhile
+from collections.abc import Callable, Mapping, Sequence
+from itertools import filterfalse, takewhile
 from operator import eq
 
 from znoded.cli.output import (
@@ -20,8 +20,11 @@ from znoded.cli.output import (
     warn,
 )
 from znoded.cli.subtree.acl_text import change_text, entry_texts
-from znoded.cli.subtree.plan import Difference
+from znoded.cli.subtree.plan import Difference, State
+from znoded.cli.subtree.protected_values import Protected
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.subtree.writes import Action, Plan
+from znoded.common.acls import Acl, Entry, masked
 from znoded.common.units import counted
 
 #: The maximum number of rows per kind of change on a terminal.
@@ -32,14 +35,24 @@ DIFF_LINES = 5000
 SHOWN_NAMES = 50
 
 
-def print_difference(difference: Difference) -> None:
+def print_difference(difference: Difference, protected: Protected) -> None:
     """Print one row per change. On a terminal, print only the first SHOWN_ROWS of each kind."""
-    then, now, counters = difference.then, difference.now, difference.counters
+    then, now, counters, hidden = difference.then, difference.now, difference.counters, _hidden(protected)
+
+    def value(path: str, *states: State) -> str:
+        values = [state[path].value for state in states]
+        if path in hidden.paths:
+            return f"(protected, {' -> '.join(counted(len(each or b''), 'byte') for each in values)})"
+        return _values_text(*values) if values[1:] else preview(values[0])
+
+    def acls(path: str) -> str:
+        return change_text(_shown_acl(now[path], hidden), _shown_acl(then[path], hidden))
+
     kinds: list[tuple[str, str, Sequence[str], Callable[[str], str]]] = [
-        ("delete", "red", difference.deleted, lambda path: preview(now[path].value)),
-        ("create", "green", difference.created, lambda path: preview(then[path].value)),
-        ("value", "yellow", difference.values, lambda path: _values_text(now[path].value, then[path].value)),
-        ("acl", "yellow", difference.acls, lambda path: change_text(now[path].acl, then[path].acl)),
+        ("delete", "red", difference.deleted, lambda path: value(path, now)),
+        ("create", "green", difference.created, lambda path: value(path, then)),
+        ("value", "yellow", difference.values, lambda path: value(path, now, then)),
+        ("acl", "yellow", difference.acls, acls),
         ("counter", "blue", list(counters), lambda path: f"the next sequence number becomes {counters[path].stop}"),
         ("leave", "", list(difference.left), difference.left.__getitem__),
     ]
@@ -52,9 +65,9 @@ def print_difference(difference: Difference) -> None:
     print_table((), rows)
 
 
-def print_changed_lines(difference: Difference) -> None:
+def print_changed_lines(difference: Difference, protected: Protected) -> None:
     """Print a line diff for each changed text value that is too long for the table of changes."""
-    for path in difference.values:
+    for path in filterfalse(_hidden(protected).paths.__contains__, difference.values):
         old, new = values = [state[path].value or b"" for state in (difference.now, difference.then)]
         is_comparable = all(as_text(each) is not None and each.count(b"\n") <= DIFF_LINES for each in values)
         is_long = any(len(each) > PREVIEW_CHARACTERS or b"\n" in each[:-1] for each in values)
@@ -94,26 +107,32 @@ def summary(difference: Difference) -> str:
     return ", ".join(parts)
 
 
-def difference_fields(difference: Difference) -> dict[str, object]:
+def difference_fields(difference: Difference, protected: Protected) -> dict[str, object]:
     """Return the planned deletions, creations and changes of values, ACLs and counters, for `--json` output."""
-    then, now = difference.then, difference.now
+    then, now, hidden = difference.then, difference.now, _hidden(protected)
+
+    def value(znode: Znode) -> Mapping[str, object]:
+        return {"value_bytes": len(znode.value or b"")} if znode.path in hidden.paths else value_fields(znode.value)
+
+    def acl(znode: Znode) -> list[str]:
+        return entry_texts(_shown_acl(znode, hidden))
+
     return {
-        "delete": [{"path": path, **value_fields(now[path].value)} for path in difference.deleted],
-        "create": [
-            {"path": path, **value_fields(then[path].value), "acl": entry_texts(then[path].acl)}
-            for path in difference.created
-        ],
-        "value": [
-            {"path": path, "from": value_fields(now[path].value), "to": value_fields(then[path].value)}
-            for path in difference.values
-        ],
-        "acl": [
-            {"path": path, "from": entry_texts(now[path].acl), "to": entry_texts(then[path].acl)}
-            for path in difference.acls
-        ],
+        "delete": [{"path": path, **value(now[path])} for path in difference.deleted],
+        "create": [{"path": path, **value(then[path]), "acl": acl(then[path])} for path in difference.created],
+        "value": [{"path": path, "from": value(now[path]), "to": value(then[path])} for path in difference.values],
+        "acl": [{"path": path, "from": acl(now[path]), "to": acl(then[path])} for path in difference.acls],
         "counter": [{"path": path, "to": numbers.stop} for path, numbers in difference.counters.items()],
         "leave": [{"path": path, "reason": reason} for path, reason in difference.left.items()],
     }
+
+
+def _hidden(protected: Protected) -> Protected:
+    return Protected() if is_terminal() else protected
+
+
+def _shown_acl(znode: Znode, hidden: Protected) -> Acl:
+    return [Entry(perms, masked(each)) for perms, each in znode.acl] if hidden.has_hashes else znode.acl
 
 
 def _values_text(now: bytes | None, then: bytes | None) -> str:

@@ -17,6 +17,7 @@ from znoded.cli.subtree.consistent_read import ALLOW_INCONSISTENT, read_unchange
 from znoded.cli.subtree.past_tree import PastTree
 from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path
 from znoded.cli.subtree.refusal import Refusal
+from znoded.cli.subtree.tenant_roles import TenantRoles
 from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Znode, missing_levels
 from znoded.cli.subtree.walk import Walk
 from znoded.common.kazoo_types import KazooLike
@@ -68,6 +69,7 @@ class Present:
     def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.live = LiveTree(connection, client)
         self.rights = Rights.of(connection, client)
+        self.roles = TenantRoles(self.live)
         self.revision = self.live.sync()
         #: The admin listener that serves the history. None if there is none, or once a read from it has failed.
         self.history = connection.admin_if_found() if connection.is_znoded else None

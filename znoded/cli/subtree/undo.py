@@ -11,13 +11,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import filterfalse
 
-from kazoo.security import OPEN_ACL_UNSAFE
-
 from znoded.cli.connection.options import FLAGS, given_flags
 from znoded.cli.connection.zk_client import Connection, NamedBy
 from znoded.cli.output import shell_word, warn
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_comparison import has_no_other_readers, hides_hashes
+from znoded.cli.subtree.acl_comparison import hides_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.dump_format import temporary_dump
 from znoded.cli.subtree.footprint import Footprint, only_arguments
@@ -25,6 +23,7 @@ from znoded.cli.subtree.history_limit import HistoryLimit, deletion_bytes, rever
 from znoded.cli.subtree.paths import common_root, parent_path, with_ancestors
 from znoded.cli.subtree.plan import Difference, State, stat_of
 from znoded.cli.subtree.present import Present
+from znoded.cli.subtree.protected_values import Protected
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import Plan
@@ -133,18 +132,17 @@ def deletion_undo(tree: LiveTree, znodes: Sequence[Znode], subtree: str | None =
 
 
 def change_undo(
-    present: Present, difference: Difference, plan: Plan, *, shows_values: bool = False, moved: Sequence[str] = ()
+    present: Present, difference: Difference, plan: Plan, protected: Protected, *, moved: Sequence[str] = ()
 ) -> Undo | None:
     """Return the undo for `plan`, or None if it changes no znode. Raises OSError if saving the old znodes fails.
 
-    Unless the command `shows_values` anyway, the checksums of values that an ACL protects are kept secret.
+    The checksums of `protected` values are kept secret.
     """
     connection, history = present.live.connection, present.history
     footprint = replace(Footprint.of(difference, present.rights, connection, present.revision), moved=moved)
     if not footprint.paths:
         return None
-    acls = (difference.then[path].acl for path in footprint.values)
-    is_secret = not (shows_values or all(has_no_other_readers(OPEN_ACL_UNSAFE, each) for each in acls))
+    is_secret = not footprint.values.keys().isdisjoint(protected.paths)
     if hidden := [path for path in difference.deleted if hides_hashes(difference.now[path])]:
         warn(f"an undo puts your identity in place of password hashes that you may not read, as for {hidden[0]}")
     elif history and (limit := HistoryLimit(history, revert_bytes(present.live, plan, difference))).fits:

@@ -6,13 +6,13 @@ from collections import Counter
 from dataclasses import replace
 
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, intersection, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
-from znoded.cli.subtree.new_acls import new_parent
+from znoded.cli.subtree.parent_acl import inherited_acl
 from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import Difference, State, compare, is_same, stat_of
 from znoded.cli.subtree.refusal import Refusal
-from znoded.cli.subtree.tree_reader import Znode
+from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode
+from znoded.common.acls import grants_more, has_no_other_readers, intersection, is_open
 from znoded.tree.acl import CREATE, DELETE
 from znoded.tree.znode import created_count
 
@@ -133,6 +133,9 @@ class _Undo:
     def _has_written_acl(self, znode: Znode) -> bool:
         return acl_checksum(znode.acl) in self._footprint.acls[znode.path]
 
+    def _new_parent(self, path: str, above: Znode | None) -> Znode:
+        return Znode(path, EMPTY_STAT, b"", inherited_acl(path, above, self._rights.caller))
+
     def difference(self, skip_denied: bool) -> Difference:
         """Return the changes that restore or delete the chosen znodes, and recreate any missing ancestors."""
         old, now = self._old, self._now
@@ -142,7 +145,7 @@ class _Undo:
             if path in self._restored:
                 then[path] = self._restored[path]
             elif path not in now:
-                then[path] = old.get(path) or new_parent(path, then.get(parent_path(path)), self._rights)
+                then[path] = old.get(path) or self._new_parent(path, then.get(parent_path(path)))
             elif now[path].stat and path not in self._deleted:
                 then[path] = _with_counter_of(now[path], old.get(path, now[path])) if path in refilled else now[path]
         present = {path: now[path] for path in paths if path in now and (path in then or path in self._deleted)}

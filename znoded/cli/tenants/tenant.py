@@ -17,10 +17,11 @@ from znoded.cli.connection.move_notices import NOTICES_ROOT, is_notice, notice_t
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import Command, Connection, pipelined
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
-from znoded.cli.subtree.acl_comparison import is_open
-from znoded.cli.subtree.parent_acl import CREATE_FIRST, inherited_acl
+from znoded.cli.subtree.parent_acl import caller_of, inherited_acl
+from znoded.cli.subtree.tenant_roles import require_roles_kept
 from znoded.cli.subtree.tree_reader import LiveTree, is_missing, similar_path, typo_hints
 from znoded.cli.tenants.move import forget, move, name_argument
+from znoded.common.acls import is_open
 from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import SIZE_FORM, size_bytes
 from znoded.tree.moves.state import Phase
@@ -36,6 +37,9 @@ _BYTE_LIMITS = ("max_bytes", "max_value_bytes")
 _COLUMNS = (*SIZES, *RATES, "secrets")
 _DIGEST = re.compile(r"digest:[^:]+:[A-Za-z0-9+/]{27}=")
 _ROLE_AND_IDENTITY = (click.Choice(list(ROLES)), str)
+_drop_option = click.option(
+    "--drop-roles", is_flag=True, help="Allow the removal of a path's roles, which can open its znodes to others."
+)
 
 Fields = dict[str, Any]
 
@@ -159,6 +163,7 @@ def _limit_options(command: Any) -> Any:
 @click.option("--grant", type=_ROLE_AND_IDENTITY, multiple=True, metavar="ROLE IDENTITY", help="Give a role.")
 @click.option("--revoke", type=_ROLE_AND_IDENTITY, multiple=True, metavar="ROLE IDENTITY", help="Take a role away.")
 @click.option("--prefix", metavar="PATH", help="Grant and revoke at this path and below it.")
+@_drop_option
 @_cluster_options
 @json_option
 def set_(
@@ -168,6 +173,7 @@ def set_(
     grant: tuple[tuple[str, str], ...],
     revoke: tuple[tuple[str, str], ...],
     prefix: str | None,
+    drop_roles: bool,
     as_json: bool,
     **limits: str | None,
 ) -> None:
@@ -187,6 +193,7 @@ def set_(
             text, stat = connection.result(client.get_async(path))
         except exceptions.NoNodeError:
             text, stat = b"", None
+        old_text = text
         fields = _validate(name, text or b"") if from_file is None else from_file
         fields.setdefault("max_value_bytes", VALUE_CAP_BYTES if stat is None else _value_cap(name, text or b""))
         fields |= {key: _value(key, text) for key, text in limits.items() if text is not None}
@@ -194,6 +201,8 @@ def set_(
         fields = {key: value for key, value in fields.items() if value is not None}
         text = json.dumps(fields).encode()
         _validate(name, text)
+        if not drop_roles:
+            require_roles_kept(name, old_text, text, "give --drop-roles")
         if stat is None:
             tree = LiveTree(connection, client)
             similar = is_missing(tree, f"/{name}") and (similar_path(tree, path) or similar_path(tree, f"/{name}"))
@@ -298,7 +307,7 @@ def _create(tree: LiveTree, name: str, text: bytes, with_top: bool) -> None:
     transaction.create(f"{ROOT}/{name}", text)
     if with_top and not connection.result(client.exists_async(f"/{name}")):
         if parse_policy(name.encode(), text).roles is None:
-            acl = inherited_acl(f"/{name}", next(tree.read_acls(["/"]), None), CREATE_FIRST)
+            acl = inherited_acl(f"/{name}", next(tree.read_acls(["/"]), None), caller_of(tree))
         transaction.create(f"/{name}", acl=acl)
     connection.result(client.ensure_path_async(ROOT))
     for result in connection.result(transaction.commit_async()):
@@ -310,13 +319,17 @@ def _create(tree: LiveTree, name: str, text: bytes, with_top: bool) -> None:
 
 @tenant.command()
 @name_argument
+@_drop_option
 @json_option
 @_cluster_options
-def remove(connection: Connection, name: str, as_json: bool) -> None:
+def remove(connection: Connection, name: str, drop_roles: bool, as_json: bool) -> None:
     """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
     with connection.open(writes=True) as client, typo_hints(LiveTree(connection, client), f"{ROOT}/{name}"):
         _require_here(name, _moves(connection, client, name).get(name))
-        connection.result(client.delete_async(f"{ROOT}/{name}"))
+        text, stat = connection.result(client.get_async(f"{ROOT}/{name}"))
+        if not drop_roles:
+            require_roles_kept(name, text, None, "give --drop-roles")
+        connection.result(client.delete_async(f"{ROOT}/{name}", stat.version))
     if as_json:
         print_json({"tenant": name, "result": "removed"})
     else:

@@ -16,13 +16,13 @@ from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_text import parse_arguments
+from znoded.cli.subtree.acl_text import acl_option, parse_arguments
 from znoded.cli.subtree.change import Change, sequence_options, with_near_counters
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
-from znoded.cli.subtree.new_acls import WIDEN, acls_for_new, kept_acls, readable_whole, widen_option
-from znoded.cli.subtree.paths import is_within, parent_path, tree_order, with_ancestors
+from znoded.cli.subtree.new_acls import WIDEN, AclChooser, Origin, answer_options, as_compared
+from znoded.cli.subtree.paths import is_within, tree_order, with_ancestors
 from znoded.cli.subtree.plan import Difference, State, compare, stat_of, without_subtrees
 from znoded.cli.subtree.plan_text import (
     difference_fields,
@@ -32,6 +32,7 @@ from znoded.cli.subtree.plan_text import (
     warn_of_names,
 )
 from znoded.cli.subtree.present import Present, missing_parents, read_paths, require_outside_system
+from znoded.cli.subtree.protected_values import Protected, protected_in, show_option
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode, report_denied
 from znoded.cli.subtree.undo import change_undo
@@ -40,6 +41,7 @@ from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
 from znoded.cli.znodes.source_checkout import GIT, UNCOMMITTED, UNKNOWN_HEAD
 from znoded.cli.znodes.source_directory import MOUNT_LINK, read_directory
+from znoded.common.acl_rule import Answer
 from znoded.common.login_schemes import scheme_of
 from znoded.common.units import counted
 from znoded.jute.stat import Stat
@@ -71,19 +73,14 @@ def _failure_status() -> Iterator[None]:
 @click.option("--tracked", is_flag=True, help="Take only the files that git tracks.")
 @click.option("--assume-complete", is_flag=True, help="Write and prune also where SOURCE looks incomplete.")
 @click.option("--allow-empty", is_flag=True, help="Let --prune delete everything for an empty SOURCE.")
-@click.option(
-    "--acl",
-    "entries",
-    metavar="SCHEME:ID:PERMISSIONS",
-    multiple=True,
-    help="For new znodes, in place of their parent's ACL; repeatable.",
-)
-@widen_option
+@acl_option("For new znodes, in place of their parent's ACL; repeatable.")
+@answer_options
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
 @only_option
 @sequence_options
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
 @click.option("--exit-code", is_flag=True, help="With --dry-run: exit with 1 for a difference, and 2 for a failure.")
+@show_option
 @json_option
 @_failure_status()
 @connection_options
@@ -98,13 +95,14 @@ def apply(
     assume_complete: bool,
     allow_empty: bool,
     entries: Sequence[str],
-    widens: bool,
+    answer: Answer | None,
     skip_denied: bool,
     only: Footprint | None,
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
     dry_run: bool,
     exit_code: bool,
+    show_values: bool,
     as_json: bool,
 ) -> int:
     """Make a subtree equal to a directory of files or to a dump. If SOURCE is `-`, read a dump from standard input."""
@@ -133,7 +131,9 @@ def apply(
             before = present.read(path)
             report_denied(present.live, denied := [each for each in before if not before[each].stat])
             listed, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
-            wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights, widens)
+            origin = Origin.of_dump(content.dump, path, connection) if content.dump else Origin(path, "")
+            chooser = AclChooser(present.live, present.roles, origin, answer, "give --acl")
+            wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights, chooser)
             difference = compare(wanted, now, skip_denied=skip_denied)
             difference = replace(difference, left={**difference.left, **spared})
             if prune and difference.deleted and not allow_empty and _is_empty(listed, path):
@@ -141,7 +141,7 @@ def apply(
                 raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
             if {UNCOMMITTED, UNKNOWN_HEAD} & set(spared.values()) and not allow_empty and _is_empty(listed, path):
                 raise Refusal(f"{source} is empty, and {UNKNOWN_HEAD}", "`git status` shows what is missing")
-            if not widens:
+            if answer is not Answer.WIDEN:
                 _require_no_exposure(content, before, difference)
             warn_of_names("warning: these patterns of --exclude match no file and no znode", exclusions.unmatched)
             _warn_of_gaps(content, path, prune)
@@ -149,21 +149,24 @@ def apply(
         if difference.is_move or any(entry and entry.next_sequence for entry in listed.values()):
             difference = with_near_counters(difference, max_sequence_steps, allow_sequence_reuse)
         change = Change(present, difference, path, above)
+        protected = protected_in(present, difference, is_shown=show_values)
         if not as_json:
-            _print_plan(difference, change, f"dry run: {path}" if dry_run else path, extra)
+            _print_plan(difference, protected, change, f"dry run: {path}" if dry_run else path, extra)
         if not dry_run:
-            undo = change_undo(present, difference, change.plan, shows_values=True)
+            undo = change_undo(present, difference, change.plan, protected)
             change.write("applying", undo, "once the cause is mended, repeat the command to do the rest")
     if as_json:
         outcome: dict[str, object] = {"dry_run": dry_run, "changed": bool(change.plan), "atomic": change.is_atomic}
-        outcome |= {"undo": undo and undo.command, **difference_fields(difference)}
+        outcome |= {"undo": undo and undo.command, **difference_fields(difference, protected)}
         print_json({"path": path, **outcome, "extra": extra, "denied": denied, "ignored": content.ignored})
     return DIFFERS if exit_code and change.plan else 0
 
 
-def _print_plan(difference: Difference, change: Change, subject: str, extra: Sequence[str]) -> None:
-    print_difference(difference)
-    print_changed_lines(difference)
+def _print_plan(
+    difference: Difference, protected: Protected, change: Change, subject: str, extra: Sequence[str]
+) -> None:
+    print_difference(difference, protected)
+    print_changed_lines(difference, protected)
     how = "in one transaction" if change.is_atomic else "in several steps"
     left = ", but for what is left" if difference.left else ""
     print_line(f"{subject}: {summary(difference)}, {how}" if change.plan else f"{subject}: nothing to do{left}")
@@ -201,7 +204,7 @@ def _read_dump(source: str, root: str, exclusions: Exclusions) -> Source:
     gaps = dict.fromkeys(dump.denied, "left out by dump --skip-denied")
     if dump.is_partial:
         gaps[""] = "a partial dump"
-    return Source(at_root(found), at_root(gaps))
+    return Source(at_root(found), at_root(gaps), dump=dump)
 
 
 def _warn_of_gaps(content: Source, root: str, prune: bool) -> None:
@@ -250,7 +253,7 @@ def _is_empty(entries: Entries, root: str) -> bool:
 
 
 def _wanted_state(
-    entries: Entries, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights, widens: bool
+    entries: Entries, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights, chooser: AclChooser
 ) -> State:
     """Return the znodes as they should be after `apply` has written `entries`.
 
@@ -258,15 +261,12 @@ def _wanted_state(
     """
     entries = without_subtrees(entries, {path for path, znode in now.items() if not znode.stat})
     given = {path: rights.resolved(entry.acl) if entry and entry.acl else () for path, entry in entries.items()}
-    existing = {path: now[path] for path in entries if path in now}
-    kept = kept_acls(given, readable_whole(existing), widens=widens)
-    existing |= {path: now[path]._replace(acl=given[path]) for path in existing.keys() - kept if given[path]}
-    if (top := next(iter(entries), "/")) != "/":
-        existing[parent_path(top)] = above or Znode(parent_path(top), None)
-    acls = acls_for_new(given, existing, "give --acl", widens=widens, default=rights.resolved(new_acl))
+    existing = as_compared(now, given) | ({above.path: above} if above else {})
+    acls = chooser.choose(given, existing, now, default=rights.resolved(new_acl))
     wanted: dict[str, Znode] = {}
     for path, entry in entries.items():
-        znode = existing.get(path) or Znode(path, EMPTY_STAT, b"", acls[path])
+        znode = now.get(path) or Znode(path, EMPTY_STAT, b"")
+        znode = znode._replace(acl=acls.get(path, znode.acl))
         for _, (scheme, name) in znode.acl:
             if (is_valid := scheme_of(scheme.encode()).is_valid) and not is_valid((name or "").encode()):
                 raise Refusal(f"{path}: '{name}' is no valid id of the ACL scheme {scheme}")

@@ -9,19 +9,20 @@ from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, stacked, warn
-from znoded.cli.subtree.acl_comparison import is_open, without_hashes
 from znoded.cli.subtree.change import ALLOW_REUSE, Change, sequence_options, with_near_counters
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import kept_acls, new_parent, readable_whole, widen_option
+from znoded.cli.subtree.new_acls import AclChooser, Origin, answer_options, as_compared
 from znoded.cli.subtree.parent_acl import CREATE_FIRST
 from znoded.cli.subtree.paths import is_within
 from znoded.cli.subtree.plan import AUTH_ADVICE, Difference, State, compare, stat_of, with_counters
 from znoded.cli.subtree.plan_text import print_difference
 from znoded.cli.subtree.present import Present, missing_parents, require_outside_system, warn_if_forbidden
+from znoded.cli.subtree.protected_values import Protected, protected_in, show_option
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import EMPTY_STAT, Znode, report_denied, typo_hints
 from znoded.cli.subtree.undo import Undo, change_undo
 from znoded.cli.subtree.writes import MAX_SEQUENCE_STEPS
+from znoded.common.acl_rule import Answer
 from znoded.common.units import counted
 from znoded.jute.ops import Perm
 
@@ -31,7 +32,9 @@ _shared_options = stacked(
     path_argument(name="source", metavar="FROM"),
     path_argument(name="target", metavar="TO"),
     click.option("--overwrite", is_flag=True, help="Replace the znodes that exist. Other children of TO stay."),
+    answer_options,
     click.option("-n", "--dry-run", is_flag=True, help="Only show the changes."),
+    show_option,
     json_option,
     connection_options,
 )
@@ -39,7 +42,6 @@ _shared_options = stacked(
 
 @click.command()
 @click.option("-r", "-R", "--recursive", is_flag=True, help="Copy the whole subtree, but for its ephemerals.")
-@widen_option
 @sequence_options
 @_shared_options
 def cp(
@@ -47,11 +49,12 @@ def cp(
     source: str,
     target: str,
     recursive: bool,
-    widens: bool,
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
     overwrite: bool,
+    answer: Answer | None,
     dry_run: bool,
+    show_values: bool,
     as_json: bool,
 ) -> None:
     """Copy a znode or a subtree, with values and ACLs. TO is the path of the copy, not of its parent."""
@@ -65,9 +68,8 @@ def cp(
             raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
         existing = present.read(target, depth)
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
-        for path in kept_acls({path: copies[path].acl for path in replaced}, readable_whole(replaced), widens=widens):
-            copies[path] = copies[path]._replace(acl=replaced[path].acl)
-        difference, above = _difference(present, target, copies, replaced)
+        difference, above = _difference(present, source, target, copies, replaced, answer)
+        protected = protected_in(present, difference, is_shown=show_values) if dry_run or replaced else Protected()
         if recursive or not stat_of(originals[source]).num_children:
             difference = with_near_counters(difference, max_sequence_steps, allow_sequence_reuse)
         else:
@@ -76,9 +78,9 @@ def cp(
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
         if not dry_run:
-            undo = change_undo(present, difference, change.plan) if replaced else None
+            undo = change_undo(present, difference, change.plan, protected) if replaced else None
             change.write("copying", undo, "once the cause is mended, repeat the command with --overwrite")
-    _report(difference, dry_run, undo, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped)
+    _report(difference, protected, dry_run, undo, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped)
 
 
 @click.command()
@@ -90,7 +92,9 @@ def mv(
     target: str,
     allow_sequence_reuse: bool,
     overwrite: bool,
+    answer: Answer | None,
     dry_run: bool,
+    show_values: bool,
     as_json: bool,
 ) -> None:
     """Move a subtree in one transaction, with values and ACLs. TO is its new path, not its new parent."""
@@ -107,7 +111,8 @@ def mv(
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
         # Clear `kind`, so that a container that vanishes meanwhile is a conflict like any other znode.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
-        (difference, above), far = _difference(present, target, copies, now), dict[str, int]()
+        (difference, above), far = _difference(present, source, target, copies, now, answer), dict[str, int]()
+        protected = protected_in(present, difference, is_shown=show_values)
         if not allow_sequence_reuse:
             difference, far = with_counters(difference, {}, MAX_SEQUENCE_STEPS)
         steps = sum(map(len, difference.counters.values())) + sum(far.values())
@@ -121,11 +126,11 @@ def mv(
             warn_if_forbidden(present.rights, None if target in replaced else above, Perm.CREATE)
         else:
             try:
-                undo = change_undo(present, difference, change.plan, moved=(source, target))
+                undo = change_undo(present, difference, change.plan, protected, moved=(source, target))
             except OSError as error:
                 warn(f"no undo can be saved in a temporary file: {error.strerror}")
             change.write("moving", undo, f"check {source} and {target}")
-    _report(difference, dry_run, undo, as_json, deleted=len(difference.deleted), atomic=True)
+    _report(difference, protected, dry_run, undo, as_json, deleted=len(difference.deleted), atomic=True)
 
 
 def _read_source(present: Present, root: str, depth: int | None) -> State:
@@ -138,22 +143,18 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
     return found
 
 
-def _difference(present: Present, to: str, copies: State, now: State) -> tuple[Difference, Znode | None]:
-    """Return the changes from `now` to `copies` with the missing parents of `to`, and the znode above if readable."""
-    missing, above = missing_parents(present.live, to)
-    parents: State = {}
-    if missing:
-        advice = f"for another ACL, {CREATE_FIRST}"
-        acl = new_parent(missing[0], above, present.rights).acl
-        if above is None or above.acl != acl:
-            users = (f"{scheme}:{name}" for perms, scheme, name in without_hashes(acl) if perms)
-            entries = ",".join(sorted(users)) or "the superuser"
-            reason = "this identity cannot read the ACL above it whole, or could not use it"
-            warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; {advice}")
-        elif not is_open(acl):
-            warn(f"the new parent {missing[0]} gets the ACL of {above.path}; {advice}")
-        parents = {path: Znode(path, EMPTY_STAT, b"", acl) for path in missing}
-    difference = compare({**parents, **copies}, now, skip_denied=True)
+def _difference(
+    present: Present, source: str, target: str, copies: State, now: State, answer: Answer | None
+) -> tuple[Difference, Znode | None]:
+    """Return the changes from `now` to `copies` and their missing parents, and the znode above if it is readable."""
+    missing, above = missing_parents(present.live, target)
+    wanted = {**{path: Znode(path, EMPTY_STAT, b"") for path in missing}, **copies}
+    origin = Origin(target, present.live.connection.server_path(source))
+    chooser = AclChooser(present.live, present.roles, origin, answer, CREATE_FIRST)
+    given = {path: znode.acl for path, znode in wanted.items()}
+    acls = chooser.choose(given, as_compared(now, given) | ({above.path: above} if above else {}), now)
+    wanted |= {path: wanted[path]._replace(acl=acl) for path, acl in acls.items() if acl != given[path]}
+    difference = compare(wanted, now, skip_denied=True)
     for path, reason in difference.left.items():
         raise Refusal(f"{path}: {reason}", AUTH_ADVICE)
     return difference, above
@@ -178,9 +179,11 @@ def _copies(
     return copies, replaced
 
 
-def _report(difference: Difference, is_dry_run: bool, undo: Undo | None, as_json: bool, **fields: object) -> None:
+def _report(
+    difference: Difference, protected: Protected, is_dry_run: bool, undo: Undo | None, as_json: bool, **fields: object
+) -> None:
     if as_json:
         counts = {"created": len(difference.created), "overwritten": len({*difference.values, *difference.acls})}
         print_json({**counts, **fields, "undo": undo and undo.command, "dry_run": is_dry_run})
     elif is_dry_run:
-        print_difference(difference)
+        print_difference(difference, protected)

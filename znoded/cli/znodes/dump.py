@@ -8,30 +8,29 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from hashlib import sha256
 from typing import IO, Any
 
 import click
-from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.exceptions import NoAuthError
 
 from znoded.cli.connection.kazoo_errors import RequestFailed
 from znoded.cli.connection.options import path_argument
 from znoded.cli.output import Name, json_option, print_json, print_table, printable, warn
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.consistent_read import ALLOW_INCONSISTENT, read_consistently
-from znoded.cli.subtree.dump_format import write_dump
-from znoded.cli.subtree.past_tree import PastTree
+from znoded.cli.subtree.dump_format import DumpedRoles, write_dump
 from znoded.cli.subtree.paths import child_path
 from znoded.cli.subtree.plan import State
 from znoded.cli.subtree.reader_options import reader_options
-from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Znode, read_one
+from znoded.cli.subtree.tenant_roles import TenantRoles, tenant_name
+from znoded.cli.subtree.tree_reader import TreeReader, Znode, read_one
 from znoded.cli.subtree.walk import Walk
 from znoded.cli.znodes.dump_directory import Directory, FilePlan, lock, plan_files, scan_directory, write_files
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.common.atomic_file import atomic_file
-from znoded.tree.tenants.state import ROOT as POLICIES
 
 #: A larger dump for a pipe waits in an unnamed temporary file until it is complete.
 MAX_BUFFER_BYTES = 64 << 20
@@ -62,8 +61,11 @@ def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bo
     elif options["directory"] is not None or options["globs"] or options["prune"] or options["dry_run"]:
         raise click.UsageError("--exclude, --prune and --dry-run need --directory DIR")
     else:
+        full_path = tree.connection.server_path(path)
+        tenants = [] if no_acl else TenantRoles(tree).tenants_at(full_path)
         with _open_output(output) as file:
-            write = partial(_write_json, file, path, no_acl, skip_denied)
+            roles = DumpedRoles(full_path, tenants) if tenants else None
+            write = partial(_write_json, file, path, no_acl, skip_denied, roles)
             denied = read_consistently(tree, write, allows_inconsistent=options["allow_inconsistent"])
         for each in denied:
             warn(f"{each}: permission denied; left out with its children; the dump has a marker in its place")
@@ -120,23 +122,19 @@ def _dump_files(
 
 
 def _protected_by_roles(tree: TreeReader, znodes: State) -> set[str]:
-    """Return the names in `znodes` that belong to a tenant with roles. A policy that cannot be read has roles."""
-    tenants = {name: tree.connection.server_path(znode.path).split("/")[1] for name, znode in znodes.items()}
-    past = PastTree(tree.connection.without_chroot(), tree.connection.admin, None)
-    with tree.without_chroot() if isinstance(tree, LiveTree) else nullcontext(past) as whole, suppress(NoNodeError):
-        names = set(whole.children(root := POLICIES.decode())).intersection(tenants.values())
-        policies = whole.read((f"{root}/{name}" for name in names), full=True)
-        with_roles = {each.name for each in policies if not each.stat or b'"roles"' in (each.value or b"")}
-        return {name for name, tenant in tenants.items() if tenant in with_roles}
-    return set()
+    """Return the names in `znodes` that belong to a tenant with roles."""
+    roles, server_path = TenantRoles(tree), tree.connection.server_path
+    return {name for name, znode in znodes.items() if roles.of_tenant(tenant_name(server_path(znode.path)))}
 
 
-def _write_json(file: IO[str], root: str, no_acl: bool, skip_denied: bool, tree: TreeReader) -> list[str]:
+def _write_json(
+    file: IO[str], root: str, no_acl: bool, skip_denied: bool, roles: DumpedRoles | None, tree: TreeReader
+) -> list[str]:
     """Replace the content of `file` by a dump. Return the paths that were denied."""
     file.seek(0)
     file.truncate()
     walk = Walk(tree, root, full=True, system=False, label="dumping")
-    write_dump(file, root, _znodes_to_dump(walk, root, no_acl, skip_denied))
+    write_dump(file, root, _znodes_to_dump(walk, root, no_acl, skip_denied), roles=roles)
     return walk.denied
 
 

@@ -17,7 +17,6 @@ from unicodedata import normalize
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.retries import Retrier
-from znoded.cli.subtree.acl_comparison import has_no_other_readers
 from znoded.cli.subtree.paths import child_path, parent_path, with_ancestors
 from znoded.cli.subtree.plan import State, stat_of, without_subtrees
 from znoded.cli.subtree.refusal import Refusal
@@ -31,6 +30,7 @@ from znoded.cli.znodes.source_directory import (
     read_record,
     record_bytes,
 )
+from znoded.common.acls import has_no_other_readers
 from znoded.common.atomic_file import atomic_file
 from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, lock_file
 

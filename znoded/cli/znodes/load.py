@@ -19,19 +19,22 @@ from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import WINDOW, Connection
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_comparison import grants_more, has_no_other_readers, intersection, is_open, without_hashes
+from znoded.cli.subtree.acl_comparison import without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.change import check_far_counters, sequence_options
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_acls import WIDEN, acls_for_new, kept_acls, widen_option
+from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import State, stat_of
+from znoded.cli.subtree.tenant_roles import POLICIES, TenantRoles, require_roles_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
 from znoded.cli.znodes.parents import create_path
+from znoded.common.acl_rule import Answer
+from znoded.common.acls import grants_more, has_no_other_readers, intersection, is_open
 from znoded.common.lock_queue import sequence_of
 from znoded.common.login_schemes import AUTH, DIGEST
 from znoded.common.units import counted
@@ -52,7 +55,7 @@ _SKIPPED = (*REFUSALS, exceptions.QuotaExceededError, exceptions.InvalidACLError
 @click.option("--overwrite", is_flag=True, help="Replace the values of znodes that exist, and ACLs with stricter ones.")
 @click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
 @click.option("--no-acl", is_flag=True, help="Ignore the ACLs of the dump: new znodes get their parent's.")
-@widen_option
+@answer_options
 @sequence_options
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
 @json_option
@@ -64,7 +67,7 @@ def load(
     overwrite: bool,
     skip_existing: bool,
     no_acl: bool,
-    widens: bool,
+    answer: Answer | None,
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
     dry_run: bool,
@@ -73,8 +76,8 @@ def load(
     """Create the znodes of a dump, with its root at PATH. FILE is standard input by default."""
     if overwrite and skip_existing:
         raise click.ClickException("give only one of --overwrite and --skip-existing")
-    if no_acl and widens:
-        raise click.ClickException(f"give only one of --no-acl and {WIDEN}")
+    if no_acl and answer:
+        raise click.ClickException(f"give only one of --no-acl and {FLAGS[answer]}")
     try:
         dump = read_dump(file, with_acls=not no_acl)
     except BadDump as error:
@@ -102,14 +105,20 @@ def load(
         if any(map(_has_auth_entry, entries)):  # resolve now, or `auth` would include the loader's temporary login
             entries = [each._replace(acl=rights().resolved(each.acl)) for each in entries]
         above = {"" if missing_chroot else "/": root} if root else {}
-        written = _with_acls(tree, entries, existing, above, overwrite=overwrite, widens=widens)
+        advice = f"give it an ACL in the dump, or {CREATE_FIRST}"
+        roles = TenantRoles(tree)
+        chooser = AclChooser(tree, roles, Origin.of_dump(dump, path, connection), answer, advice)
+        written = _with_acls(tree, entries, existing, above, chooser, overwrite=overwrite)
         counters, far = _counters(entries, written, existing, max_sequence_steps)
         check_far_counters(far, allow_sequence_reuse)
+        _require_roles_kept(connection, written, existing)
+        loader = _Loader(tree, written, existing, rights)
+        plan = loader.plan({each.path for each in written}.difference(each.path for each in entries))
+        roles.require_for(plan, loader.extended)
         if written and not dry_run:
             if missing_chroot[1:]:
                 create_path(tree, missing_chroot[-2])
-            implied = {each.path for each in written}.difference(each.path for each in entries)
-            _Loader(tree, written, existing, rights).run(implied, counters)
+            loader.run(plan, counters)
     if as_json:
         print_json(counts)
     else:
@@ -119,6 +128,13 @@ def load(
 
 def _has_auth_entry(entry: Entry) -> bool:
     return any(each.id.scheme == AUTH.text for each in entry.acl)
+
+
+def _require_roles_kept(connection: Connection, written: Sequence[Entry], existing: State) -> None:
+    """Raise Refusal if an entry replaces a tenant's policy by one that lacks some of its roles."""
+    for entry in written:
+        if (old := existing.get(entry.path)) and parent_path(connection.server_path(entry.path)) == POLICIES:
+            require_roles_kept(old.name, old.value, entry.value, "use `znoded tenant set --file --drop-roles`")
 
 
 def _counters(
@@ -139,7 +155,7 @@ def _counters(
 
 
 def _with_acls(
-    tree: LiveTree, entries: Sequence[Entry], existing: State, above: State, *, overwrite: bool, widens: bool
+    tree: LiveTree, entries: Sequence[Entry], existing: State, above: State, chooser: AclChooser, *, overwrite: bool
 ) -> list[Entry]:
     """Return the entries to write and their missing parents, with the ACLs to set. Raises Refusal.
 
@@ -147,16 +163,16 @@ def _with_acls(
     above a missing chroot.
     """
     listed = {each.path: each for each in entries}
-    given = {path: each.acl for path, each in listed.items()}
-    kept = kept_acls(given, existing, widens=widens) if overwrite else existing.keys()
-    written = {path: listed[path]._replace(acl=()) if path in kept else listed[path] for path in existing if overwrite}
-    paths = with_ancestors(listed.keys() - existing.keys())
+    paths = with_ancestors(listed if overwrite else listed.keys() - existing.keys())
     unread = (path for path in paths if path != "/" and (path not in listed or (path in existing and not overwrite)))
-    parents = {**existing, **above, **{znode.path: znode for znode in tree.read_acls(unread)}}
-    parents |= {path: parents[path]._replace(acl=each.acl) for path, each in written.items() if each.acl}
-    advice = f"give it an ACL in the dump ({WIDEN} if that is the open one), or {CREATE_FIRST}"
-    acls = acls_for_new({path: given.get(path, ()) for path in paths}, parents, advice, widens=widens)
-    return [*written.values(), *(listed.get(path, Entry(path))._replace(acl=acl) for path, acl in acls.items())]
+    present = {**existing, **above, **{znode.path: znode for znode in tree.read_acls(unread)}}
+    given = {path: listed[path].acl if path in listed else () for path in paths}
+    acls = chooser.choose(given, present, existing if overwrite else ())
+    written = [listed.get(path, Entry(path))._replace(acl=acl) for path, acl in acls.items() if path not in present]
+    for path, old in existing.items() if overwrite else ():
+        acl = acls.get(path, ())
+        written.append(listed[path]._replace(acl=acl if acl == given[path] or set(acl) != set(old.acl) else ()))
+    return written
 
 
 class _Loader:
@@ -185,7 +201,7 @@ class _Loader:
             return bool(acl and not is_open(acl) and rights().unproved(acl, needed))
 
         #: Path -> final ACL, for the znodes that get the temporary ACL entry.
-        self._extended = {
+        self.extended = {
             each.path: each.acl
             for each in self._written
             if each.path in self._too_open
@@ -193,17 +209,14 @@ class _Loader:
             or (each.next_sequence and may_deny(tuple(each.acl), Perm.CREATE | Perm.DELETE | Perm.READ))
         }
 
-    def run(self, implied: Collection[str], counters: Mapping[str, int]) -> None:
-        """Write the entries, and advance the sequence counters to `counters`.
-
-        `implied` are the parents that the dump leaves out, which another client may create.
-        """
-        if self._extended:
+    def run(self, plan: Plan, counters: Mapping[str, int]) -> None:
+        """Write the entries by their `plan`, and advance the sequence counters to `counters`."""
+        if self.extended:
             self._require_login()
             self._tree.result(lambda: self._tree.client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
         try:
-            writer = Writer(self._tree, self._plan(implied))
-            if split := {each.znode.path for each, _ in writer.too_large()} & self._extended.keys():
+            writer = Writer(self._tree, plan)
+            if split := {each.znode.path for each, _ in writer.too_large()} & self.extended.keys():
                 writer = Writer(self._tree, writer.plan.creating_empty(split))
             writer.run("loading")
             if writer.refusal:
@@ -221,16 +234,17 @@ class _Loader:
             with errors_for(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
                 self._tree.result(send)
 
-    def _plan(self, implied: Collection[str]) -> Plan:
+    def plan(self, implied: Collection[str]) -> Plan:
         """Order the writes as the dump does, so that a watcher of its last znode finds the others loaded.
 
         Old readers are removed first. An ACL that nothing depends on is set last, since a setACL ends a transaction.
+        `implied` are the parents that the dump leaves out, which another client may create.
         """
         closing, writes, last = list[Write](), list[Write](), list[Write]()
         parents_of_new = {parent_path(each.path) for each in self._written if each.path not in self._existing}
         for entry in self._written:
             path, old = entry.path, self._existing.get(entry.path)
-            znode = Znode(path, None, entry.value, [*entry.acl, *[self._own_entry] * (path in self._extended)])
+            znode = Znode(path, None, entry.value, [*entry.acl, *[self._own_entry] * (path in self.extended)])
             if old is None:
                 writes.append(Write(Action.CREATE, znode, (NodeExistsError,) if path in implied else ()))
                 continue
@@ -238,7 +252,7 @@ class _Loader:
                 acl = [*intersection(old.acl, entry.acl), self._own_entry]
                 closing.append(Write(Action.SET_ACL, Znode(path, None, acl=acl)))
             writes.append(Write(Action.SET_VALUE, znode))
-            if entry.acl:
+            if entry.acl and list(znode.acl) != list(old.acl):
                 is_needed = grants_more(entry.acl, old.acl) or (path in parents_of_new and not is_open(old.acl))
                 (writes if is_needed else last).append(Write(Action.SET_ACL, znode))
         writes.sort(key=lambda write: tree_order(write.znode.path))
@@ -261,12 +275,12 @@ class _Loader:
         Return how many were refused.
         """
         writes = []
-        for znode in self._tree.read(reversed(self._extended), full=True):
+        for znode in self._tree.read(reversed(self.extended), full=True):
             hidden = without_hashes(list(filter(lacks_hash, znode.acl)))  # from a tenant's writer who is not its admin
             if self._own_entry in znode.acl or hidden & without_hashes([self._own_entry]):
                 old = self._existing.get(znode.path)
                 has_old_value = old and old.stat and old.stat.mzxid == stat_of(znode).mzxid
-                acl = old.acl if old and has_old_value else self._extended[znode.path]
+                acl = old.acl if old and has_old_value else self.extended[znode.path]
                 writes.append(Write(Action.SET_ACL, Znode(znode.path, None, acl=acl), REFUSALS))
         writer = Writer(self._tree, Plan(tuple(writes)))
         writer.run("setting ACLs")

@@ -9,11 +9,11 @@ from kazoo.exceptions import NotEmptyError
 from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.output import print_json, print_table, warn
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_comparison import is_open
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.present import warn_if_forbidden
 from znoded.cli.subtree.tree_reader import LiveTree, wrong_version
 from znoded.cli.subtree.writes import Plan
+from znoded.common.acls import is_open
 from znoded.jute.ops import Perm
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from znoded.cli.subtree.acl_comparison import has_no_other_readers
-from znoded.cli.subtree.dump_format import Entry
+from znoded.cli.subtree.dump_format import Dump, Entry
 from znoded.cli.subtree.paths import parent_path, with_ancestors
 from znoded.cli.subtree.plan import State, without_subtrees
 from znoded.cli.znodes.exclusions import Exclusions
+from znoded.common.acls import has_no_other_readers
 
 #: The source's znodes by path, parents first. None means that the znode must exist, with any value.
 Entries = dict[str, Entry | None]
@@ -26,6 +26,8 @@ class Source(NamedTuple):
     #: For each file that has links, all of its names.
     aliases: Sequence[Collection[str]] = ()
     warnings: Sequence[str] = ()
+    #: The dump that the entries are from.
+    dump: Dump | None = None
 
 
 class Scope(NamedTuple):

@@ -22,11 +22,12 @@ from znoded.cli.output import json_option, print_json, print_line, printable, st
 from znoded.cli.retries import Retrier
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S
-from znoded.cli.subtree.acl_text import parse_arguments
+from znoded.cli.subtree.acl_text import acl_option, parse_arguments
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.parent_acl import inherited_acl, surroundings
+from znoded.cli.subtree.parent_acl import caller_of, inherited_acl, surroundings
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_hint, stat_fields, typo_hints, wrong_version
+from znoded.common.acls import Acl
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_long
 from znoded.jute.stat import Stat
@@ -73,9 +74,7 @@ def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | N
     type=Seconds(0.001, MAX_TTL_S),
     help="Delete it once it has been unchanged for this long, such as 90 (seconds) or 2h, and has no children.",
 )
-@click.option(
-    "--acl", "entries", metavar="SCHEME:ID:PERMISSIONS", multiple=True, help="In place of the parent's ACL; repeatable."
-)
+@acl_option("In place of the parent's ACL; repeatable.")
 @json_option
 @connection_options
 def create(
@@ -98,7 +97,8 @@ def create(
     if ephemeral and ttl_s:
         raise click.UsageError("give only one of --ephemeral and --ttl")
     path = checked_path(path + "0")[:-1] if sequential and path else checked_path(path)
-    content, acl = _value(value, file, is_null), parse_arguments(entries)
+    content = _value(value, file, is_null)
+    acl: Acl = parse_arguments(entries)
     full_parent = parent_path(connection.server_path(f"{path}0" if sequential else path)) or "/"
     if parents:
         require_target(connection.chroot + path)
@@ -115,7 +115,7 @@ def create(
                 missing, parent = surroundings(tree, full_parent)
                 if missing:
                     raise NoNodeError
-                acl = inherited_acl(path, parent, "give --acl")
+                acl = inherited_acl(path, parent, caller_of(tree), "give --acl")
             if ttl_s:
                 created, stat = _create_with_ttl(tree, path, content, acl, sequential, ttl_s)
             else:
@@ -137,7 +137,7 @@ def create(
 
 
 def _create_with_ttl(
-    tree: LiveTree, path: str, value: bytes | None, acl: list[Any], sequential: bool, ttl_s: float
+    tree: LiveTree, path: str, value: bytes | None, acl: Acl, sequential: bool, ttl_s: float
 ) -> tuple[str, Any]:
     """Send a createTTL, for which Kazoo has no method. Return the new znode's path and Stat."""
     connection = tree.connection
