@@ -1,5 +1,7 @@
 """No command makes a znode or a value more open than its source and its surroundings, unless it is asked to."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from tests.admin.harness import SUPER
@@ -84,6 +86,14 @@ def test_an_open_source_goes_below_a_protected_znode_only_with_a_flag(scene, com
             not expected or NARROW in options,
         )
     assert [each for path, each in acls(scene).items() if "/v/" in path] == (expected.split(", ") if expected else [])
+
+
+def test_the_right_to_delete_an_ephemeral_is_enough_to_use_it(scene, monkeypatch):
+    scene.put({"/v": ("", "all:cdr")})
+    monkeypatch.setattr("znoded.cli.znodes.writing.warn", Mock(side_effect=KeyboardInterrupt))
+    assert scene.znoded("create", "-p", "/v/p/new").status == 1
+    assert scene.znoded("create", "-p", "-e", "/v/p/new").out == "/v/p/new\n"
+    assert acls(scene)["/v/p"] == "all:cdr"
 
 
 def test_only_one_answer_is_taken(scene):

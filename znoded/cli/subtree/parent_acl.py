@@ -10,7 +10,7 @@ from znoded.cli.connection.kazoo_errors import failure
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_levels
-from znoded.common.acl_rule import Caller, NoAcl, ParentHidden, choose_acl, unmasked
+from znoded.common.acl_rule import Caller, NoAcl, ParentHidden, Use, choose_acl, unmasked
 from znoded.common.acls import Acl
 
 CREATE_FIRST = "create it first, with `znoded create --acl`"
@@ -34,10 +34,12 @@ def surroundings(tree: LiveTree, full_path: str) -> tuple[list[str], Znode | Non
         return missing, found
 
 
-def inherited_acl(path: str, above: Znode | None, caller: Caller, advice: str = CREATE_FIRST) -> Acl:
+def inherited_acl(
+    path: str, above: Znode | None, caller: Caller, advice: str = CREATE_FIRST, use: Use = Use.VALUE
+) -> Acl:
     """Return the ACL for the new znode `path`, whose deepest existing ancestor is `above`. Raises Refusal."""
     try:
-        return choose_acl(unmasked(above.acl if above else (), caller), caller)
+        return choose_acl(unmasked(above.acl if above else (), caller), caller, use)
     except NoAcl as error:
         raise refusal_of(path, error, advice) from None
 

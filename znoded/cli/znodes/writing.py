@@ -27,6 +27,7 @@ from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.parent_acl import caller_of, inherited_acl, surroundings
 from znoded.cli.subtree.paths import parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_hint, stat_fields, typo_hints, wrong_version
+from znoded.common.acl_rule import Use
 from znoded.common.acls import Acl
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_long
@@ -109,13 +110,15 @@ def create(
         if parents:
             from znoded.cli.znodes.parents import create_path
 
-            create_path(tree, full_parent)
+            create_path(tree, full_parent, use=Use.PARENT_OF_EPHEMERALS if ephemeral else Use.VALUE)
         try:
             if not acl:
                 missing, parent = surroundings(tree, full_parent)
                 if missing:
                     raise NoNodeError
-                acl = inherited_acl(path, parent, caller_of(tree), "give --acl")
+                acl = inherited_acl(
+                    path, parent, caller_of(tree), "give --acl", Use.EPHEMERAL if ephemeral else Use.VALUE
+                )
             if ttl_s:
                 created, stat = _create_with_ttl(tree, path, content, acl, sequential, ttl_s)
             else:
