@@ -6,6 +6,7 @@ The server code for sessions, keep-alives and locks is real; only HTTP is left o
 - one lock holder: no client gets the lock while another holder's lease lasts, unless both are readers
 - withdrawn: after a confirmed release or withdrawal, a keep-alive reports the holder's key as missing
 - bound put: after a successful ephemeral put, the key belongs to the session that sent the put
+- inherited ACL: from level 8, a contender's key that names no ACL has that of the lock
 - full session timeout: after an answered keep-alive, the session lasts a full timeout from when that was sent
 """
 
@@ -28,8 +29,9 @@ from znoded.api.items import Fields
 from znoded.api.keys.operations import Operations
 from znoded.api.locks.lock_operations import LockOperations
 from znoded.api.locks.locks import Locks
+from znoded.common.feature_level import Level
 from znoded.daemon.server import api_backend
-from znoded.tree.acl import SUPER
+from znoded.tree.acl import SUPER, Identities
 
 if TYPE_CHECKING:
     from tests.methods.simulation.proxies import Server
@@ -40,6 +42,8 @@ ODDS = 0.25
 HOLDERS = 2
 LOCK = "/api-lock"
 IDENTITIES = (SUPER, (b"ip", b"127.0.0.1"))
+#: The ACL of the lock's path. It is not the open one.
+ACL = [{"scheme": "world", "id": "anyone", "perms": ["read", "write", "create", "delete"]}]
 LATENCY_S = 0.002
 WAIT_MS = 500
 #: A request that has no answer after this time is given up.
@@ -56,8 +60,17 @@ class Routes:
         self.backend = backend
         sessions, locks = Operations(backend), LockOperations(backend, Locks(backend))
         self.create, self.keepalive = sessions.session_create, sessions.session_keepalive
-        self.acquire, self.release = partial(locks.lock_acquire, on_wait=lambda: None), locks.lock_release
+        self._acquire, self.release = partial(locks.lock_acquire, on_wait=lambda: None), locks.lock_release
         self.txn = partial(sessions.txn, allowance=Allowance())
+
+    async def acquire(self, request: Fields, identities: Identities) -> Fields:
+        """Acquire the lock. Only a request that may create the lock's path names an ACL."""
+        tree, lock = self.backend.tree, LOCK.encode()
+        inherits = lock in tree.acls and tree.level >= Level.INHERITED_ACLS
+        answer = await self._acquire(request if lock in tree.nodes else request | {"acl": ACL}, identities)
+        if inherits and (key := answer["key"].encode()) in tree.nodes:
+            require(tree.acls.get(key) == tree.acls[lock], "inherited ACL", f"{answer['key']} has {tree.acls.get(key)}")
+        return answer
 
 
 class ApiHolders:
