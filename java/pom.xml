@@ -39,12 +39,13 @@
       <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter-api</artifactId><version>5.13.4</version>
       <scope>provided</scope>
     </dependency>
-
-    <!-- For the ZooKeeper server in the tests. -->
+    <!-- The compiler warns if it cannot read the annotations of ZooKeeper's classes. -->
     <dependency>
       <groupId>com.github.spotbugs</groupId><artifactId>spotbugs-annotations</artifactId><version>4.8.6</version>
-      <scope>test</scope>
+      <scope>provided</scope>
     </dependency>
+
+    <!-- For the ZooKeeper server in the tests. -->
     <dependency>
       <groupId>io.dropwizard.metrics</groupId><artifactId>metrics-core</artifactId><version>4.1.12.1</version>
       <scope>test</scope>

@@ -79,6 +79,9 @@ final class Holder {
                 mutex = new FencedMutex(client, "/lock");
                 stock = new InterProcessMutex(client, "/lock");
                 break;
+            case "login":
+                client.getZookeeperClient().getZooKeeper().addAuthInfo("digest", words[1].getBytes(UTF_8));
+                break;
             case "namespace":
                 mutex = new FencedMutex(client.usingNamespace(words[1]), "/lock");
                 break;

@@ -15,6 +15,7 @@ from tests.systems.interop.programs import build
 #: Not ~/.m2, where the developer's own projects would find the module.
 REPOSITORY = CACHE / "repository"
 PAGE = ROOT / "docs/develop/java.md"
+PROGRAM_OPTION = f"-Dznoded.program={sysconfig.get_path('scripts')}/znoded"
 DRIVERS = ("org.postgresql:postgresql:42.7.8", "org.mariadb.jdbc:mariadb-java-client:3.5.6")
 JUNIT = "org.junit.jupiter:junit-jupiter-api:5.13.4"
 DEPENDENCY = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
@@ -60,7 +61,7 @@ class Page {
 def install_module(parts, directory):
     """Run `mvn install` in a copy of java/, which also runs its JUnit tests. Return the jar."""
     shutil.copytree(MODULE, directory, ignore=shutil.ignore_patterns("target"), dirs_exist_ok=True)
-    _run_maven(parts, directory, "install")
+    _run_maven(parts, directory, "install", PROGRAM_OPTION)
     (jar,) = directory.glob("target/*[0-9].jar")
     return jar
 
@@ -77,7 +78,7 @@ def run_users_project(parts, directory, curator_version):
     for name, text in files.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(text)
-    _run_maven(parts, directory, "test", f"-Dznoded.program={sysconfig.get_path('scripts')}/znoded")
+    _run_maven(parts, directory, "test", PROGRAM_OPTION)
     return ElementTree.parse(directory / "target/surefire-reports/TEST-FailoverTest.xml").getroot()
 
 

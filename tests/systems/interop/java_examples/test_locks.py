@@ -1,6 +1,7 @@
 """FencedMutex and FencedLeader: whom they exclude, and when a token is refused."""
 
 import pytest
+from kazoo.security import make_digest_acl
 
 from tests.recipes.proxy import Proxy
 from tests.support.waiting import wait_until
@@ -41,6 +42,23 @@ def test_java_and_python_take_turns_with_rising_tokens(holder, client, znoded_se
         assert lock.try_acquire() is None
         holder.do("release")
     assert tokens == sorted(set(tokens))
+
+
+@pytest.mark.parametrize("is_admin", [True, False])
+def test_java_and_python_give_their_znodes_the_same_acl(holder, client, znoded_server, is_admin):
+    acl = [
+        make_digest_acl("python", "secret", all=True),
+        make_digest_acl("java", "secret", read=True, write=True, create=True, delete=True, admin=is_admin),
+    ]
+    client.add_auth("digest", "python:secret")
+    client.create("/root", acl=acl)
+    holder.do("connect", f"{znoded_server.hosts}/root", LONG_MS, "a/b")
+    holder.do("login", "java:secret")
+    with FencedLock(client, "/root/python"):
+        assert holder.ask("acquire").isdigit()
+        locks = "/root/python", "/root/a/b/lock"
+        znodes = [f"{lock}/{name}" for lock in locks for name in client.get_children(lock)]
+        assert [client.get_acls(path)[0] for path in ("/root/a", "/root/a/b", *locks, *znodes)] == [acl] * 10
 
 
 def test_the_plain_locks_of_kazoo_and_curator_share_the_path(holder, client, znoded_server):

@@ -50,9 +50,8 @@ def command_of(parts, tmp_path_factory):
         folder = MODULE_SOURCES.relative_to(ROOT)
         if release:
             check_out(COMMITS[release], directory, str(folder))
-        sources = [(directory if release else ROOT) / folder / name for name in ("FencedMutex.java", "Lease.java")]
-        sources.append(HERE / "Contender.java")
-        return compile_files(parts, curator_class_path(parts), sources, directory)
+        options = "-sourcepath", str((directory if release else ROOT) / folder.parent)
+        return compile_files(parts, curator_class_path(parts), [HERE / "Contender.java"], directory, *options)
 
     @cache
     def go():

@@ -14,7 +14,7 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import org.apache.curator.framework.CuratorFramework;
-import org.apache.curator.framework.api.ACLPathAndBytesable;
+import org.apache.curator.framework.api.PathAndBytesable;
 import org.apache.curator.framework.api.transaction.CuratorOp;
 import org.apache.curator.framework.imps.CuratorFrameworkState;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
@@ -26,11 +26,14 @@ import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.KeeperException.Code;
 import org.apache.zookeeper.ZooKeeper;
+import org.apache.zookeeper.data.ACL;
 import org.apache.zookeeper.data.Stat;
 
 /**
  * An InterProcessMutex whose holder has a fencing token. It excludes the locks of znoded, Kazoo, Curator and
  * go-zookeeper on the same path.
+ *
+ * <p>Its znodes inherit their parent's ACL, unless the client's ACLProvider names another than the open ACL.
  */
 public final class FencedMutex extends InterProcessMutex {
     /** The chroot in the connection string does not exist. */
@@ -191,6 +194,8 @@ public final class FencedMutex extends InterProcessMutex {
         final List<String> names = new ArrayList<>();
         /** The session in which the creation was first sent; 0 if there was none yet. */
         long sessionId;
+        /** Whether the creation was sent. Before that, a search for the znodes would only create the namespace. */
+        boolean isSent;
         Lease lease;
         /** How many acquires have not been released. */
         int holds;
@@ -201,26 +206,39 @@ public final class FencedMutex extends InterProcessMutex {
         }
 
         /** Creates the znodes in one transaction, and the lock's path if it is missing. */
-        void join(byte[] data) throws Exception {
+        void join(String namespace, byte[] data) throws Exception {
             sessionId = client.getZookeeperClient().getZooKeeper().getSessionId();
-            List<CuratorOp> creates = new ArrayList<>();
-            for (String marker : MARKERS) {
-                ACLPathAndBytesable<CuratorOp> create =
-                        client.transactionOp().create().withMode(CreateMode.EPHEMERAL_SEQUENTIAL);
-                String prefix = pathOf(start + marker);
-                creates.add(data == null ? create.forPath(prefix) : create.forPath(prefix, data));
-            }
+            Inheritance inheritance = new Inheritance(client);
+            String fullPath = ZKPaths.fixForNamespace(namespace, path);
             try {
-                commit(creates);
+                create(inheritance, fullPath, data);
             } catch (KeeperException.NoNodeException missing) {
-                client.checkExists().creatingParentContainersIfNeeded().forPath(pathOf(start));
-                commit(creates);
+                inheritance.createPath(fullPath);
+                create(inheritance, fullPath, data);
             }
         }
 
-        private void commit(List<CuratorOp> creates) throws Exception {
-            client.transaction().forOperations(creates)
-                    .forEach(result -> names.add(ZKPaths.getNodeFromPath(result.getResultPath())));
+        private void create(Inheritance inheritance, String fullPath, byte[] data) throws Exception {
+            List<CuratorOp> creates = new ArrayList<>();
+            List<ACL> inherited = null;
+            for (String marker : MARKERS) {
+                // In a transaction, Curator shows the ACLProvider a path without its namespace.
+                List<ACL> provided = inheritance.provided(pathOf(start + marker));
+                if (provided == null && inherited == null) {
+                    inherited = inheritance.below(fullPath, Inheritance.Use.EPHEMERAL);
+                }
+                PathAndBytesable<CuratorOp> create = inheritance.root.transactionOp().create()
+                        .withMode(CreateMode.EPHEMERAL_SEQUENTIAL).withACL(provided != null ? provided : inherited);
+                String prefix = ZKPaths.makePath(fullPath, start + marker);
+                creates.add(data == null ? create.forPath(prefix) : create.forPath(prefix, data));
+            }
+            isSent = true;
+            try {
+                inheritance.root.transaction().forOperations(creates)
+                        .forEach(result -> names.add(ZKPaths.getNodeFromPath(result.getResultPath())));
+            } catch (KeeperException.InvalidACLException refusal) {
+                throw Inheritance.explain(refusal, "a znode below " + fullPath, inherited);
+            }
         }
 
         /** Deletes the znodes in one transaction. If that fails, their deletion goes on in the background. */
@@ -246,7 +264,7 @@ public final class FencedMutex extends InterProcessMutex {
                     deleteIfOwn(name);
                 }
             }
-            if (names.isEmpty()) {
+            if (isSent && names.isEmpty()) {
                 findAndDelete();
             }
         }
@@ -309,7 +327,7 @@ public final class FencedMutex extends InterProcessMutex {
             try {
                 Contender own = new Contender(client, path);
                 contender.set(own);
-                own.join(data);
+                own.join(namespace, data);
                 return own.pathOf(own.names.get(0));
             } catch (KeeperException.NoNodeException missing) {
                 if (lacksChroot(client.getZookeeperClient().getZooKeeper())) {

@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.util.Arrays;
+import java.util.HashSet;
 import org.apache.curator.framework.CuratorFramework;
 import org.junit.jupiter.api.Test;
 import znoded.FencedMutex;
@@ -44,6 +46,12 @@ class FencedMutexTest extends LocalServer {
         mutex.acquire();
         client.delete().forPath(mutex.getParticipantNodes().iterator().next());
         assertThrows(Lease.LostException.class, mutex::token);
+    }
+
+    @Test
+    void aMissingPathIsMadeOfContainers() throws Exception {
+        new FencedMutex(connect("").usingNamespace("app"), "/locks/a").acquire();
+        assertEquals(new HashSet<>(Arrays.asList("/app", "/app/locks", "/app/locks/a")), containers());
     }
 
     @Test

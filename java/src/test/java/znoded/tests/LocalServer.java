@@ -4,6 +4,7 @@ import java.io.File;
 import java.net.InetSocketAddress;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.retry.RetryForever;
@@ -35,9 +36,20 @@ abstract class LocalServer {
         server.getTxnLogFactory().close();
     }
 
+    Set<String> containers() {
+        return server.getZKDatabase().getDataTree().getContainers();
+    }
+
+    String hosts() {
+        return "127.0.0.1:" + listener.getLocalPort();
+    }
+
     CuratorFramework connect(String chroot) {
-        String hosts = "127.0.0.1:" + listener.getLocalPort() + chroot;
-        CuratorFramework client = CuratorFrameworkFactory.newClient(hosts, new RetryForever(100));
+        return connect(chroot, CuratorFrameworkFactory.builder());
+    }
+
+    CuratorFramework connect(String chroot, CuratorFrameworkFactory.Builder builder) {
+        CuratorFramework client = builder.connectString(hosts() + chroot).retryPolicy(new RetryForever(100)).build();
         clients.add(client);
         client.start();
         return client;

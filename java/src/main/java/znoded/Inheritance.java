@@ -1,0 +1,124 @@
+package znoded;
+
+import java.util.Collections;
+import java.util.List;
+import org.apache.curator.CuratorZookeeperClient;
+import org.apache.curator.RetryLoop;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.utils.ZKPaths;
+import org.apache.zookeeper.CreateMode;
+import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.ZooDefs.Ids;
+import org.apache.zookeeper.ZooDefs.Perms;
+import org.apache.zookeeper.data.ACL;
+import org.apache.zookeeper.data.Id;
+import org.apache.zookeeper.proto.CreateRequest;
+
+/** Chooses the ACLs of a lock's znodes. It passes on a parent's ACL that suits every creator, or else asks znoded. */
+final class Inheritance {
+    /** What a new znode is for, as in znoded/common/acl_rule.py. */
+    enum Use {
+        EPHEMERAL(Perms.WRITE | Perms.DELETE, Perms.READ | Perms.WRITE),
+        PARENT_OF_EPHEMERALS(Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE);
+
+        /** The ACL that asks znoded to choose one. */
+        final List<ACL> request;
+        /** With these permissions, a creator needs no entry of its own. */
+        final int needed;
+
+        Use(int code, int needed) {
+            this.request = Collections.singletonList(new ACL(code, new Id("inherit", "parent")));
+            this.needed = needed;
+        }
+    }
+
+    /** The client cannot pass on the ACL above a new znode, and the server cannot do it in its place. */
+    private static final class AclUnknownException extends KeeperException.NoAuthException {
+        private static final long serialVersionUID = 1;
+        private final String znode;
+
+        AclUnknownException(String znode) {
+            this.znode = znode;
+        }
+
+        @Override
+        public String getMessage() {
+            return "cannot create " + znode + ": this client may not read the ACL above it whole, or might be unable"
+                    + " to use it, and the server cannot pass it on; give the client an ACLProvider";
+        }
+    }
+
+    /** Has no namespace, because Curator creates a missing one at its first use, by default with the open ACL. */
+    final CuratorFramework root;
+
+    Inheritance(CuratorFramework client) {
+        this.root = client.usingNamespace(null);
+    }
+
+    /** Returns the ACL that the client's ACLProvider names for a path, or null if that is the open ACL. */
+    List<ACL> provided(String path) throws Exception {
+        // CuratorFramework has no getter for its provider. This operation is never sent.
+        List<ACL> acl = ((CreateRequest) root.transactionOp().create().forPath(path).get().toRequestRecord()).getAcl();
+        return Ids.OPEN_ACL_UNSAFE.equals(acl) ? null : acl;
+    }
+
+    /** Returns the ACL for a child of {@code parent}. Throws NoNodeException if that is missing. */
+    List<ACL> below(String parent, Use use) throws Exception {
+        try {
+            List<ACL> acl = root.getACL().forPath(parent);
+            return canPassOn(acl, use) ? acl : use.request;
+        } catch (KeeperException.NoAuthException unreadable) {
+            return use.request;
+        }
+    }
+
+    /** Creates a container and its missing parents. Throws NoNodeException if the chroot is missing. */
+    void createPath(String path) throws Exception {
+        if (path.equals("/")) {
+            throw new KeeperException.NoNodeException(path);
+        }
+        String parent = ZKPaths.getPathAndNode(path).getPath();
+        try {
+            createContainer(parent, path);
+        } catch (KeeperException.NoNodeException missing) {
+            createPath(parent);
+            createContainer(parent, path);
+        }
+    }
+
+    /** Returns what to throw for a create with {@code acl} that the server found invalid. */
+    static KeeperException explain(KeeperException.InvalidACLException refusal, String path, List<ACL> acl) {
+        boolean isRequest = acl == Use.EPHEMERAL.request || acl == Use.PARENT_OF_EPHEMERALS.request;
+        return isRequest ? new AclUnknownException(path) : refusal;
+    }
+
+    private void createContainer(String parent, String path) throws Exception {
+        List<ACL> provided = provided(path);
+        List<ACL> acl = provided != null ? provided : below(parent, Use.PARENT_OF_EPHEMERALS);
+        CuratorZookeeperClient connection = root.getZookeeperClient();
+        try {
+            RetryLoop.callWithRetry(
+                    connection, () -> connection.getZooKeeper().create(path, new byte[0], acl, CreateMode.CONTAINER));
+        } catch (KeeperException.NodeExistsException anotherWasFirst) {
+            return;
+        } catch (KeeperException.InvalidACLException refusal) {
+            throw explain(refusal, path, acl);
+        }
+    }
+
+    private static boolean canPassOn(List<ACL> acl, Use use) {
+        int lacking = use.needed;
+        for (ACL entry : acl) {
+            if (entry.getId().equals(Ids.ANYONE_ID_UNSAFE)) {
+                lacking &= ~entry.getPerms();
+            }
+        }
+        for (ACL entry : acl) {
+            boolean isMasked = entry.getId().getScheme().equals("digest") && entry.getId().getId().endsWith(":x");
+            if (isMasked || ((entry.getPerms() & Perms.CREATE) != 0 && (lacking & ~entry.getPerms()) != 0)) {
+                return false;
+            }
+        }
+        return !acl.isEmpty();
+    }
+}
