@@ -73,8 +73,11 @@ def test_a_contender_that_is_committed_after_its_request_failed_is_removed(api, 
 
 
 def test_a_contender_that_may_not_be_deleted_is_reported(api, wish):
-    api.put("/l", acl=[{"scheme": "world", "id": "anyone", "perms": ["read", "write", "create"]}])
-    hold(api)
+    acl = [{"scheme": "world", "id": "anyone", "perms": ["read", "create"]}]
+    api.put("/l", acl=acl)
+    assert "could not release" in api.ask("lock/acquire", wish)[1]["error"]["message"]
+    wish |= {"acl": acl}
+    api.done("lock/acquire", {"lock": "/l", "session": api.session(40_000), "acl": acl})
     answer = api.ask("lock/acquire", wish | {"timeout_ms": 0})
     assert outcome(answer) == {"code": "lock_timeout", "lock": "/l", "withdrawn": False}
     assert "lock/release" in answer[1]["error"]["action"]

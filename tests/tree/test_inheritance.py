@@ -28,8 +28,8 @@ def below(acl, *identities, level=CURRENT):
     return tree, tree.session(2, *identities)
 
 
-def put(client, *paths, flags=0, acl=None):
-    ops = tuple(TxnOp(Kind.PUT, path, b"", acl, flags, -1, None, True) for path in paths)
+def put(client, *paths, flags=0, acl=None, infix=None):
+    ops = tuple(TxnOp(Kind.PUT, path, b"", acl, flags, -1, infix, True) for path in paths)
     return TxnReply.decode(Reader(client.send(TXN, TxnRequest(client.id, (), ops, ()).encode())[1])).err
 
 
@@ -72,6 +72,13 @@ def test_without_a_login_a_key_that_its_creator_could_not_use_is_refused(perms, 
     tree, client = below(world(perms))
     assert put(client, path, flags=flags) == (0 if is_usable else ErrorCode.NO_AUTH)
     assert bool(tree.children(b"/p")) == is_usable
+
+
+@pytest.mark.parametrize(("perms", "error"), [(C | R | W, ErrorCode.NO_AUTH), (C | D, 0)])
+def test_a_contender_needs_the_right_to_leave_the_queue(perms, error):
+    _, client = below(world(perms), BOB)
+    assert put(client, b"/p/a", flags=EPHEMERAL, infix=b"") == error
+    assert put(client, b"/p/missing/a", flags=EPHEMERAL, infix=b"") == 0
 
 
 def test_a_named_acl_and_zookeepers_own_create_inherit_nothing():

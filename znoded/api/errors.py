@@ -106,9 +106,14 @@ def no_auth(key: str = "") -> ApiError:
 def locked_out(key: str) -> ApiError:
     """Return the error for a new key that its anonymous creator could not use with an inherited ACL."""
     message = "permission denied: the new key would get its parent's ACL, which does not let this caller use it"
-    return ApiError(
-        "no_auth", 403, message, "Log in, so that your identity is added to that ACL, or give acl.", key=key
-    )
+    action = "Log in, so that your identity is added to that ACL, or give acl."
+    return ApiError("no_auth", 403, message, action, key=key)
+
+
+def no_release(key: str) -> ApiError:
+    """Return the error for a lock whose ACL lets the caller join its queue, but not leave it."""
+    message = "permission denied: the lock's ACL does not let this caller delete its key, so it could not release it"
+    return ApiError("no_auth", 403, message, "Give every user of the lock the delete permission on it.", key=key)
 
 
 def no_role(key: str, is_write: bool) -> ApiError:
@@ -398,7 +403,7 @@ def of_refusal(error: int, key: str = "", op: int | None = None, rule: tuple[str
     if rule and rule[0] in _SETTING_NEEDS:
         api_error = no_setting_right(key, rule[0])
     elif rule and rule[0] == LOCKED_OUT:
-        api_error = locked_out(key)
+        api_error = no_release(key) if rule[1] else locked_out(key)
     elif rule:
         api_error = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)
     else:

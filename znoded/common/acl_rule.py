@@ -27,6 +27,7 @@ from znoded.common.acls import (
     has_no_other_readers,
     intersection,
     is_masked,
+    is_open,
     masked,
 )
 
@@ -42,6 +43,8 @@ class Use(IntEnum):
     EPHEMERAL = WRITE | DELETE
     #: The path of a lock or a service, or a parent of it.
     PARENT_OF_EPHEMERALS = DELETE
+    #: A place in a lock's queue. Its creator must be able to leave that, so the parent itself has to grant DELETE.
+    CONTENDER = CREATE | DELETE
 
 
 class Answer(Enum):
@@ -86,8 +89,8 @@ class Copy(NamedTuple):
     has_parent: bool = False
     #: The ACL of the znode that the copy overwrites: empty if it cannot be read, None if there is none.
     replaced: Acl | None = None
-    #: Whether the ACL is part of what the user wants back, so that keeping the `replaced` one is no answer.
-    is_restored: bool = False
+    #: Whether the ACL is part of what is restored or moved, so that keeping the `replaced` one is no answer.
+    is_exact: bool = False
 
 
 class NoAcl(Exception):
@@ -102,6 +105,11 @@ class ParentHidden(NoAcl):
 class LockedOut(NoAcl):
     def __init__(self) -> None:
         super().__init__("the ACL that it would get does not let its creator use it, and the creator has no login")
+
+
+class Undeletable(NoAcl):
+    def __init__(self) -> None:
+        super().__init__("the lock's ACL does not let this identity delete its children, so it could not release it")
 
 
 class TwoAnswers(NoAcl):
@@ -121,7 +129,7 @@ def choose_acl(
         return copy.acl
     acl = copy.acl
     if copy.replaced is not None and grants_more(acl, copy.replaced):
-        if has_no_other_readers(copy.replaced or OPEN, acl) and not copy.is_restored:
+        if has_no_other_readers(copy.replaced or OPEN, acl) and not copy.is_exact:
             acl = copy.replaced
         else:
             acl = _narrowed(acl, copy.replaced, caller, answer, "the source's ACL grants more than the znode's")
@@ -129,7 +137,8 @@ def choose_acl(
         acl = _under_other_roles(acl, copy, caller, answer)
     if copy.replaced is None and _opens(acl, parent) and not copy.has_parent and copy.roles == copy.parent_roles:
         _require(answer, "it would be open below a protected znode")
-        return _inherited(parent, caller, use)
+        inherited = _inherited(parent, caller, use)
+        return inherited if is_open(acl) else intersection(acl, inherited) or _own_entries(caller, ALL)
     return acl
 
 
@@ -153,6 +162,8 @@ def _inherited(parent: Acl, caller: Caller, use: int) -> Acl:
     perms = caller.perms(parent)
     if perms & needed == needed or not perms & CREATE:  # without CREATE, the server refuses or it ignores ACLs
         return parent
+    if use == Use.CONTENDER and not perms & DELETE:
+        raise Undeletable
     if perms & READ and perms & use and not caller.logins():
         return parent
     has_hashes = any(masked(each) != each for each in {entry.id for entry in parent}.difference(caller.logins()))
@@ -165,7 +176,7 @@ def _under_other_roles(acl: Acl, copy: Copy, caller: Caller, answer: Answer | No
     own = [Entry(ALL, each) for each in caller.logins()]
     admitted = [*(source.acl or ()), *own]
     if grants_more(acl or OPEN, admitted) and grants_more(OPEN if target.acl is None else target.acl, admitted):
-        reason = f"its ACL would admit those whom the roles of {source.path} keep out of the source"
+        reason = f"its ACL would admit those whom the roles of {source.path} keep out"
         return _narrowed(acl, admitted, caller, answer, reason)
     admitted = [*(target.acl or ()), *own]
     users = acl, OPEN if source.acl is None else source.acl

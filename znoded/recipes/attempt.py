@@ -225,7 +225,7 @@ class Attempt:
         if self._create is not None:
             return self._create.session
         with suppress(NoNodeError):
-            return self._create_znodes(self._inheritance.below(path, Use.EPHEMERAL))
+            return self._create_znodes(self._inheritance.below(path, Use.CONTENDER))
         acl = self._inheritance.for_missing(path, Use.PARENT_OF_EPHEMERALS)
         try:
             is_new = self._create_path(acl)
@@ -233,7 +233,7 @@ class Attempt:
             if self._request(lambda: [client.exists_async("/")]):
                 raise
             raise ChrootDenied(f"the chroot {client.chroot} does not exist, and may not be created") from None
-        return self._create_znodes(acl if is_new else self._inheritance.below(path, Use.EPHEMERAL))
+        return self._create_znodes(acl if is_new else self._inheritance.below(path, Use.CONTENDER))
 
     def _create_znodes(self, acl: Acl) -> int | None:
         self._acl, self._own_id = acl, uuid.uuid4().hex

@@ -29,11 +29,9 @@ class SessionTimeoutUnknown(Exception):
     """The server does not report the negotiated session timeout, without which a lease's expiry cannot be computed."""
 
 
-class AclUnknown(NoAuthError):  # type: ignore[misc]
-    """The client cannot pass on the ACL above a new znode, and the server cannot do it in its place."""
+class AclRefused(NoAuthError):  # type: ignore[misc]
+    """A new znode cannot inherit an ACL. The message has the `reason` and the ways out."""
 
-    def __init__(self, path: str, advice: str = "give the client a default_acl") -> None:
-        reason = (
-            "this client may not read the ACL above it whole, or could not use it, and the server cannot pass it on"
-        )
-        super().__init__(f"{path}: {reason}; {advice}")
+    def __init__(self, path: str, reason: str, naming: str = "give the client a default_acl") -> None:
+        super().__init__(f"{path}: {reason}; create the parent first with an ACL for all its users, or {naming}")
+        self.reason = reason

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any
 
 from kazoo.exceptions import InvalidACLError, NoAuthError, NoNodeError
@@ -14,7 +14,7 @@ from znoded.common.acl_rule import INHERIT, Caller, NoAcl, ParentHidden, choose_
 from znoded.common.acls import ANYONE, CREATE, Acl, Entry, Id, granted
 from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.recipes.connection import send_request
-from znoded.recipes.errors import AclUnknown
+from znoded.recipes.errors import AclRefused
 
 #: Calls a function that sends a request, and returns that request's result.
 Request = Callable[[Callable[[], AsyncResult[Any]]], Any]
@@ -26,6 +26,8 @@ class Inheritance:
     def __init__(self, client: KazooLike, request: Request) -> None:
         self._client = client
         self._request = request
+        #: Why the client has left an ACL to the server.
+        self._doubt: NoAcl | None = None
 
     def below(self, parent: str, use: int) -> Acl:
         """Return the ACL for a child of `parent`. Raises NoNodeError if that is missing."""
@@ -46,20 +48,26 @@ class Inheritance:
     def below_acl(self, parent: Acl, use: int) -> Acl:
         """Return the ACL for a child of a znode with this ACL, or one that asks the server, which knows more."""
         caller = Caller(self._perms, self._logins)
-        with suppress(NoAcl):
+        try:
             if not (parent and parent[0].id == INHERIT):
                 return choose_acl(unmasked(parent, caller), caller, use)
+        except NoAcl as error:
+            self._doubt = error
         return [Entry(use, INHERIT)]
 
     @contextmanager
     def explaining(self, path: str) -> Iterator[None]:
-        """Raise AclUnknown if a create at `path` asks the server for an ACL, and the server cannot choose one."""
+        """Raise AclRefused if a create at `path` has asked the server for an ACL, and has got none."""
         try:
             yield
         except InvalidACLError:
-            if self._client.default_acl:
+            if self._doubt is None:
                 raise
-            raise AclUnknown(path) from None
+            raise AclRefused(path, f"{self._doubt}, and the server cannot pass it on") from None
+        except NoAuthError as error:
+            if self._doubt is None or isinstance(self._doubt, ParentHidden) or error.args:
+                raise
+            raise AclRefused(path, str(self._doubt)) from None
 
     def read(self, full_path: str) -> Acl:
         """Return the ACL at a path that includes the chroot; empty if it is denied. Raises NoNodeError."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from znoded.common import acls
-from znoded.common.acl_rule import INHERIT, Caller, NoAcl, Use, choose_acl
+from znoded.common.acl_rule import INHERIT, Caller, NoAcl, Undeletable, Use, choose_acl
 from znoded.common.feature_level import Level
 from znoded.common.login_schemes import scheme_of
 from znoded.jute.errors import ErrorCode, Refused
@@ -15,7 +15,7 @@ from znoded.tree.acl import CREATE, DELETE, READ, WRITE, Acls, Identities, allow
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: The name of the refusal if no ACL is right.
+#: The name of the refusal if no ACL is right. Its value is 1 for a contender that could not be deleted, else 0.
 LOCKED_OUT = "locked_out"
 _USES: dict[Acls, int] = {(Acl(int(use), INHERIT.scheme.encode(), INHERIT.id.encode()),): use for use in Use}
 
@@ -46,8 +46,8 @@ def inherited_acl(tree: Tree, parent: Acls, use: int) -> Acls | None:
         tree.undo.added_acl_entries += len(parent) + len(identities)
     try:
         return tree.requested_acl(child_acl(parent, identities, use))
-    except NoAcl:
-        raise Refused(ErrorCode.NO_AUTH, LOCKED_OUT, 0) from None
+    except NoAcl as error:
+        raise Refused(ErrorCode.NO_AUTH, LOCKED_OUT, int(isinstance(error, Undeletable))) from None
 
 
 def _id(scheme: bytes | None, name: bytes | None) -> acls.Id:

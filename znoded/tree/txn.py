@@ -58,6 +58,7 @@ _EPHEMERAL = frozenset((CreateFlags.EPHEMERAL, CreateFlags.EPHEMERAL_SEQUENTIAL)
 _SEQUENTIAL = frozenset((CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERAL_SEQUENTIAL))
 #: What a new znode and its missing parents are for.
 _VALUE_USES, _EPHEMERAL_USES = (Use.VALUE, Use.VALUE), (Use.EPHEMERAL, Use.PARENT_OF_EPHEMERALS)
+_LOCK_USES = Use.CONTENDER, Use.PARENT_OF_EPHEMERALS
 _INHERITED_ACLS = Level.INHERITED_ACLS
 
 
@@ -162,7 +163,7 @@ def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
     With `op.infix`, a sequential name ends in number + infix + number. One name thus sorts correctly for lock
     recipes that expect the number in different positions. From level 7, a NUL in the infix is the number once more.
     """
-    uses = _EPHEMERAL_USES if op.flags in _EPHEMERAL else _VALUE_USES
+    uses = _VALUE_USES if op.flags not in _EPHEMERAL else _EPHEMERAL_USES if op.infix is None else _LOCK_USES
     use, parent_use = uses if op.acl is None and tree.level >= _INHERITED_ACLS else (0, 0)
     if op.parents:
         _create_parents(tree, owner, path, op.acl, parent_use)

@@ -96,6 +96,19 @@ def test_the_right_to_delete_an_ephemeral_is_enough_to_use_it(scene, monkeypatch
     assert acls(scene)["/v/p"] == "all:cdr"
 
 
+def test_a_narrowed_copy_grants_no_more_than_its_source(scene):
+    scene.put({"/v": ("", "ann bob"), "/from": ("", "all:rw")})
+    scene.znoded.ok("cp", "/from", "/v/a", NARROW, *ANN)
+    assert acls(scene)["/v/a"] == "ann:rw bob:rw"
+
+
+def test_a_move_onto_a_stricter_znode_locks_nobody_out_unasked(scene):
+    scene.put({"/from": ("new", "ann bob"), "/to": ("old", "ann")})
+    assert scene.refusal("mv", "/from", "/to", "--overwrite", *ANN) == ["/to"]
+    scene.znoded.ok("mv", "/from", "/to", "--overwrite", NARROW, *ANN)
+    assert scene.state() == {"/to": ("new", "ann")}
+
+
 def test_only_one_answer_is_taken(scene):
     assert scene.znoded("cp", "/a", "/b", WIDEN, NARROW).status == 2
 

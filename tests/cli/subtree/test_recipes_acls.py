@@ -70,7 +70,7 @@ def test_a_default_acl_is_used_as_it_is(scene, recipe):
 @RECIPES
 def test_a_client_without_a_login_creates_nothing_that_it_could_not_use(scene, recipe):
     scene.put({"/v": ("", "all:cr")})
-    with connected(scene.hosts) as client, pytest.raises(NoAuthError), recipe(client):
+    with connected(scene.hosts) as client, pytest.raises(NoAuthError, match="no login"), recipe(client):
         pass
     assert not acls_below(scene)
 
@@ -82,6 +82,14 @@ def test_a_server_that_cannot_pass_on_a_hidden_acl_is_named_with_the_way_out(sce
     with as_bob(scene) as client, pytest.raises(NoAuthError, match="default_acl"), recipe(client):
         pass
     assert not acls_below(scene)
+
+
+@pytest.mark.parametrize(("above", "text"), [("all:cr", "could not release"), ("ann all:cr", None)])
+def test_a_lock_refuses_who_could_not_release_it(scene, above, text):
+    scene.put({"/v/lock": ("", above)})
+    with as_bob(scene) as client, pytest.raises(NoAuthError, match=text):
+        FencedLock(client, "/v/lock").acquire()
+    assert scene.client.get_children("/v/lock") == []
 
 
 def test_a_guarded_create_without_a_parent_reports_a_lost_lock_first(scene):

@@ -83,27 +83,54 @@ def test_the_owner_restores_a_prefix_or_a_tenant_below_a_parent_that_is_closed_t
 @pytest.mark.parametrize(("chroot", "root"), [("", "/"), ("", "/t/a"), ("/t", "/a")])
 def test_a_dump_takes_the_fact_of_its_roles_to_another_cluster(znoded, memory_server, memory_network, chroot, root):
     file = Znoded(memory_server.address + chroot)("dump", root, *ROOT).raw
-    assert json.loads(file)["roles"] == {"root": chroot + root, "tenants": ["t"]}
-    other, command = Znoded(memory_network.start().address), ("load", chroot + root, *ROOT)
-    assert "the roles of /t keep out" in other.fails(*command, stdin=file)
-    other.ok("tenant", "set", "t", "--grant", "writer", ID["bob"], *ROOT)
-    other.ok(*command, "--skip-existing", stdin=file)
+    record = json.loads(file)["roles"]
+    assert (record["root"], record["paths"]["/t"]) == (chroot + root, entries("ann bob:cdrw"))
+    other, command = Znoded(memory_network.start().address), ("load", chroot + root, "--skip-existing", *ROOT)
+    for grant in [], ["--prefix", "/t/other", "--grant", "admin", ID["ann"]], ["--grant", "reader", "world:anyone"]:
+        other.ok("tenant", "set", "t", *grant, *ROOT)
+        assert "give the target the source's roles first" in other.fails(*command, stdin=file)
+    other.ok("tenant", "set", "t", "--file", "-", "--drop-roles", *ROOT, stdin=znoded("tenant", "show", "t", *ROOT).raw)
+    other.ok(*command, stdin=file)
     assert (other.ok("get", "/t/a/key", *BOB), other("get", "/t/a/key").status) == ("secret", 1)
 
 
-def test_a_dump_without_that_record_has_the_roles_of_its_path(znoded):
+def test_on_its_own_cluster_a_dump_follows_the_present_roles_unless_its_path_has_lost_them(znoded):
+    files = {path: znoded("dump", path, *BOB).raw for path in ("/t/a", "/t/bob")}
+    policy = json.loads(znoded.ok("tenant", "set", "t", "--grant", "writer", ID["eve"], *ROOT))
+    znoded.ok(
+        "tenant",
+        "set",
+        "t",
+        "--file",
+        "-",
+        "--drop-roles",
+        *ROOT,
+        stdin=json.dumps({"roles": policy["roles"]}).encode(),
+    )
+    for path, status in ("/t/a", 0), ("/t/bob", 1):
+        znoded.ok("rm", "-r", path, *BOB)
+        assert znoded("load", path, *BOB, stdin=files[path]).status == status
+
+
+def test_a_dump_without_that_record_has_the_roles_of_its_path(znoded, memory_server):
     assert "roles" not in json.loads(znoded.ok("dump", "/open"))
     fields = json.loads(znoded.ok("dump", "/t/a", *BOB))
     del fields["roles"]
     for login in BOB, EVE:
         assert WIDEN in znoded.fails("load", "/out", *login, stdin=json.dumps(fields).encode())
+    in_chroot = Znoded(memory_server.address + "/open")
+    assert WIDEN in in_chroot.fails("load", "/t/a", *BOB, stdin=json.dumps(fields).encode())
     znoded.ok("load", "/t/b", *BOB, stdin=json.dumps(fields).encode())
 
 
-@pytest.mark.parametrize("roles", [[], {"root": "/"}, {"root": "t", "tenants": []}, {"root": "/", "tenants": [1]}])
+@pytest.mark.parametrize(
+    "roles", [{"more": 1}, {"root": "t"}, {"cluster_id": 1}, {"paths": []}, {"paths": {"/t": ["x"]}}]
+)
 def test_a_malformed_record_is_named(znoded, roles):
-    file = json.dumps(json.loads(znoded.ok("dump", "/open")) | {"roles": roles}).encode()
-    assert '"ro' in znoded.fails("load", "/new", stdin=file)
+    file = json.dumps(
+        json.loads(znoded.ok("dump", "/open")) | {"roles": {"root": "/", "cluster_id": "", "paths": {}} | roles}
+    ).encode()
+    assert '"roles": ' in znoded.fails("load", "/new", stdin=file)
 
 
 def test_a_policy_and_a_quota_are_not_copied_into_the_open(znoded, client):
@@ -121,6 +148,7 @@ def test_roles_are_removed_only_on_request(znoded):
         (["tenant", "set", "t", "--file", "-"], b"{}"),
         (["tenant", "set", "t", "--file", "-"], without_prefix),
         (["rm", policy], b""),
+        (["set", policy, "-"], without_prefix),
         (["rm", "-r", "/zookeeper/tenants"], b""),
         (["load", policy, "--overwrite"], file),
     ]:
@@ -138,6 +166,8 @@ def test_a_write_that_the_role_would_deny_halfway_is_refused_beforehand(znoded, 
     client.create("/t/closed/key")
     assert "a writer of /t may not set its ACL" in znoded.fails("cp", "-r", "/t/closed", "/t/new", *BOB)
     assert client.exists("/t/new") is None
+    done = znoded("cp", "-r", "-n", "/t/closed", "/t/new", *BOB)
+    assert (done.status, "create\t/t/new" in done.out, "may not set its ACL" in done.err) == (0, True, True)
     znoded.ok("load", "/t/a", "--overwrite", *BOB, stdin=znoded("dump", "/t/a", *BOB).raw)
 
 
@@ -148,3 +178,7 @@ def test_a_plan_hides_what_roles_protect(znoded, tmp_path, role):
     (tmp_path / "key").write_text("another")
     out = znoded.ok("apply", "/t/a", tmp_path, "-n", *ANN)
     assert ("secret" in out, "another" in out) == (bool(role),) * 2
+
+
+def test_a_plan_hides_what_roles_protect_at_the_source(copy):
+    assert "secret" not in copy("/t/a", "/out", WIDEN, "-n", *ANN).out

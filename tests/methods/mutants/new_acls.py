@@ -12,7 +12,7 @@ MUTANTS = [
     Mutant("overwriting-widens-an-acl", RULE, "copy.replaced is not None and grants_more(acl, copy.replaced)", "False"),
     Mutant("overwriting-exposes-a-value", RULE, "has_no_other_readers(copy.replaced or OPEN, acl)", "True"),
     Mutant("copy-ignores-roles", RULE, "copy.source_roles.path != copy.roles.path", "False"),
-    Mutant("dump-forgets-its-roles", "cli/subtree/new_acls.py", "        if dump.roles:", "        if False:"),
+    Mutant("dump-forgets-its-roles", "cli/subtree/new_acls.py", "if record := dump.roles:", "if record := None:"),
     Mutant("api-key-inherits-nothing", "tree/create.py", "if use and parent_acl is not None:", "if False:"),
     Mutant("plan-shows-a-protected-value", "cli/subtree/plan_text.py", "if is_terminal() else protected", ""),
 ]

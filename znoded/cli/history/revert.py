@@ -157,11 +157,17 @@ class _Revert:
             raise Refusal(f"different clusters: {which}", advice)
         self._source = backup or self._find_revision()
         self._present = Present(connection, live.client)
+        self._origin = Origin("/", connection.server_path("/"))
+        if backup:
+            roles = TenantRoles(backup.tree).in_subtree(connection.server_path(options.path))
+            self._origin = self._origin._replace(
+                roles=roles, is_here=backup.cluster_id == connection.cluster.cluster_id
+            )
         self._then, self._now, difference = self._compare()
         if not options.only:  # an undo leaves what would be there without the command
             difference = self._with_acls(difference)
         self._difference = _with_counters(connection, difference, self._source.point.revision, options)
-        self._protected = protected_in(self._present, difference, is_shown=options.show_values)
+        self._protected = protected_in(self._present, difference, self._origin, is_shown=options.show_values)
         self._undo: Undo | None = None
         self.has_begun = False
 
@@ -194,7 +200,7 @@ class _Revert:
 
     def _with_acls(self, difference: Difference) -> Difference:
         """Return `difference` with the ACLs that the rule chooses for the znodes that get their old ones back."""
-        then, now, old, root = difference.then, difference.now, self._source.tree, self._options.path
+        then, now, old = difference.then, difference.now, self._source.tree
         written = {*difference.created, *difference.acls, *difference.values}
         tops = sorted({parent_path(path) for path in difference.created}.difference(difference.created))
         existing = {**now, **{each.path: each for each in self._live.read_acls(filter(None, tops))}}
@@ -203,10 +209,8 @@ class _Revert:
             existing[""] = above
         given = {each.path: each.acl for each in old.read(closed, full=True) if each.path not in written}
         given |= {path: znode.acl for path, znode in then.items() if path in written}
-        with_roles = TenantRoles(old).tenants_at(self._connection.server_path(root)) if self._options.backup else ()
-        origin = Origin("/", self._connection.server_path("/"), with_roles)
-        chooser = AclChooser(self._live, self._present.roles, origin, self._options.answer, CREATE_FIRST)
-        acls = chooser.choose(given, existing, written, is_restored=True)
+        chooser = AclChooser(self._live, self._present.roles, self._origin, self._options.answer, CREATE_FIRST)
+        acls = chooser.choose(given, existing, written, is_exact=True)
         changed = {path: then[path]._replace(acl=acl) for path, acl in acls.items() if acl != then[path].acl}
         differing = [path for path in difference.acls if path not in changed or set(acls[path]) != set(now[path].acl)]
         differing += (path for path in difference.values if path in changed and path not in difference.acls)
@@ -218,7 +222,8 @@ class _Revert:
         path, history = options.path, connection.admin
         parents = live.read([parent_path(min([path, *self._then], key=len)) or "/"], full=True)
         above = next((each for each in parents if each.stat), None)
-        change = Change(self._present, replace(difference, restores=True), path, above, in_steps=not difference.is_move)
+        restoring, in_steps = replace(difference, restores=True), not difference.is_move
+        change = Change(self._present, restoring, path, above, is_dry_run=options.dry_run, in_steps=in_steps)
         if not options.as_json:
             print_difference(difference, self._protected)
             print_line(_headline(difference, bool(change.plan), self._source, options))

@@ -32,7 +32,7 @@ from znoded.recipes import (
     Standing,
 )
 from znoded.recipes.connection import Removals, per_client
-from znoded.recipes.errors import AclUnknown, ChrootDenied, PathUnavailable
+from znoded.recipes.errors import AclRefused, ChrootDenied, PathUnavailable
 from znoded.recipes.keeper import CONFIRMATIONS
 
 assert sys.platform == "linux"
@@ -263,8 +263,8 @@ class LockHolder:
             return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
         except (SessionTimeoutUnknown, PathUnavailable, ChrootDenied) as error:
             raise click.ClickException(f"{self.path}: {error}") from error
-        except AclUnknown as error:
-            raise click.ClickException(str(AclUnknown(self.path, "give --acl"))) from error
+        except AclRefused as error:
+            raise click.ClickException(str(AclRefused(self.path, error.reason, "give --acl"))) from error
         except CommandStopped as error:
             return self._stopped(str(error))
         note = f"{self.path}: the command left a daemon, which was stopped before the lock was released"

@@ -61,7 +61,14 @@ class Change:
     """Plans the writes for a `Difference` to suit the server's limit. Raises Refusal if one is denied or too large."""
 
     def __init__(
-        self, present: Present, difference: Difference, root: str, above: Znode | None, *, in_steps: bool = False
+        self,
+        present: Present,
+        difference: Difference,
+        root: str,
+        above: Znode | None,
+        *,
+        is_dry_run: bool,
+        in_steps: bool = False,
     ) -> None:
         """`in_steps` is for `revert`, which takes several transactions even if one would do."""
         live, rights = present.live, present.rights
@@ -81,7 +88,7 @@ class Change:
             limit = "the server's limits.frame_bytes or jute.maxbuffer"
             reason = f"{write.znode.path}: its request of {size} bytes is larger than {limit}"
             raise Refusal(reason, "raise that limit, or choose paths without this znode")
-        present.roles.require_for(writer.plan)
+        present.roles.require_for(writer.plan, is_dry_run=is_dry_run)
         self.writer, self.plan = writer, writer.plan
         self.is_atomic = self.fits and all(each.action is not Action.SET_ACL for each in self.plan.writes)
 

@@ -11,10 +11,11 @@ from functools import lru_cache
 from typing import IO, Any, BinaryIO, NamedTuple
 
 from znoded.cli.output import value_fields
-from znoded.cli.subtree.acl_text import entry_text, lacks_hash, parse_entries
+from znoded.cli.subtree.acl_text import entry_text, entry_texts, lacks_hash, parse_entries
 from znoded.cli.subtree.limits import Expansion
 from znoded.cli.subtree.paths import tree_order
 from znoded.cli.subtree.tree_reader import Znode
+from znoded.common.acls import Acl
 from znoded.tree.paths import check_path
 from znoded.tree.znode import created_count
 
@@ -52,8 +53,9 @@ class DumpedRoles(NamedTuple):
 
     #: The dump's root, with the chroot.
     root: str
-    #: The tenants in the dump that had roles.
-    tenants: Sequence[str]
+    cluster_id: str
+    #: The roles as an ACL, by the path for which a policy named them. None if the dumper could not read them.
+    paths: Mapping[str, Acl | None]
 
 
 class Dump(NamedTuple):
@@ -143,10 +145,15 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
 def _roles(fields: Any) -> DumpedRoles | None:
     if fields is None:
         return None
-    names = fields.get("tenants") if isinstance(fields, dict) and fields.keys() == {*DumpedRoles._fields} else None
-    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
-        raise BadDump('"roles" must be an object such as {"root": "/billing/config", "tenants": ["billing"]}')
-    return DumpedRoles(_path(fields, "root"), names)
+    try:
+        if not isinstance(fields, dict) or fields.keys() != {*DumpedRoles._fields}:
+            raise BadDump('expected an object with "root", "cluster_id" and "paths"')
+        if not isinstance(fields["cluster_id"], str) or not isinstance(fields["paths"], dict):
+            raise BadDump('"cluster_id" must be a string, and "paths" an object')
+        paths = {path: None if acl is None else [] if acl == [] else _acl(acl) for path, acl in fields["paths"].items()}
+        return DumpedRoles(_path(fields, "root"), fields["cluster_id"], paths)
+    except (BadDump, ValueError) as error:
+        raise BadDump(f'"roles": {error}') from error
 
 
 def _is_denied(entry: Entry) -> bool:
@@ -241,7 +248,9 @@ def write_dump(
 ) -> None:
     """Write a dump from (znode, whether to include its ACL) pairs. Writes nothing if `znodes` raises at once."""
     notes = '"partial": true, ' if is_partial else ""
-    notes += f'"roles": {json.dumps(roles._asdict())}, ' if roles else ""
+    if roles:
+        paths = {path: acl and entry_texts(acl) for path, acl in roles.paths.items()}
+        notes += f'"roles": {json.dumps(roles._asdict() | {"paths": paths})}, '
     head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, {notes}"znodes": ['
     for znode, with_acl in znodes:
         file.write(f"{head or ','}\n  {json.dumps(_fields(znode, with_acl))}")

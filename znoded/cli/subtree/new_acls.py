@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from functools import cache, wraps
 from typing import Any, NamedTuple
 
@@ -12,11 +12,11 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.acl_comparison import hides_hashes, without_hashes
 from znoded.cli.subtree.dump_format import Dump
 from znoded.cli.subtree.parent_acl import caller_of, refusal_of
-from znoded.cli.subtree.paths import parent_path
+from znoded.cli.subtree.paths import is_within, parent_path
 from znoded.cli.subtree.plan import State
 from znoded.cli.subtree.plan_text import warn_of_names
 from znoded.cli.subtree.refusal import Refusal
-from znoded.cli.subtree.tenant_roles import TenantRoles, tenant_name
+from znoded.cli.subtree.tenant_roles import TenantRoles
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.common.acl_rule import NO_ROLES, Answer, Copy, NoAcl, Roles, TwoAnswers, choose_acl, unmasked
 from znoded.common.acls import Acl
@@ -45,22 +45,28 @@ class Origin(NamedTuple):
     target: str
     #: The path of the source's root, with the chroot.
     source: str
-    #: The tenants that had roles in the source, which may be of another time or cluster.
-    with_roles: Collection[str] = ()
+    #: The source's roles by their paths, if it is of another time or cluster. Otherwise they are the present ones.
+    roles: Mapping[str, Acl | None] | None = None
+    #: Whether it is of this cluster, where a path's present roles stand for its earlier ones.
+    is_here: bool = True
 
     @classmethod
-    def of_dump(cls, dump: Dump, target: str, connection: Connection) -> Origin:
+    def of_dump(cls, dump: Dump, target: str, connection: Connection, present: TenantRoles) -> Origin:
         """Return the origin of a dump's znodes. A dump before 0.11 records no roles, so those here count for it."""
-        if dump.roles:
-            return cls(target, *dump.roles)
-        return cls(target, connection.server_path(target) if dump.root == target else dump.root)
+        if record := dump.roles:
+            return cls(target, record.root, record.paths, "" != record.cluster_id == connection.cluster.cluster_id)
+        is_in_chroot = dump.root == target and present.at(dump.root) == NO_ROLES
+        return cls(target, connection.server_path(target) if is_in_chroot else dump.root)
 
-    def roles_of(self, path: str, roles: TenantRoles) -> Roles:
+    def roles_of(self, path: str, present: TenantRoles) -> Roles:
         """Return the roles that protect the source of the znode at `path`."""
-        source = self.source.rstrip("/") + path[len(self.target.rstrip("/")) :]
-        if (name := tenant_name(source)) in self.with_roles and not roles.of_tenant(name):
-            return Roles(f"/{name}", None)
-        return roles.at(source)
+        source = (self.source.rstrip("/") + path[len(self.target.rstrip("/")) :]).rstrip("/") or "/"
+        now, top = present.at(source), source
+        while self.roles and top and top not in self.roles:
+            top = parent_path(top)
+        if not (self.roles and top) or (self.is_here and now != NO_ROLES and is_within(now.path, top)):
+            return now
+        return Roles(f"the source's {top}", self.roles[top])
 
 
 class AclChooser:
@@ -78,7 +84,7 @@ class AclChooser:
         overwritten: Container[str],
         *,
         default: Acl = (),
-        is_restored: bool = False,
+        is_exact: bool = False,
     ) -> dict[str, Acl]:
         """Return the ACL of each znode in `given` that is new, or is `overwritten` and has one there. Raises Refusal.
 
@@ -86,7 +92,7 @@ class AclChooser:
         given. `existing` includes the parents of the new znodes.
         """
         acls, chosen, changed = dict[str, Acl](), dict[object, Acl](), list[str]()
-        has_roles = any(given.values()) and (self._roles.names != set() or bool(self._origin.with_roles))
+        has_roles = any(given.values()) and (self._roles.names != set() or bool(self._origin.roles))
         is_same = cache(lambda acl, other: without_hashes(acl) == without_hashes(other))
         for path, source in given.items():
             old, above = existing.get(path), parent_path(path)
@@ -98,7 +104,7 @@ class AclChooser:
             replaced = tuple(old.acl) if old else None
             key = parent, tuple(source), has_parent, replaced, roles[0].path, roles[1].path, roles[2].path
             if key not in chosen:
-                copy = Copy(source, *roles, has_parent, replaced, is_restored) if source else None
+                copy = Copy(source, *roles, has_parent, replaced, is_exact) if source else None
                 chosen[key] = self._choose(path, parent, copy) if source or not default else default
             acls[path] = acl = chosen[key]
             if source and acl is not source and tuple(acl) != key[1]:
@@ -118,6 +124,8 @@ class AclChooser:
             return choose_acl(unmasked(parent, self._caller), self._caller, copy=copy, answer=self._answer)
         except TwoAnswers as error:
             advice = f"{WIDEN} writes the source's ACLs, and {NARROW} ACLs by which nobody gains access"
+            if copy and copy.source_roles != NO_ROLES and self._origin.roles:
+                advice = f"give the target the source's roles first, with `znoded tenant set`; or else {advice}"
             raise Refusal(f"{path}: {error}", advice) from None
         except NoAcl as error:
             raise refusal_of(path, error, f"give {WIDEN}" if copy else self._advice) from None

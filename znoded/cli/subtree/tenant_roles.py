@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from copy import copy
 from functools import cached_property
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+from znoded.cli.output import warn
 from znoded.cli.subtree.access_rights import own_roles
 from znoded.cli.subtree.past_tree import PastTree
-from znoded.cli.subtree.paths import SYSTEM, is_within
+from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path
 from znoded.cli.subtree.plan import AUTH_ADVICE
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, TreeReader
 from znoded.cli.subtree.writes import Action, Plan
 from znoded.common.acl_rule import NO_ROLES, Roles
-from znoded.common.acls import ADMIN, WRITE, Entry, Id
+from znoded.common.acls import ADMIN, WRITE, Acl, Entry, Id
 from znoded.tree.tenants.policy import ROLES, InvalidPolicy, parse_policy
 from znoded.tree.tenants.state import ROOT
 
@@ -42,10 +43,22 @@ def roles_in(name: str, policy: bytes | None) -> list[Roles]:
 
 def require_roles_kept(name: str, old: bytes | None, new: bytes | None, advice: str) -> None:
     """Raise Refusal if the policy `new` names no roles for a path for which `old` does."""
+    try:
+        parse_policy(name.encode(), new or b"")
+    except InvalidPolicy:
+        return  # the server refuses it
     kept = {each.path for each in roles_in(name, new)}
     if dropped := [each.path for each in reversed(roles_in(name, old)) if each.path not in kept]:
         reason = f"this removes the roles of {', '.join(dropped)}, so others may get at its znodes and their history"
         raise Refusal(reason, f"protect them with `znoded acl` if need be, and {advice}")
+
+
+def require_policies_kept(tree: LiveTree, values: Mapping[str, bytes | None]) -> None:
+    """Raise Refusal if one of these writes removes roles from a policy. The paths lack the chroot."""
+    paths = [path for path in values if parent_path(tree.connection.server_path(path)) == POLICIES]
+    for old in list(tree.read(paths, full=True)):
+        name = tree.connection.server_path(old.path).rpartition("/")[2]
+        require_roles_kept(name, old.value, values[old.path], "use `znoded tenant set` or `remove` with --drop-roles")
 
 
 def _text(text: bytes | None) -> str:
@@ -78,20 +91,24 @@ class TenantRoles:
             self._by_tenant[name] = self._read(name) if self.names is None or name in self.names else []
         return self._by_tenant[name]
 
-    def require_for(self, plan: Plan, later_acls: Container[str] = ()) -> None:
-        """Raise Refusal if this client's role does not allow one of the writes, or a setACL of `later_acls`."""
+    def require_for(self, plan: Plan, later_acls: Container[str] = (), *, is_dry_run: bool) -> None:
+        """Raise Refusal if this client's role denies a write, or a setACL of `later_acls`. A dry run only warns."""
         server_path = self._tree.connection.server_path
         for action, znode, *_ in plan.writes if self.names != set() else ():
             path = self.at(server_path(znode.path)).path
             needed = ADMIN if action is Action.SET_ACL or znode.path in later_acls else WRITE
             if path and (role := self._own_roles.get(path)) and not ROLES[role] & needed:
-                what = "set its ACL" if needed == ADMIN else "write it"
-                raise Refusal(f"{znode.path}: permission denied: a {role} of {path} may not {what}", AUTH_ADVICE)
+                reason = f"{znode.path}: a {role} of {path} may not {'set its ACL' if needed == ADMIN else 'write it'}"
+                if not is_dry_run:
+                    raise Refusal(reason, AUTH_ADVICE)
+                warn(reason)
+                return
 
-    def tenants_at(self, root: str) -> list[str]:
-        """Return the tenants with roles that the subtree at `root` includes, or is a part of."""
+    def in_subtree(self, root: str) -> dict[str, Acl | None]:
+        """Return the roles that are in force anywhere in the subtree at `root`, by their paths."""
         names = [tenant_name(root)] if root != "/" else self._tree.children("/") if self.names is None else self.names
-        return sorted(filter(self.of_tenant, names))
+        below = (each for name in sorted(names) for each in self.of_tenant(name) if is_within(each.path, root))
+        return {each.path: each.acl for each in (self.at(root), *below) if each != NO_ROLES}
 
     @cached_property
     def names(self) -> set[str] | None:

@@ -124,6 +124,7 @@ def apply(
     with connection.open(writes=not dry_run) as client, errors_for(path):
         present = Present(connection, client)
         parents, above = missing_parents(present.live, path)
+        origin = content.dump and Origin.of_dump(content.dump, path, connection, present.roles)
         if only:
             listed, denied, extra = content.entries, [], list[str]()
             difference = _undo_difference(present, only, path, listed, skip_denied)
@@ -131,8 +132,7 @@ def apply(
             before = present.read(path)
             report_denied(present.live, denied := [each for each in before if not before[each].stat])
             listed, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
-            origin = Origin.of_dump(content.dump, path, connection) if content.dump else Origin(path, "")
-            chooser = AclChooser(present.live, present.roles, origin, answer, "give --acl")
+            chooser = AclChooser(present.live, present.roles, origin or Origin(path, ""), answer, "give --acl")
             wanted = _wanted_state(dict.fromkeys(parents) | listed, now, above, new_acl, present.rights, chooser)
             difference = compare(wanted, now, skip_denied=skip_denied)
             difference = replace(difference, left={**difference.left, **spared})
@@ -148,8 +148,8 @@ def apply(
             _warn_of_secrets(content, before, extra)
         if difference.is_move or any(entry and entry.next_sequence for entry in listed.values()):
             difference = with_near_counters(difference, max_sequence_steps, allow_sequence_reuse)
-        change = Change(present, difference, path, above)
-        protected = protected_in(present, difference, is_shown=show_values)
+        change = Change(present, difference, path, above, is_dry_run=dry_run)
+        protected = protected_in(present, difference, origin, is_shown=show_values)
         if not as_json:
             _print_plan(difference, protected, change, f"dry run: {path}" if dry_run else path, extra)
         if not dry_run:

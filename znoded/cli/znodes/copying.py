@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 
@@ -61,6 +63,7 @@ def cp(
     if source == target or (recursive and (is_within(target, source) or is_within(source, target))):
         raise Refusal(f"{source} and {target} overlap", "use `znoded dump` and `znoded load`")
     require_target(connection.chroot + target)
+    origin = Origin(target, connection.server_path(source))
     with connection.open(writes=not dry_run) as client:
         present, depth, undo = Present(connection, client), None if recursive else 0, None
         originals = _read_source(present, source, depth)
@@ -68,13 +71,15 @@ def cp(
             raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
         existing = present.read(target, depth)
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
-        difference, above = _difference(present, source, target, copies, replaced, answer)
-        protected = protected_in(present, difference, is_shown=show_values) if dry_run or replaced else Protected()
+        difference, above = _difference(present, origin, copies, replaced, answer)
+        protected = (
+            protected_in(present, difference, origin, is_shown=show_values) if dry_run or replaced else Protected()
+        )
         if recursive or not stat_of(originals[source]).num_children:
             difference = with_near_counters(difference, max_sequence_steps, allow_sequence_reuse)
         else:
             warn(f"the children of {source} are not copied; -r copies them")
-        change = Change(present, difference, target, above)
+        change = Change(present, difference, target, above, is_dry_run=dry_run)
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
         if not dry_run:
@@ -102,6 +107,7 @@ def mv(
         raise Refusal(f"{source} and {target} overlap", "TO is the whole new path, and lies outside FROM")
     require_outside_system(connection, source, "move")
     require_target(connection.chroot + target)
+    origin = Origin(target, connection.server_path(source))
     with connection.open(writes=not dry_run) as client:
         present, undo = Present(connection, client), None
         originals = _read_source(present, source, None)
@@ -111,12 +117,13 @@ def mv(
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
         # Clear `kind`, so that a container that vanishes meanwhile is a conflict like any other znode.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
-        (difference, above), far = _difference(present, source, target, copies, now, answer), dict[str, int]()
-        protected = protected_in(present, difference, is_shown=show_values)
+        (difference, above), far = _difference(present, origin, copies, now, answer, is_move=True), dict[str, int]()
+        protected = protected_in(present, difference, origin, is_shown=show_values)
         if not allow_sequence_reuse:
             difference, far = with_counters(difference, {}, MAX_SEQUENCE_STEPS)
         steps = sum(map(len, difference.counters.values())) + sum(far.values())
-        if steps > MAX_SEQUENCE_STEPS or not (change := Change(present, difference, target, None)).fits:
+        plan_change = partial(Change, present, difference, target, None, is_dry_run=dry_run)
+        if steps > MAX_SEQUENCE_STEPS or not (change := plan_change()).fits:
             counters = f"; {ALLOW_REUSE} saves {counted(steps, 'step')} of sequence counters" if steps else ""
             raise Refusal(f"{source} is too large for one multi", _BY_COPY + counters)
         for path in (*difference.acls, *change.plan.temporary):
@@ -144,15 +151,15 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
 
 
 def _difference(
-    present: Present, source: str, target: str, copies: State, now: State, answer: Answer | None
+    present: Present, origin: Origin, copies: State, now: State, answer: Answer | None, *, is_move: bool = False
 ) -> tuple[Difference, Znode | None]:
     """Return the changes from `now` to `copies` and their missing parents, and the znode above if it is readable."""
-    missing, above = missing_parents(present.live, target)
+    missing, above = missing_parents(present.live, origin.target)
     wanted = {**{path: Znode(path, EMPTY_STAT, b"") for path in missing}, **copies}
-    origin = Origin(target, present.live.connection.server_path(source))
     chooser = AclChooser(present.live, present.roles, origin, answer, CREATE_FIRST)
     given = {path: znode.acl for path, znode in wanted.items()}
-    acls = chooser.choose(given, as_compared(now, given) | ({above.path: above} if above else {}), now)
+    existing = as_compared(now, given) | ({above.path: above} if above else {})
+    acls = chooser.choose(given, existing, now, is_exact=is_move)
     wanted |= {path: wanted[path]._replace(acl=acl) for path, acl in acls.items() if acl != given[path]}
     difference = compare(wanted, now, skip_denied=True)
     for path, reason in difference.left.items():

@@ -39,7 +39,7 @@ MAX_BUFFER_BYTES = 64 << 20
 @click.command()
 @path_argument()
 @click.option("-o", "--output", metavar="FILE", default="-", help="Write this file, readable only by you.")
-@click.option("--no-acl", is_flag=True, help="Leave out the ACLs.")
+@click.option("--no-acl", is_flag=True, help="Leave out the ACLs and tenants' roles.")
 @click.option("--skip-denied", is_flag=True, help="Leave out what cannot be read, instead of failing.")
 @click.option("--directory", metavar="DIR", help="Write a file for each value instead, as `znoded apply` reads them.")
 @click.option("--exclude", "globs", metavar="GLOB", multiple=True, help="Neither write nor delete these; repeatable.")
@@ -62,9 +62,9 @@ def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bo
         raise click.UsageError("--exclude, --prune and --dry-run need --directory DIR")
     else:
         full_path = tree.connection.server_path(path)
-        tenants = [] if no_acl else TenantRoles(tree).tenants_at(full_path)
+        by_path = {} if no_acl else TenantRoles(tree).in_subtree(full_path)
         with _open_output(output) as file:
-            roles = DumpedRoles(full_path, tenants) if tenants else None
+            roles = DumpedRoles(full_path, tree.connection.cluster.cluster_id, by_path) if by_path else None
             write = partial(_write_json, file, path, no_acl, skip_denied, roles)
             denied = read_consistently(tree, write, allows_inconsistent=options["allow_inconsistent"])
         for each in denied:

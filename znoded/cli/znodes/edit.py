@@ -17,6 +17,7 @@ import click
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import is_terminal, json_option, print_json, printable, warn
+from znoded.cli.subtree.tenant_roles import require_policies_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, stat_fields, typo_hints
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import Action, Plan, Write
@@ -45,6 +46,7 @@ def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_js
             file.write_bytes(old)
             new = _edit_value(path, file, old, keep_newline, ask)
             if new != old:
+                require_policies_kept(tree, {path: new})
                 writer = Writer(tree, Plan((Write(Action.SET_VALUE, Znode(path, None, new)),), stats, is_guarded=True))
                 writer.run("saving")
                 stats = writer.stats

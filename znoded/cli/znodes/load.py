@@ -28,7 +28,7 @@ from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_option
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
 from znoded.cli.subtree.plan import State, stat_of
-from znoded.cli.subtree.tenant_roles import POLICIES, TenantRoles, require_roles_kept
+from znoded.cli.subtree.tenant_roles import TenantRoles, require_policies_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import REFUSALS, Action, Plan, Write
@@ -54,7 +54,7 @@ _SKIPPED = (*REFUSALS, exceptions.QuotaExceededError, exceptions.InvalidACLError
 @click.argument("file", type=click.File("rb"), default="-")
 @click.option("--overwrite", is_flag=True, help="Replace the values of znodes that exist, and ACLs with stricter ones.")
 @click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
-@click.option("--no-acl", is_flag=True, help="Ignore the ACLs of the dump: new znodes get their parent's.")
+@click.option("--no-acl", is_flag=True, help="Ignore the dump's ACLs and roles: new znodes get their parent's ACL.")
 @answer_options
 @sequence_options
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
@@ -107,14 +107,14 @@ def load(
         above = {"" if missing_chroot else "/": root} if root else {}
         advice = f"give it an ACL in the dump, or {CREATE_FIRST}"
         roles = TenantRoles(tree)
-        chooser = AclChooser(tree, roles, Origin.of_dump(dump, path, connection), answer, advice)
+        chooser = AclChooser(tree, roles, Origin.of_dump(dump, path, connection, roles), answer, advice)
         written = _with_acls(tree, entries, existing, above, chooser, overwrite=overwrite)
         counters, far = _counters(entries, written, existing, max_sequence_steps)
         check_far_counters(far, allow_sequence_reuse)
-        _require_roles_kept(connection, written, existing)
+        require_policies_kept(tree, {each.path: each.value for each in written if each.path in existing})
         loader = _Loader(tree, written, existing, rights)
         plan = loader.plan({each.path for each in written}.difference(each.path for each in entries))
-        roles.require_for(plan, loader.extended)
+        roles.require_for(plan, loader.extended, is_dry_run=dry_run)
         if written and not dry_run:
             if missing_chroot[1:]:
                 create_path(tree, missing_chroot[-2])
@@ -128,13 +128,6 @@ def load(
 
 def _has_auth_entry(entry: Entry) -> bool:
     return any(each.id.scheme == AUTH.text for each in entry.acl)
-
-
-def _require_roles_kept(connection: Connection, written: Sequence[Entry], existing: State) -> None:
-    """Raise Refusal if an entry replaces a tenant's policy by one that lacks some of its roles."""
-    for entry in written:
-        if (old := existing.get(entry.path)) and parent_path(connection.server_path(entry.path)) == POLICIES:
-            require_roles_kept(old.name, old.value, entry.value, "use `znoded tenant set --file --drop-roles`")
 
 
 def _counters(

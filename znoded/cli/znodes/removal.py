@@ -12,7 +12,7 @@ from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import MAX_REPEATS
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, warn
-from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path, tree_order
+from znoded.cli.subtree.paths import SYSTEM, is_within, tree_order
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tree_reader import EMPTY_STAT, LiveTree, Znode, missing_hint, path_hint, typo_hints
 from znoded.cli.subtree.walk import Walk
@@ -55,7 +55,9 @@ def rm(
         if recursive:
             znodes = _with_descendants(tree, znodes)
         if any(is_within(connection.server_path(path), SYSTEM) for path in paths):
-            _require_no_roles(tree, znodes)
+            from znoded.cli.subtree.tenant_roles import require_policies_kept  # slow to import
+
+            require_policies_kept(tree, dict.fromkeys(each.path for each in znodes))
         undo = None
         if not is_single:
             from znoded.cli.subtree.undo import deletion_undo  # slow to import, and one znode gets no undo
@@ -78,15 +80,6 @@ def rm(
     if failed and not is_single:
         warn(f"{counted(failed, 'znode')} not deleted")
     return int(bool(failed))
-
-
-def _require_no_roles(tree: LiveTree, znodes: Sequence[Znode]) -> None:
-    """Raise Refusal if one of `znodes` is a tenant's policy with roles."""
-    from znoded.cli.subtree.tenant_roles import POLICIES, require_roles_kept  # slow to import
-
-    paths = [each.path for each in znodes if parent_path(tree.connection.server_path(each.path)) == POLICIES]
-    for policy in list(tree.read(paths, full=True)):
-        require_roles_kept(policy.name, policy.value, None, "use `znoded tenant remove --drop-roles`")
 
 
 def _read(tree: LiveTree, paths: Sequence[str], force: bool) -> list[Znode]:

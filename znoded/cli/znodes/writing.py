@@ -25,7 +25,7 @@ from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.subtree.acl_text import acl_option, parse_arguments
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.parent_acl import caller_of, inherited_acl, surroundings
-from znoded.cli.subtree.paths import parent_path
+from znoded.cli.subtree.paths import SYSTEM, is_within, parent_path
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, missing_hint, stat_fields, typo_hints, wrong_version
 from znoded.common.acl_rule import Use
 from znoded.common.acls import Acl
@@ -184,6 +184,10 @@ def set_(
         raise click.ClickException("--version cannot be used with --create")
     content, retrier = _value(value, file, is_null), Retrier(count=MAX_REPEATS)
     with connection.open(writes=True) as client, typo_hints(tree := LiveTree(connection, client), path):
+        if is_within(connection.server_path(path), SYSTEM):
+            from znoded.cli.subtree.tenant_roles import require_policies_kept  # slow to import
+
+            require_policies_kept(tree, {path: content})
         while True:
             try:
                 stat: Stat | None = Stat(*connection.result(client.set_async(path, content, version)))

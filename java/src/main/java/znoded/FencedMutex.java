@@ -225,7 +225,7 @@ public final class FencedMutex extends InterProcessMutex {
                 // In a transaction, Curator shows the ACLProvider a path without its namespace.
                 List<ACL> provided = inheritance.provided(pathOf(start + marker));
                 if (provided == null && inherited == null) {
-                    inherited = inheritance.below(fullPath, Inheritance.Use.EPHEMERAL);
+                    inherited = inheritance.below(fullPath, Inheritance.Use.CONTENDER);
                 }
                 PathAndBytesable<CuratorOp> create = inheritance.root.transactionOp().create()
                         .withMode(CreateMode.EPHEMERAL_SEQUENTIAL).withACL(provided != null ? provided : inherited);

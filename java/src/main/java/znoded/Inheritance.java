@@ -18,7 +18,7 @@ import org.apache.zookeeper.proto.CreateRequest;
 final class Inheritance {
     /** What a new znode is for, as in znoded/common/acl_rule.py. */
     enum Use {
-        EPHEMERAL(Perms.WRITE | Perms.DELETE, Perms.READ | Perms.WRITE),
+        CONTENDER(Perms.CREATE | Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE),
         PARENT_OF_EPHEMERALS(Perms.DELETE, Perms.READ | Perms.WRITE | Perms.DELETE);
 
         /** The ACL that asks znoded to choose one. */
@@ -88,7 +88,7 @@ final class Inheritance {
 
     /** Returns what to throw for a create with {@code acl} that the server found invalid. */
     static KeeperException explain(KeeperException.InvalidACLException refusal, String path, List<ACL> acl) {
-        boolean isRequest = acl == Use.EPHEMERAL.request || acl == Use.PARENT_OF_EPHEMERALS.request;
+        boolean isRequest = acl == Use.CONTENDER.request || acl == Use.PARENT_OF_EPHEMERALS.request;
         return isRequest ? new AclUnknownException(path) : refusal;
     }
 
