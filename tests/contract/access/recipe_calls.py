@@ -59,7 +59,8 @@ def guarded(trial, client):
 def abandon(trial, client):
     set_lock_delay(trial, path := trial.world.source)
     trial.stack.enter_context(FencedLock(client, path).acquire()).abandon()
-    wait_until(lambda: is_delayed(trial, path))
+    if trial.caller_may("delete below", path):  # otherwise the holder's znodes stay as they are
+        wait_until(lambda: is_delayed(trial, path))
 
 
 def register(trial, client, path):

@@ -17,7 +17,7 @@ from tests.cli.running import Znoded, connected
 from tests.cli.scene import acl
 from tests.contract.access.probing import Prober
 from tests.contract.access.properties import Change, Source, Violation
-from tests.contract.access.worlds import IDENTITIES, POLICIES, is_within
+from tests.contract.access.worlds import IDENTITIES, POLICIES, USERS, is_within
 
 #: The recipes send from threads of their own, and an in-memory server has no lock.
 SERVER_LOCK = threading.RLock()
@@ -86,6 +86,10 @@ class Trial:
     def restores(self, *, is_undo=False):
         """Say that the whole tree, as it was at `begin`, is the source."""
         self.source = Source(self._before, {path: path for path in self._before.znodes}, is_undo)
+
+    def caller_may(self, right, path):
+        """Return whether the caller had this right at `begin`."""
+        return self.world.caller not in USERS or right in self._before.rights[path][self.world.caller]
 
     def open_path(self):
         """Add an open znode beside the world's, for a lock that the call needs and that is not judged."""
