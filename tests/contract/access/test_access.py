@@ -7,7 +7,8 @@ import pytest
 from tests.contract.access.table import CALLS
 from tests.contract.access.worlds import OPEN, World, all_open, all_owned, generated, owned
 
-SEEDS = (4, 5, 1)
+#: Nearly every call is refused in the first world. With release 0.10.0, the others show all of FAULTS.
+SEEDS = (37, 23, 46)
 #: The seeds that a call goes on with until it has both succeeded and been refused.
 SPARE_SEEDS = range(100, 300)
 MANY_SEEDS = range(1000, 1100)
