@@ -1,5 +1,6 @@
 """Finds out who may do what with each znode, by sending requests that the server checks and that change nothing."""
 
+from functools import cached_property
 from typing import NamedTuple
 
 from tests.contract.access.worlds import SUPERUSER, USERS, child_of
@@ -85,8 +86,11 @@ class Prober:
     """Surveys one in-memory server."""
 
     def __init__(self, api):
-        self._superuser = Connection(api, SUPERUSER)
-        self._users = {name: Connection(api, identity) for name, identity in USERS.items()}
+        self._api, self._superuser = api, Connection(api, SUPERUSER)
+
+    @cached_property
+    def _users(self):
+        return {name: Connection(self._api, identity) for name, identity in USERS.items()}
 
     def znodes(self):
         """Return all znodes, as the superuser reads them."""
