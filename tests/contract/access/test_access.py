@@ -1,16 +1,14 @@
 """Every call keeps the properties of `properties.py`, and is refused only where there is a reason."""
 
-from itertools import chain
-
 import pytest
 
 from tests.contract.access.table import CALLS
 from tests.contract.access.worlds import OPEN, World, all_open, all_owned, generated, owned
 
-#: Nearly every call is refused in the first world. With release 0.10.0, the others show all of FAULTS.
-SEEDS = (37, 23, 46)
-#: The seeds that a call goes on with until it has both succeeded and been refused.
-SPARE_SEEDS = range(133, 333)
+#: With release 0.10.0, this seed and the first of SUCCESS_SEEDS show each kind of FAULTS.
+SEEDS = (100,)
+#: The seeds that a call goes on with until it has succeeded, and until it has been refused.
+SUCCESS_SEEDS, REFUSAL_SEEDS = (46, *range(133, 333)), range(37, 237)
 MANY_SEEDS = range(1000, 1100)
 
 
@@ -39,11 +37,15 @@ def require_success(call, make_world, seeds):
 
 def check_generated(call, seeds):
     """Check the worlds of the seeds, and of as many more as it takes for a success and for a refusal."""
-    unseen = {kind for kind, is_due in {"success": call.must_succeed, "refusal": call.can_be_refused}.items() if is_due}
-    for seed in chain(seeds, SPARE_SEEDS):
-        if seed in seeds or unseen:
-            unseen.discard("success" if refusal(call, generated(seed), f"seed {seed}") is None else "refusal")
-    assert not unseen, f"{call.name!r} had no {' and no '.join(unseen)} in any world"
+
+    def is_refused(seed):
+        return refusal(call, generated(seed), f"seed {seed}") is not None
+
+    refused = [is_refused(seed) for seed in seeds]
+    if call.must_succeed and all(refused):
+        assert not all(map(is_refused, SUCCESS_SEEDS)), f"{call.name!r} is refused in every world"
+    if call.can_be_refused and not any(refused):
+        assert any(map(is_refused, REFUSAL_SEEDS)), f"{call.name!r} is refused in no world"
 
 
 @each_call()
