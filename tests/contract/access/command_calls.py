@@ -132,7 +132,7 @@ for arguments, target in [
     ("load --overwrite", "other"),
     ("load --skip-existing", "other"),
     ("apply", "deep"),
-    ("apply --prune", "other"),
+    ("apply --prune --allow-empty", "other"),
 ]:
     CALLS.add(f"dump, {arguments} to {target}", f"znoded {arguments.split()[0]}")(
         lambda trial, arguments=arguments, target=target: load(trial, *arguments.split(), to=target)
