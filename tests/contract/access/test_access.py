@@ -55,7 +55,7 @@ def test_a_call_keeps_the_properties(call):
 
 @each_call(lambda call: call.must_succeed)
 def test_nothing_is_refused_on_an_open_tree(call):
-    require_success(call, all_open, [0])
+    require_success(call, all_open, [5])
 
 
 @each_call(lambda call: call.is_restore)
