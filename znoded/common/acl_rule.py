@@ -135,7 +135,8 @@ def choose_acl(
             acl = _narrowed(acl, copy.replaced, caller, answer, "the source's ACL grants more than the znode's")
     if copy.source_roles.path != copy.roles.path:
         acl = _under_other_roles(acl, copy, caller, answer)
-    if copy.replaced is None and _opens(acl, parent) and not copy.has_parent and copy.roles == copy.parent_roles:
+    has_own_roles = copy.roles != copy.parent_roles and not _opens(copy.roles.acl or (), ())
+    if copy.replaced is None and _opens(acl, parent) and not (copy.has_parent or has_own_roles):
         _require(answer, "it would be open below a protected znode")
         inherited = _inherited(parent, caller, use)
         return inherited if is_open(acl) else intersection(acl, inherited) or _own_entries(caller, ALL)

@@ -109,6 +109,17 @@ def test_a_move_onto_a_stricter_znode_locks_nobody_out_unasked(scene):
     assert scene.state() == {"/to": ("new", "ann")}
 
 
+@pytest.mark.parametrize("command", OVERWRITERS)
+@pytest.mark.parametrize(("child", "options"), [("ann", []), ("all", [WIDEN])])
+def test_an_overwritten_znode_is_not_protected_above_a_child_that_stays_open(scene, command, child, options):
+    scene.put({"/from": ("new", "ann"), "/to": "old", "/to/child": ""})
+    words, file = [*command.split(), *ANN], dump({"/": ("new", "ann")})
+    assert scene.refusal(*words, stdin=file) == ["/to /to/child"]
+    scene.put({"/to/child": ("", child)})
+    scene.znoded.ok(*words, *options, stdin=file)
+    assert acls(scene) == {"/from": "ann", "/to": "ann", "/to/child": child}
+
+
 def test_only_one_answer_is_taken(scene):
     assert scene.znoded("cp", "/a", "/b", WIDEN, NARROW).status == 2
 

@@ -198,7 +198,7 @@ class SubtreeCommands(Chrooted):
         assert sorted(client.get_children("/a")) == ["new", "state"]
         client.set("/a/state/offset", b"2")
         client.create("/a/job")
-        undo(znoded, done["undo"], *bob)
+        undo(znoded, done["undo"], "--narrow-acls", *bob)
         assert sorted(client.get_children("/a")) == ["job", "secret", "state"]
         assert (client.get("/a/state/offset")[0], znoded.ok("get", "/a/secret", *bob)) == (b"2", "s")
         assert "permission denied" in znoded.fails("get", "/a/secret")

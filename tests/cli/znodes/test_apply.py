@@ -176,7 +176,8 @@ def test_the_history_serves_for_an_undo_unless_a_deleted_acl_is_hidden(scene):
     scene.run("apply", "/a", "-", stdin=dump({"/deep/1": "new", "/deep/3": ""}))
     assert (scene.printed[0][:2], scene.printed[0][-1]) == (["revert", "/a/deep"], scene.server.admin_url)
     assert scene.run("apply", "/a", "-", "--delete=/a/deep", *ANN, stdin=dump({})).err == ["/a/hidden", "/a/deep/2"]
-    scene.undo(*ANN)
+    assert scene.refusal(*(undo := scene.printed[-1]), *ANN)[0].startswith("/a/deep/2")
+    scene.znoded.ok(*undo, "--narrow-acls", *ANN)
     assert scene.state()["/a/deep/2"] == ("", "all:r ann")
 
 

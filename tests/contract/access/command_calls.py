@@ -243,8 +243,10 @@ def revert_with_parents(trial):
 def revert_below_another_acl(trial):
     world = trial.world
     trial.restores()
+    revision = lose(trial, world.source)
     trial.superuser.set_acls(parent_of(world.source), acl(world.znodes[world.other]))
-    revert(trial, lose(trial, world.source))
+    trial.begin()
+    revert(trial, revision)
 
 
 @CALLS.add("revert a value after the znode got another ACL", "znoded revert")

@@ -74,10 +74,10 @@ class Dump(NamedTuple):
     roles: DumpedRoles | None
 
 
-def read_dump(file: BinaryIO, *, with_acls: bool = True) -> Dump:
+def read_dump(file: BinaryIO, *, with_acls: bool = True, is_undo: bool = False) -> Dump:
     """Read and parse a dump file, as `parse_dump` does. A non-JSON or NUL-padded file is rejected early."""
     try:
-        return parse_dump(b"".join(_chunks(file)), with_acls=with_acls)
+        return parse_dump(b"".join(_chunks(file)), with_acls=with_acls, is_undo=is_undo)
     except MemoryError:
         pass  # leaving the handler frees the memory
     raise BadDump("it is too large for the memory of this process; dump and load smaller subtrees")
@@ -96,8 +96,8 @@ def _chunks(file: BinaryIO) -> Iterator[bytes]:
         yield chunk
 
 
-def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
-    """Validate and parse a dump. Raises BadDump, or Refusal if it omits too many parents."""
+def parse_dump(content: bytes, *, with_acls: bool = True, is_undo: bool = False) -> Dump:
+    """Parse a dump; an undo's may lack password hashes. Raises BadDump, or Refusal for too many parents."""
     try:
         document = json.loads(content, object_pairs_hook=_reject_duplicate_keys)
     except UnicodeDecodeError as error:
@@ -126,6 +126,8 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
     for number, fields in enumerate(document["znodes"], 1):
         try:
             entry = _entry(fields, root, with_acls)
+            if not is_undo and any(map(lacks_hash, entry.acl)):
+                raise BadDump("a digest entry has no password hash, so nobody could use it; --no-acl ignores ACLs")
             if entries.setdefault(entry.path, entry) is not entry:
                 raise BadDump("this path is listed twice")
         except (BadDump, ValueError) as error:
@@ -232,10 +234,7 @@ def _acl(texts: Any) -> list[Any]:
 
 @lru_cache(256)
 def _parse_acl(*texts: str) -> list[Any]:
-    acl = parse_entries(texts)
-    if any(map(lacks_hash, acl)):
-        raise BadDump("a digest entry has no password hash, so nobody could use it; --no-acl loads without ACLs")
-    return acl
+    return parse_entries(texts)
 
 
 def write_dump(

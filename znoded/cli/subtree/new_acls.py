@@ -12,14 +12,14 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.acl_comparison import hides_hashes, without_hashes
 from znoded.cli.subtree.dump_format import Dump
 from znoded.cli.subtree.parent_acl import caller_of, refusal_of
-from znoded.cli.subtree.paths import is_within, parent_path
+from znoded.cli.subtree.paths import child_path, is_within, parent_path
 from znoded.cli.subtree.plan import State
 from znoded.cli.subtree.plan_text import warn_of_names
 from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tenant_roles import TenantRoles
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.common.acl_rule import NO_ROLES, Answer, Copy, NoAcl, Roles, TwoAnswers, choose_acl, unmasked
-from znoded.common.acls import Acl
+from znoded.common.acls import Acl, is_open
 
 WIDEN, NARROW = "--widen-acls", "--narrow-acls"
 FLAGS = {Answer.WIDEN: WIDEN, Answer.NARROW: NARROW}
@@ -73,7 +73,7 @@ class AclChooser:
     """Chooses the ACLs for one command. `advice` says how the user can name the ACL of a znode without a source."""
 
     def __init__(self, tree: LiveTree, roles: TenantRoles, origin: Origin, answer: Answer | None, advice: str) -> None:
-        self._server_path = tree.connection.server_path
+        self._tree, self._server_path = tree, tree.connection.server_path
         self._caller = caller_of(tree)
         self._roles, self._origin, self._answer, self._advice = roles, origin, answer, advice
 
@@ -109,10 +109,23 @@ class AclChooser:
             acls[path] = acl = chosen[key]
             if source and acl is not source and tuple(acl) != key[1]:
                 changed.append(path)
+        if self._answer is None:
+            self._require_no_open_children(acls, given, existing)
         warn_of_names(
             f"these get a stricter ACL than the source's, or keep theirs; {WIDEN} writes the source's", changed
         )
         return acls
+
+    def _require_no_open_children(self, acls: Mapping[str, Acl], given: Mapping[str, Acl], existing: State) -> None:
+        """Raise Refusal if an open znode is to be protected, but has an open child that the source does not cover."""
+        for path in acls.keys() & existing.keys():
+            old = existing[path]
+            if old.stat and old.stat.num_children and is_open(old.acl) and not is_open(acls[path]):
+                paths = (child_path(path, name) for name in self._tree.children(path))
+                others = [each for each in paths if not given.get(each) and (each in given or each not in existing)]
+                if staying := [each.path for each in self._tree.read_acls(others) if is_open(each.acl)]:
+                    reason = f"{path}: it would be protected, but its child {staying[0]} would stay open"
+                    raise Refusal(reason, f"protect that first with `znoded acl -r`, or give {WIDEN} to leave it")
 
     def _roles_around(self, path: str) -> tuple[Roles, Roles, Roles]:
         """Return the roles at a znode's source, at the znode and at its parent."""

@@ -216,7 +216,7 @@ def _acls_for_writing(
     first, last, temporary = dict[str, Sequence[Any]](), list[str](), list[str]()
     for path in difference.acls:
         old, new, needed = now[path].acl, then[path].acl, needs.pop(path, 0)
-        _require_perms(rights, now[path], ADMIN)
+        require_perms(rights, now[path], ADMIN)
         if not rights.missing(new, needed) and (not needed & WRITE or has_no_other_readers(new, old)):
             first[path] = new
             continue
@@ -227,9 +227,9 @@ def _acls_for_writing(
     for path, needed in needs.items():
         if path in now or path not in then:
             if existing := now.get(path, above if above and above.path == path else None):
-                _require_perms(rights, existing, needed)
+                require_perms(rights, existing, needed)
         elif len(path) < len(root):  # above `root`, a later run would not remove a temporary entry
-            _require_perms(rights, then[path], needed)
+            require_perms(rights, then[path], needed)
         elif rights.missing(then[path].acl, needed):
             first[path] = [*then[path].acl, *rights.own_entries()]
             last.append(path)
@@ -237,7 +237,8 @@ def _acls_for_writing(
     return first, last, temporary
 
 
-def _require_perms(rights: Rights, znode: Znode, needed: int) -> None:
+def require_perms(rights: Rights, znode: Znode, needed: int) -> None:
+    """Raise Refusal if the znode's ACL denies this client one of the `needed` permissions."""
     if missing := rights.missing(znode.acl, needed):
         names = " and ".join(str(perm.name).lower() for perm in missing)
         raise Refusal(f"{znode.path}: permission denied: its ACL does not give this identity {names}", AUTH_ADVICE)

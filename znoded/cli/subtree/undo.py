@@ -9,12 +9,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from itertools import filterfalse
 
 from znoded.cli.connection.options import FLAGS, given_flags
 from znoded.cli.connection.zk_client import Connection, NamedBy
 from znoded.cli.output import shell_word, warn
-from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_comparison import hides_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.dump_format import temporary_dump
@@ -27,6 +25,7 @@ from znoded.cli.subtree.protected_values import Protected
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer
 from znoded.cli.subtree.writes import Plan
+from znoded.common.acl_rule import unmasked
 
 HEADING = "to undo this"
 _NOT_REPEATED = ("auth", "add_auth", "admin_urls", "cluster_id", "timeout_s")
@@ -144,7 +143,8 @@ def change_undo(
         return None
     is_secret = not footprint.values.keys().isdisjoint(protected.paths)
     if hidden := [path for path in difference.deleted if hides_hashes(difference.now[path])]:
-        warn(f"an undo puts your identity in place of password hashes that you may not read, as for {hidden[0]}")
+        for path in [path for path in hidden if not unmasked(difference.now[path].acl, present.rights.caller)][:1]:
+            warn(f"the undo needs --narrow-acls, since you may not read the password hashes in the ACL of {path}")
     elif history and (limit := HistoryLimit(history, revert_bytes(present.live, plan, difference))).fits:
         return Undo(connection, footprint, common_root(footprint.paths), history.url, limit, is_secret=is_secret)
     footprint, root, file = _save(present, difference, footprint)
@@ -170,19 +170,12 @@ def _save(present: Present, difference: Difference, footprint: Footprint) -> tup
         footprint = replace(footprint, landmarks=landmarks, hosts=hosts)
     top = common_root([*paths, *gone])
     saved = [old[path] for path in sorted(old) if path in paths or path in gone]
-    return footprint, top, temporary_dump("undo", top, _restorable(saved, {*gone, *difference.acls}, present.rights))
+    return footprint, top, temporary_dump("undo", top, _restorable(saved, {*gone, *difference.acls}))
 
 
-def _restorable(znodes: Sequence[Znode], needing_acl: set[str], rights: Rights) -> Iterator[tuple[Znode, bool]]:
-    """Yield (znode, whether to dump its ACL) for each of `znodes`, with an ACL that can be written back.
-
-    ACL entries whose password hash the server hides are replaced with entries for this client. An ACL that was
-    altered this way is dumped only for the paths in `needing_acl`.
-    """
-    for znode in znodes:
-        is_hidden = any(map(lacks_hash, znode.acl))
-        acl = [*filterfalse(lacks_hash, znode.acl), *(rights.own_entries() if is_hidden else ())]
-        yield znode._replace(acl=acl), znode.path in needing_acl or not is_hidden
+def _restorable(znodes: Sequence[Znode], needing_acl: set[str]) -> Iterator[tuple[Znode, bool]]:
+    """Yield (znode, whether to dump its ACL). An ACL with hidden hashes is dumped only for those `needing_acl`."""
+    return ((znode, znode.path in needing_acl or not any(map(lacks_hash, znode.acl))) for znode in znodes)
 
 
 def _deleted_or_emptied(difference: Difference, old: State) -> set[str]:

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import filterfalse
 from typing import Any, BinaryIO, TypeVar, cast
 
 import click
@@ -16,12 +17,12 @@ from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.acl_text import acl_option, parse_arguments
+from znoded.cli.subtree.acl_text import acl_option, lacks_hash, parse_arguments
 from znoded.cli.subtree.change import Change, sequence_options, with_near_counters
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
-from znoded.cli.subtree.new_acls import WIDEN, AclChooser, Origin, answer_options, as_compared
+from znoded.cli.subtree.new_acls import NARROW, WIDEN, AclChooser, Origin, answer_options, as_compared
 from znoded.cli.subtree.paths import is_within, tree_order, with_ancestors
 from znoded.cli.subtree.plan import Difference, State, compare, stat_of, without_subtrees
 from znoded.cli.subtree.plan_text import (
@@ -41,7 +42,7 @@ from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
 from znoded.cli.znodes.source_checkout import GIT, UNCOMMITTED, UNKNOWN_HEAD
 from znoded.cli.znodes.source_directory import MOUNT_LINK, read_directory
-from znoded.common.acl_rule import Answer
+from znoded.common.acl_rule import Answer, unmasked
 from znoded.common.login_schemes import scheme_of
 from znoded.common.units import counted
 from znoded.jute.stat import Stat
@@ -113,7 +114,7 @@ def apply(
     if only and (prune or unwanted or globs or entries):
         raise click.UsageError("--only cannot be used with --prune, --delete, --exclude or --acl")
     exclusions = Exclusions(path, globs, source)
-    content = _read_source(source, path, exclusions, tracked, assume_complete)
+    content = _read_source(source, path, exclusions, tracked, assume_complete, is_undo=bool(only))
     require_target(connection.chroot + prefix, len(content.entries))
     new_acl, undo = parse_arguments(entries), None
     deleted = set(map(checked_path, unwanted))
@@ -127,7 +128,7 @@ def apply(
         origin = content.dump and Origin.of_dump(content.dump, path, connection, present.roles)
         if only:
             listed, denied, extra = content.entries, [], list[str]()
-            difference = _undo_difference(present, only, path, listed, skip_denied)
+            difference = _undo_difference(present, only, path, listed, skip_denied, answer)
         else:
             before = present.read(path)
             report_denied(present.live, denied := [each for each in before if not before[each].stat])
@@ -175,21 +176,23 @@ def _print_plan(
         warn(f"--prune would delete what the source lacks: {counted(len(extra), 'znode')}, such as {extra[0]}")
 
 
-def _read_source(source: str, root: str, exclusions: Exclusions, tracked: bool, assume_complete: bool) -> Source:
+def _read_source(
+    source: str, root: str, exclusions: Exclusions, tracked: bool, assume_complete: bool, *, is_undo: bool
+) -> Source:
     """Read a directory or a `znoded dump` file as znodes under `root`. `tracked` takes only files that git tracks."""
     if source != "-" and os.path.isdir(source):
         content = read_directory(source, root, exclusions, tracked_only=tracked, assume_complete=assume_complete)
     elif tracked:
         raise Refusal(f"'{source}' is not a directory", "--tracked needs one in a git repository")
     else:
-        content = _read_dump(source, root, exclusions)
+        content = _read_dump(source, root, exclusions, is_undo)
     return content._replace(gaps={}) if assume_complete else content
 
 
-def _read_dump(source: str, root: str, exclusions: Exclusions) -> Source:
+def _read_dump(source: str, root: str, exclusions: Exclusions, is_undo: bool) -> Source:
     try:
         with click.open_file(source, "rb") as file:
-            dump = read_dump(cast(BinaryIO, file))
+            dump = read_dump(cast(BinaryIO, file), is_undo=is_undo)
     except (BadDump, OSError) as error:
         reason = getattr(error, "strerror", error)
         raise Refusal(f"'{source}': {reason}", "SOURCE is a directory or a dump") from error
@@ -239,11 +242,22 @@ def _warn_of_secrets(content: Source, before: State, extra: Sequence[str]) -> No
     )
 
 
-def _undo_difference(present: Present, only: Footprint, root: str, saved: Entries, skip_denied: bool) -> Difference:
+def _undo_difference(
+    present: Present, only: Footprint, root: str, saved: Entries, skip_denied: bool, answer: Answer | None
+) -> Difference:
     """Return the changes that undo the earlier command recorded in `only`, using the old znodes that it `saved`."""
     only.require_same_tree(present.live.connection)
     old = {path: Znode(path, _stat(EMPTY_STAT, each), each.value, each.acl) for path, each in saved.items() if each}
     now = read_paths(present.live, root, with_ancestors(only.paths_to_read))
+    for path, znode in old.items():
+        if acl := unmasked(znode.acl, present.rights.caller):
+            old[path] = znode._replace(acl=acl)
+        elif znode.acl:
+            if path not in now and answer is not Answer.NARROW:
+                exact = f"on znoded, the superuser's `revert --deleted-only --to {only.revision}` restores them"
+                reason = f"{path}: the undo lacks the password hashes in its ACL, so their users would lose access"
+                raise Refusal(reason, f"{NARROW} puts your identity in their place; {exact}")
+            old[path] = znode._replace(acl=[*filterfalse(lacks_hash, znode.acl), *present.rights.own_entries()])
     return replace(undo_difference(only, root, old, now, present.rights, skip_denied=skip_denied), restores=True)
 
 

@@ -27,7 +27,7 @@ from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
-from znoded.cli.subtree.plan import State, stat_of
+from znoded.cli.subtree.plan import State, require_perms, stat_of
 from znoded.cli.subtree.tenant_roles import TenantRoles, require_policies_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer
@@ -45,6 +45,7 @@ from znoded.tree.znode import created_count
 USER = "znoded-load"
 #: A setACL with this version fails, but only after the server has validated the ACL.
 IMPOSSIBLE_VERSION = -2
+_NEEDED = {Action.CREATE: Perm.CREATE, Action.SET_VALUE: Perm.WRITE, Action.SET_ACL: Perm.ADMIN}
 #: After these errors the next znodes are still loaded. A later write to a refused znode is left out.
 _SKIPPED = (*REFUSALS, exceptions.QuotaExceededError, exceptions.InvalidACLError, exceptions.BadArgumentsError)
 
@@ -108,7 +109,7 @@ def load(
         advice = f"give it an ACL in the dump, or {CREATE_FIRST}"
         roles = TenantRoles(tree)
         chooser = AclChooser(tree, roles, Origin.of_dump(dump, path, connection, roles), answer, advice)
-        written = _with_acls(tree, entries, existing, above, chooser, overwrite=overwrite)
+        written, present = _with_acls(tree, entries, existing, above, chooser, overwrite=overwrite)
         counters, far = _counters(entries, written, existing, max_sequence_steps)
         check_far_counters(far, allow_sequence_reuse)
         require_policies_kept(tree, {each.path: each.value for each in written if each.path in existing})
@@ -116,6 +117,7 @@ def load(
         plan = loader.plan({each.path for each in written}.difference(each.path for each in entries))
         roles.require_for(plan, loader.extended, is_dry_run=dry_run)
         if written and not dry_run:
+            loader.require_rights(plan, present)
             if missing_chroot[1:]:
                 create_path(tree, missing_chroot[-2])
             loader.run(plan, counters)
@@ -149,11 +151,11 @@ def _counters(
 
 def _with_acls(
     tree: LiveTree, entries: Sequence[Entry], existing: State, above: State, chooser: AclChooser, *, overwrite: bool
-) -> list[Entry]:
-    """Return the entries to write and their missing parents, with the ACLs to set. Raises Refusal.
+) -> tuple[list[Entry], State]:
+    """Return the entries to write and their missing parents, with the ACLs to set, and the znodes around them.
 
     An existing znode that keeps its ACL has none in the result. `above` has the root or, at the path "", the znode
-    above a missing chroot.
+    above a missing chroot. Raises Refusal.
     """
     listed = {each.path: each for each in entries}
     paths = with_ancestors(listed if overwrite else listed.keys() - existing.keys())
@@ -165,7 +167,7 @@ def _with_acls(
     for path, old in existing.items() if overwrite else ():
         acl = acls.get(path, ())
         written.append(listed[path]._replace(acl=acl if acl == given[path] or set(acl) != set(old.acl) else ()))
-    return written
+    return written, present
 
 
 class _Loader:
@@ -180,6 +182,7 @@ class _Loader:
         self._tree = tree
         self._existing = existing
         self._written = written
+        self._rights = rights
         self._password = secrets.token_hex(16)
         self._own_entry = make_digest_acl(USER, self._password, all=True)
         self._too_open = {
@@ -201,6 +204,16 @@ class _Loader:
             or (each.path in parents and may_deny(tuple(each.acl), Perm.CREATE))
             or (each.next_sequence and may_deny(tuple(each.acl), Perm.CREATE | Perm.DELETE | Perm.READ))
         }
+
+    def require_rights(self, plan: Plan, present: State) -> None:
+        """Raise Refusal if an ACL that can be read would deny one of the writes, when its turn comes."""
+        acls = {path: znode.acl for path, znode in present.items()}
+        for action, znode, *_ in plan.writes:
+            path = parent_path(znode.path) if action is Action.CREATE else znode.path
+            if (acl := acls.get(path)) and not is_open(acl) and self._own_entry not in acl:
+                require_perms(self._rights(), Znode(path, None, acl=acl), _NEEDED[action])
+            if action is Action.SET_ACL:
+                acls[path] = znode.acl
 
     def run(self, plan: Plan, counters: Mapping[str, int]) -> None:
         """Write the entries by their `plan`, and advance the sequence counters to `counters`."""
