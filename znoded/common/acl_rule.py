@@ -135,8 +135,7 @@ def choose_acl(
             acl = _narrowed(acl, copy.replaced, caller, answer, "the source's ACL grants more than the znode's")
     if copy.source_roles.path != copy.roles.path:
         acl = _under_other_roles(acl, copy, caller, answer)
-    has_own_roles = copy.roles != copy.parent_roles and not _opens(copy.roles.acl or (), ())
-    if copy.replaced is None and _opens(acl, parent) and not (copy.has_parent or has_own_roles):
+    if copy.replaced is None and _opens(acl, parent) and not (copy.has_parent or _has_own_roles(copy, parent)):
         _require(answer, "it would be open below a protected znode")
         inherited = _inherited(parent, caller, use)
         return inherited if is_open(acl) else intersection(acl, inherited) or _own_entries(caller, ALL)
@@ -184,6 +183,12 @@ def _under_other_roles(acl: Acl, copy: Copy, caller: Caller, answer: Answer | No
     if copy.replaced is None and all(grants_more(each, admitted, _READ_WRITE) for each in users):
         _require(answer, f"the roles of {target.path} may keep out those who use the source")
     return acl
+
+
+def _has_own_roles(copy: Copy, parent: Acl) -> bool:
+    """Return whether roles begin at the copy and protect it. Unknown ones count only below an unreadable parent."""
+    is_protective = not parent if copy.roles.acl is None else not _opens(copy.roles.acl, ())
+    return copy.roles != copy.parent_roles and is_protective
 
 
 def _opens(acl: Acl, parent: Acl) -> bool:

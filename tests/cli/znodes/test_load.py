@@ -132,21 +132,30 @@ def test_an_old_value_that_cannot_be_replaced_gets_no_new_readers(scene):
         assert scene.state() == {"/a": ("secret", "ann"), "/a/child": ""}
 
 
-def test_a_write_that_an_acl_denies_is_refused_before_the_first(scene):
-    scene.put({"/1": "old", "/2": ("old", "all:r")})
-    for denied in "/2", "/2/child":
-        assert scene.refusal("load", "/", "--overwrite", stdin=dump({"/1": "new", denied: "new"})) == ["/2"]
+@pytest.mark.parametrize("acl", ["all:r", "bob"])
+def test_a_write_that_an_acl_denies_is_refused_before_the_first(scene, acl):
+    scene.put({"/1": "old", "/2": ("old", acl)})
+    for denied in {"/2": "new"}, {"/2/child": ("new", "all:r")}:
+        assert scene.refusal("load", "/", "--overwrite", stdin=dump({"/1": "new"} | denied))[-1].startswith("/2")
 
 
-def test_the_znodes_after_a_denied_one_are_still_loaded(scene):
-    scene.put({"/1": "old", "/2": ("old", "all:w"), "/3": "old", "/4": "old"})  # the command cannot read that ACL
-    file = dump(dict.fromkeys(("/1", "/2/child", "/3", "/4", "/5"), ("new", "all:rw")))
-    assert scene.run("load", "/", "--overwrite", "--widen-acls", stdin=file) == (1, None, ["/2/child"])
-    assert scene.state() == dict.fromkeys(("/1", "/3", "/4", "/5"), ("new", "all:rw")) | {"/2": ("old", "all:w")}
+def test_an_acl_that_cannot_be_read_is_not_taken_for_one_that_may_be_set(scene):
+    scene.put({"/1": "old", "/2": ("old", "all:w")})
+    file = dump({"/1": "new", "/2": ("new", "all")})
+    assert scene.refusal("load", "/", "--overwrite", "--widen-acls", stdin=file) == ["/2"]
+
+
+def test_the_znodes_after_one_that_is_denied_meanwhile_are_still_loaded(scene):
+    scene.put(dict.fromkeys(("/1", "/2", "/3", "/4"), "old"))
+    scene.server.before(WRITES, lambda: scene.put({"/2": ("old", "all:r")}))
+    file = dump(dict.fromkeys(("/1", "/2", "/2/child", "/3", "/4", "/5"), "new"))
+    assert scene.run("load", "/", "--overwrite", stdin=file) == (1, None, ["/2"])
+    assert scene.state() == dict.fromkeys(("/1", "/3", "/4", "/5"), "new") | {"/2": ("old", "all:r")}
 
 
 def test_a_long_load_stops_soon_after_a_denied_znode(scene):
-    scene.put({"/001": ("old", "bob")})
+    scene.put({"/001": "old"})
+    scene.server.before(WRITES, lambda: scene.put({"/001": ("old", "all:r")}))
     file = dump({f"/{number:03}": "new" for number in range(300)})
     assert scene.run("load", "/", "--overwrite", stdin=file) == (1, None, ["/001"])
     assert 129 <= len(scene.state()) < 300

@@ -27,7 +27,8 @@ from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import FLAGS, AclChooser, Origin, answer_options
 from znoded.cli.subtree.parent_acl import CREATE_FIRST, surroundings
 from znoded.cli.subtree.paths import SYSTEM, parent_path, tree_order, with_ancestors
-from znoded.cli.subtree.plan import State, require_perms, stat_of
+from znoded.cli.subtree.plan import AUTH_ADVICE, State, require_perms, stat_of
+from znoded.cli.subtree.refusal import Refusal
 from znoded.cli.subtree.tenant_roles import TenantRoles, require_policies_kept
 from znoded.cli.subtree.tree_reader import LiveTree, Znode
 from znoded.cli.subtree.writer import Writer
@@ -206,14 +207,35 @@ class _Loader:
         }
 
     def require_rights(self, plan: Plan, present: State) -> None:
-        """Raise Refusal if an ACL that can be read would deny one of the writes, when its turn comes."""
-        acls = {path: znode.acl for path, znode in present.items()}
+        """Raise Refusal if an ACL would deny one of the writes, when its turn comes."""
+        acls, probed = {path: znode.acl for path, znode in present.items()}, set[tuple[Action, str]]()
         for action, znode, *_ in plan.writes:
             path = parent_path(znode.path) if action is Action.CREATE else znode.path
             if (acl := acls.get(path)) and not is_open(acl) and self._own_entry not in acl:
                 require_perms(self._rights(), Znode(path, None, acl=acl), _NEEDED[action])
+            elif path in acls and not acl and (action, path) not in probed:
+                probed.add((action, path))
+                if self._is_denied(action, znode):
+                    raise Refusal(f"{znode.path}: permission denied by an ACL or a tenant's roles", AUTH_ADVICE)
             if action is Action.SET_ACL:
                 acls[path] = znode.acl
+
+    def _is_denied(self, action: Action, znode: Znode) -> bool:
+        """Ask the server about a write whose ACL cannot be read, by a request that fails in any case."""
+        client = self._tree.client
+
+        def send() -> Any:
+            if action is Action.SET_ACL:
+                return client.set_acls_async(znode.path, list(znode.acl), IMPOSSIBLE_VERSION)
+            transaction = client.transaction()
+            (transaction.create if action is Action.CREATE else transaction.set_data)(znode.path, b"")
+            transaction.check("/", IMPOSSIBLE_VERSION)
+            return transaction.commit_async()
+
+        try:
+            return isinstance(self._tree.result(send)[0], NoAuthError)
+        except (BadVersionError, *_SKIPPED) as error:
+            return isinstance(error, NoAuthError)
 
     def run(self, plan: Plan, counters: Mapping[str, int]) -> None:
         """Write the entries by their `plan`, and advance the sequence counters to `counters`."""
