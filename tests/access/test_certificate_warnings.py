@@ -25,7 +25,9 @@ FUTURE = {"since": datetime(2201, 5, 6, 7, 8, tzinfo=UTC), "until": datetime(220
 CASES = {
     # The usage, on each listener and in each role.
     "client.tls = {listen = [':1', ':2'], <client>}": ["client.tls: .*client.pem.* server auth"],
-    "client.tls = {listen = [], port_unification = true, <client>}": ["client.tls: .*client.pem.* server auth"],
+    "client.listen = [':1']\nclient.tls = {listen = [], port_unification = true, <client>}": [
+        "client.tls: .*client.pem.* server auth"
+    ],
     "admin = {listen = ':1', tls = {<client>}}\nmetrics = {listen = ':2', tls = {<client>}}": [
         "admin.tls, metrics.tls: "
     ],

@@ -182,7 +182,7 @@ def test_the_members_plain_port_on_loopback_counts_only_on_their_machine(net, tl
 
 def test_each_proxy_of_a_chain_follows_the_cas_of_the_members(net, tls, tmp_path, monkeypatch):
     monkeypatch.setattr(reloaded, "CHECK_INTERVAL_S", 0)
-    net.server(A, **{"client.tls": tls | {"listen": [":2281"]}})
+    net.server(A, **{"client.listen": [":2181"], "client.tls": tls | {"listen": [":2281"]}})
     proxies = net.proxy(A, at=B), net.proxy(B)
     clients, ca = [each.client() for each in proxies], tmp_path / "ca.crt"
     first, second = ca.read_text(), Pki(tmp_path, "other").ca.read_text()

@@ -37,7 +37,8 @@ def test_a_cluster_that_nobody_named_is_read_and_not_written(memory_server):
 
 
 def test_an_admin_listener_leads_to_no_plain_port_if_tls_is_asked_for(memory_server):
-    assert Znoded().json("whoami", "--admin", memory_server.admin_url)["server"] == memory_server.address
+    server = Znoded().json("whoami", "--admin", memory_server.admin_url)["server"]
+    assert server == f"localhost:{memory_server.port}"
     assert "--hosts" in Znoded().fails("ls", "--admin", memory_server.admin_url, "--tls")
 
 

@@ -44,7 +44,9 @@ class Machine(InlineReactor):
 
 
 def config_of(data, logs=None, **tables):
-    return parse({"data_dir": str(data), "log": {"dir": str(logs)} if logs else {}} | tables)
+    return parse(
+        {"data_dir": str(data), "client": {"listen": [":2181"]}, "log": {"dir": str(logs)} if logs else {}} | tables
+    )
 
 
 def start(config, taken=()):
