@@ -89,7 +89,7 @@ def create_node(
     if not slash or NUL in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if acl is not None:
-        use = requested_use(tree, acl)
+        use = 0 if acl is OPEN_ACL else requested_use(tree, acl)
         acl = None if use else tree.requested_acl(acl)
     nodes, parent = tree.nodes, above or b"/"
     old_created = tree.created.get(parent)

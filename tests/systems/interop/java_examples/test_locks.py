@@ -6,6 +6,7 @@ from kazoo.security import make_digest_acl
 from tests.recipes.proxy import Proxy
 from tests.support.waiting import wait_until
 from tests.systems.interop.java_examples.holder import LONG_MS, SHORT_MS
+from tests.systems.interop.java_examples.module import run_tests_on_znoded
 from znoded.jute.ops import Op
 from znoded.recipes import FencedElection, FencedLock, FencedReadLock
 
@@ -213,3 +214,8 @@ def test_a_leader_follows_python_returns_after_a_loss_and_resigns(holder, client
     assert first < second < next_epoch()
     holder.do("resign")
     assert election.leader() is None
+
+
+def test_the_junit_tests_on_znoded_pass(parts, tmp_path):
+    report = run_tests_on_znoded(parts, tmp_path)
+    assert (int(report.get("tests")) > 0, report.get("skipped")) == (True, "0")
