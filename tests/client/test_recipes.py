@@ -166,8 +166,11 @@ def test_a_waiter_that_times_out_without_the_right_to_leave_does_so_once_it_has_
     async def time_out():
         async with asyncio_client([member[1]]) as client:
             session = await client.session()
-            with pytest.raises(ApiError, match=r"lock_timeout.*still queued"):
+            with pytest.raises(ApiError, match="could not release"):
                 await client.lock(session, "/no-delete", timeout_s=0)
+            named = [{"scheme": "world", "id": "anyone", "perms": ["read", "write"]}]
+            with pytest.raises(ApiError, match=r"lock_timeout.*still queued"):
+                await client.lock(session, "/no-delete", timeout_s=0, acl=named)
             kazoo.set_acls("/no-delete", OPEN_ACL_UNSAFE)
             await asyncio.to_thread(wait_until, lambda: len(kazoo.get_children("/no-delete")) == 1)
 
