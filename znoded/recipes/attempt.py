@@ -266,7 +266,7 @@ class Attempt:
             try:  # an ancestor was deleted meanwhile, or the chroot has no parent
                 self._request(lambda: [client.ensure_path_async("/", acl)])
             except NoNodeError:
-                raise PathUnavailable(f"the chroot {client.chroot} does not exist; create it first") from None
+                raise PathUnavailable(client.chroot) from None
         return False
 
     def _leave(self) -> Event | None:

@@ -14,7 +14,10 @@ class AcquireCancelled(Exception):
 
 
 class PathUnavailable(NoNodeError):  # type: ignore[misc]
-    """The lock's znode cannot be created, since the parent of its chroot is missing."""
+    """The lock's znode cannot be created, since the parent of its chroot is missing. Its argument is the chroot."""
+
+    def __str__(self) -> str:
+        return f"the chroot {self.args[0]} does not exist; create it first"
 
 
 class ChrootDenied(NoAuthError):  # type: ignore[misc]
@@ -33,5 +36,8 @@ class AclRefused(NoAuthError):  # type: ignore[misc]
     """A new znode cannot inherit an ACL. The message has the `reason` and the ways out."""
 
     def __init__(self, path: str, reason: str, naming: str = "give the client a default_acl") -> None:
-        super().__init__(f"{path}: {reason}; create the parent first with an ACL for all its users, or {naming}")
+        super().__init__(path, reason, naming)
         self.reason = reason
+
+    def __str__(self) -> str:
+        return "{}: {}; create the parent first with an ACL for all its users, or {}".format(*self.args)

@@ -14,7 +14,7 @@ from znoded.common.acl_rule import INHERIT, Caller, NoAcl, ParentHidden, choose_
 from znoded.common.acls import ANYONE, CREATE, Acl, Entry, Id, granted
 from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.recipes.connection import send_request
-from znoded.recipes.errors import AclRefused
+from znoded.recipes.errors import AclRefused, PathUnavailable
 
 #: Calls a function that sends a request, and returns that request's result.
 Request = Callable[[Callable[[], AsyncResult[Any]]], Any]
@@ -34,23 +34,30 @@ class Inheritance:
         return self._client.default_acl or self.below_acl(self.read(self._client.chroot + parent), use)
 
     def for_missing(self, path: str, use: int) -> Acl:
-        """Return the ACL for the missing znode `path` and its missing parents, which may include the chroot."""
+        """Return the ACL for the missing znode `path` and its missing parents, which may include the chroot.
+
+        Raises PathUnavailable if it finds that the chroot's parent is missing too, since Kazoo cannot create that.
+        """
         above = self._client.chroot + path
         while not self._client.default_acl:
             above = above.rpartition("/")[0]
             try:
                 return self.below_acl(self.read(above), use)
             except NoNodeError:
-                if not above:
-                    raise
+                if len(above) < len(self._client.chroot):
+                    raise PathUnavailable(self._client.chroot) from None
         return self._client.default_acl
 
     def below_acl(self, parent: Acl, use: int) -> Acl:
         """Return the ACL for a child of a znode with this ACL, or one that asks the server, which knows more."""
         caller = Caller(self._perms, self._logins)
         try:
-            if not (parent and parent[0].id == INHERIT):
-                return choose_acl(unmasked(parent, caller), caller, use)
+            if parent and parent[0].id == INHERIT:
+                return [Entry(use, INHERIT)]
+            if parent and not any(entry.perms & CREATE for entry in parent):
+                # The create succeeds only if this ACL is outdated by then, and a lock would keep it for good.
+                raise NoAcl("the ACL above it lets nobody create children")
+            return choose_acl(unmasked(parent, caller), caller, use)
         except NoAcl as error:
             self._doubt = error
         return [Entry(use, INHERIT)]

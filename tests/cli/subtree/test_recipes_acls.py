@@ -8,6 +8,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from tests.cli.running import connected
 from tests.cli.scene import acl
 from znoded.recipes import FencedLock, LeaseLost, Registration
+from znoded.recipes.inheritance import Inheritance
 
 
 @contextmanager
@@ -90,6 +91,18 @@ def test_a_lock_refuses_who_could_not_release_it(scene, above, text):
     with as_bob(scene) as client, pytest.raises(NoAuthError, match=text):
         FencedLock(client, "/v/lock").acquire()
     assert scene.client.get_children("/v/lock") == []
+
+
+def test_an_acl_that_denied_creates_a_moment_ago_is_not_passed_on(scene, monkeypatch):
+    def read_and_open(self, path, read=Inheritance.read):
+        found = read(self, path)
+        scene.put({"/v": ("", "all")})
+        return found
+
+    scene.put({"/v": ("", "all:drwa")})
+    monkeypatch.setattr(Inheritance, "read", read_and_open)
+    with as_bob(scene) as client, lock(client):
+        assert acls_below(scene) == {"all"}
 
 
 def test_a_guarded_create_without_a_parent_reports_a_lost_lock_first(scene):

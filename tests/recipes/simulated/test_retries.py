@@ -91,7 +91,7 @@ def test_a_handover_has_no_pause_and_no_further_request(sim, app, client, other)
 @pytest.mark.parametrize("path", ["/", "/nightly", "/jobs/nightly"])
 def test_a_chroot_without_a_parent_is_named(sim, other, sent_s, chroot, path):
     lock = FencedLock(f"a{chroot}", path)
-    with sim.takes(4.55, 0.1), pytest.raises(NoNodeError, match=f"chroot {chroot} "):
+    with sim.takes(4.5, 0.1), pytest.raises(NoNodeError, match=f"chroot {chroot} "):
         lock.acquire()
     other.ensure_path(chroot.rpartition("/")[0])
     with sim.takes(0, 0.1), lock:

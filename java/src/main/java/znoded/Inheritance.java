@@ -119,6 +119,7 @@ final class Inheritance {
                 return false;
             }
         }
-        return !acl.isEmpty();
+        // Without CREATE, a create succeeds only if this ACL is outdated by then, and a lock would keep it for good.
+        return acl.stream().anyMatch(entry -> (entry.getPerms() & Perms.CREATE) != 0);
     }
 }
