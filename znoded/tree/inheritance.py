@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from znoded.common import acls
@@ -25,6 +26,8 @@ def requested_use(tree: Tree, acl: Acls) -> int:
     return _USES.get(acl, 0) if len(acl) == 1 and tree.level >= Level.INHERITED_ACLS else 0
 
 
+# Cached, so that a create costs no more below a long ACL. The cache is small, since an ACL can have a megabyte.
+@lru_cache(16)
 def child_acl(parent: Acls, identities: Identities, use: int) -> Acls:
     """Return the ACL for a znode that `identities` create below one with the ACL `parent`. Raises NoAcl."""
     entries = [acls.Entry(perms, _id(scheme, name)) for perms, scheme, name in parent]
