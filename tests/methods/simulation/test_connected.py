@@ -68,10 +68,14 @@ def test_a_session_outlasts_pings_that_the_leader_never_learns_of(tmp_path, plac
             run.let_pass(0.05)
             if fault == "freezes":
                 server.pause()
+        ends_s = began_s + 1.5 * timeout_s
+        if place == "leader":  # an election takes a random time, and the new leader gives a full timeout
+            run._await("new leader", lambda: any(each.leads and each is not server for each in run.machines.values()))
+            ends_s = run.world.now_s + timeout_s
         run._await("expiry", lambda: holder.session_id in run.reference.ended)
         sent_s, _ = run.sessions.answered_s[holder.session_id]
         assert began_s <= sent_s <= run.world.now_s - timeout_s
-        assert run.world.now_s < began_s + 1.5 * timeout_s + TICK_MS / 1000
+        assert run.world.now_s < ends_s + TICK_MS / 1000
 
 
 def test_a_client_with_serializable_reads_is_disconnected_before_its_session_expires(tmp_path: Path) -> None:
