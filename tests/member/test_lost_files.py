@@ -162,6 +162,57 @@ def test_lost_segments_and_a_truncated_checkpoint_are_rewritten_at_all_servers(t
         assert_has(servers[0], "/before", "/after")
 
 
+def copy_over(source, server):
+    server.pause()  # a truncation of the mapped checkpoint during an access would kill the process
+    shutil.copytree(source, server.data_dir, dirs_exist_ok=True)
+    server.resume()
+
+
+@pytest.mark.parametrize("count", [3, 200])
+def test_a_copy_of_another_server_is_left_alone_and_the_own_tree_is_restored_from_memory(tmp_path, count):
+    (tmp_path / "other").mkdir()
+    with ServerProcess(tmp_path / "other", SMALL) as other:
+        write(other, "/other", count)
+        other.stop()
+    with ServerProcess(tmp_path, SMALL) as server:
+        znoded, backup = Znoded(server.address), tmp_path / "backup"
+        write(server, "/before")
+        copy_over(other.data_dir, server)
+        assert_refuses_writes(server)
+        znoded.ok("backup", backup, "--data-dir", server.data_dir)
+        assert_refuses_writes(server)
+        server.stop()
+        assert not any(each in server.log() for each in ("Traceback", "back in place"))
+        for path, content in contents(other.data_dir).items():
+            if content and path.name != "lock.mdb":
+                assert (server.data_dir / path.relative_to(other.data_dir)).read_bytes() == content, path
+        znoded.ok("restore", backup, "--data-dir", server.data_dir, "--replace")
+        server.start()
+        assert_has(server, "/before")
+        assert znoded("stat", "/other").status
+
+
+@pytest.mark.parametrize("is_own", [True, False], ids=["an older copy", "another member's"])
+def test_a_cluster_serves_after_a_copy_over_one_member(tmp_path, is_own):
+    with CellProcesses(tmp_path, lambda _number: SMALL + FAST) as cell:
+        member, source = cell[0], cell[0 if is_own else 1]
+        write(member, "/before")
+        source.pause()
+        shutil.copytree(source.data_dir, tmp_path / "copy")
+        source.resume()
+        wait_until(lambda: all(each.probe("/readyz") == 200 for each in cell))
+        write(member, "/between")
+        copy_over(tmp_path / "copy", member)
+        wait_until(lambda: "data files lost" in member.log())
+        write(cell[2], "/after")
+        if is_own:
+            assert_healed(member)
+        else:
+            assert reports_loss(member)
+        assert_has(member, "/before", "/between", "/after")
+        assert "Traceback" not in member.log()
+
+
 def test_workers_refuse_writes_and_keep_opening_sessions(tmp_path):
     with ServerProcess(tmp_path, "[client]\nworkers = 2\n") as server:
         write(server, "/before")

@@ -11,7 +11,7 @@ import lmdb
 import pytest
 
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
-from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.errors import CheckpointFailed, DirectoryError
 from znoded.zab_raft.storage.checkpoint import TRANSACTION_ITEMS, Checkpoint
 from znoded.zab_raft.storage.checkpointer import compact_if_sparse, rewrite
 from znoded.zab_raft.storage.directory import DataDirectory
@@ -140,9 +140,9 @@ DAMAGES = {
     "refilled": empty_and_extend,
     "removed": os.unlink,
     "emptied": lambda path: os.truncate(path, 0),
-    "halved": lambda path: os.truncate(path, path.stat().st_size // 2),
-    "copy": replace_by_copy,
 }
+#: What leaves a segment with a header, which may be another log's.
+REPLACEMENTS = {"halved": lambda path: os.truncate(path, path.stat().st_size // 2), "copy": replace_by_copy}
 
 
 def recovered_index(storage):
@@ -171,7 +171,7 @@ def test_a_lost_segment_is_a_loss_until_a_start_does_not_need_it(storage, data, 
         storage.append(1)
 
 
-@pytest.mark.parametrize("kind", ["removed", "halved", "refilled"])
+@pytest.mark.parametrize("kind", ["removed", "halved", "refilled", "copy"])
 def test_the_segments_of_an_earlier_process_are_watched_too(storage, data, kind):
     storage.append(12)
     recovery = Recovery(storage.directory.log_path, storage.store.index, 1)
@@ -180,7 +180,7 @@ def test_the_segments_of_an_earlier_process_are_watched_too(storage, data, kind)
         log.resume(recovery.segments, recovery.hard_state, recovery.last_index, 1)
         assert log.lost_segment(storage.store.index) is None
         path = recovery.segments[-2].path
-        DAMAGES[kind](data / path)
+        (DAMAGES | REPLACEMENTS)[kind](data / path)
         assert log.lost_segment(storage.store.index).path == path
 
 
@@ -221,7 +221,8 @@ def test_an_older_copy_that_is_written_over_the_log_is_a_loss(storage, data, tmp
     shutil.copy(old, data / "log")
     storage.append(later_writes)
     for _ in range(2):
-        assert storage.files.find_loss() == (str(data / "log" / old.name), True, "", False, True)
+        assert storage.files.find_loss() == (str(data / "log" / old.name), True, "", False, False)
+    assert (data / "log" / old.name).read_bytes() == old.read_bytes()
 
 
 @pytest.mark.parametrize("is_checked_first", [True, False])
@@ -233,7 +234,7 @@ def test_no_changes_are_added_to_an_older_copy_of_the_checkpoint(storage, data, 
     os.utime(tmp_path / "old/data.mdb", (0, 0))
     shutil.copy2(tmp_path / "old/data.mdb", data / "state")
     if is_checked_first:
-        assert storage.files.find_loss().is_rewritable
+        assert not storage.files.find_loss().is_rewritable
     with pytest.raises(CheckpointFailed, match="overwritten"):
         storage.store.write({}, storage.index + 2, 1)
     assert storage.store.damage
@@ -265,6 +266,83 @@ def test_the_files_of_another_server_in_the_emptied_directory_are_left_alone(sto
     storage.directory.require_level(2)
     assert contents(data) == before
     assert storage.files.find_loss().is_foreign
+
+
+@pytest.mark.parametrize("replace", REPLACEMENTS.values(), ids=REPLACEMENTS)
+def test_a_segment_that_is_not_as_it_was_written_is_left_alone(storage, data, replace):
+    storage.append(2)
+    replace(max(data.glob("log/*.log")))
+    assert not storage.files.find_loss().is_rewritable
+    before = contents(data / "log")
+    storage.work()
+    assert contents(data / "log") == before
+
+
+def copy_by_rename(source, target):
+    """Copies as rsync and tar do."""
+    os.rename(shutil.copy2(source, f"{target}.part"), target)
+
+
+def stored_files(data):
+    return {path: content for path, content in contents(data).items() if path.name != "lock.mdb"}
+
+
+@pytest.mark.parametrize("copy", [shutil.copy2, shutil.copyfile, copy_by_rename])
+@pytest.mark.parametrize("part", ["", "log", "state"])
+@pytest.mark.parametrize("rounds", [0, 1, 2], ids=["behind", "level", "ahead"])
+def test_a_copy_of_another_server_is_never_written_and_the_own_state_can_be_saved(
+    storage, data, tmp_path, rounds, part, copy
+):
+    with closing(Storage(tmp_path / "other")) as other:
+        for _ in range(rounds):
+            other.work()
+        other.store.write({b"foreign": {b"key": b"value"}}, other.index, 1)
+    shutil.copytree(tmp_path / "other" / part, data / part, dirs_exist_ok=True, copy_function=copy)
+    copied = {data / each.relative_to(tmp_path / "other") for each in (tmp_path / "other" / part).rglob("*")}
+    before = {path: content for path, content in stored_files(data).items() if path in copied}
+    if part:
+        storage.files.find_loss()
+    storage.append(12)
+    storage.log.fill_spare()
+    storage.log.note_file.write(storage.log.durable)
+    try:
+        storage.store.write({}, storage.index, 1)
+    except CheckpointFailed:
+        rewrite(storage.store, {b"table": {b"7": b"value"}}, storage.index, 1, ())
+    storage.work()
+    storage.log.drop_lost(storage.index)
+    loss = storage.files.find_loss()
+    assert (loss.is_rewritable, loss.is_foreign) == (False, not part)
+    assert storage.store.get(b"foreign", b"key") is None
+    assert stored_files(data).items() >= before.items()
+    assert not (data / "state/next").exists()
+
+
+def test_an_emptied_checkpoint_that_a_copy_fills_is_not_replaced(storage, data, tmp_path):
+    with closing(Storage(tmp_path / "other")) as other:
+        other.store.write({b"foreign": {b"key": b"value"}}, 1, 1)
+    os.truncate(data / "state/data.mdb", 0)
+    assert storage.files.find_loss().is_rewritable
+    shutil.copy(tmp_path / "other/state/data.mdb", data / "state")
+    rewrite(storage.store, {b"table": {b"7": b"%d" % storage.index}}, storage.index, 1, ())
+    storage.assert_readable()
+    assert (data / "state/data.mdb").read_bytes() == (tmp_path / "other/state/data.mdb").read_bytes()
+    assert not storage.files.find_loss().is_rewritable
+
+
+def test_a_start_refuses_a_segment_that_continues_another_log(tmp_path, data):
+    for path, counts in (data, [1] * 5), (tmp_path / "other", [9]):
+        (path / "log").mkdir(parents=True)
+        with closing(Log(str(path / "log"), 4096, HeldFiles())) as log:
+            log.begin(1, STATE, 1, 0, ())
+            for first, count in enumerate(counts, 1):
+                state = HardState(1, 1, first + count - 1)
+                entries = [Entry(1, first + n, EntryKind.COMMAND, bytes(900 // count)) for n in range(count)]
+                log.append(Batch(first, state.commit, state, encode_entries(first, state, entries)))
+    Recovery(str(data / "log"), 0, 0).read()
+    shutil.copytree(tmp_path / "other", data, dirs_exist_ok=True)
+    with pytest.raises(DirectoryError, match="different clusters"):
+        Recovery(str(data / "log"), 0, 0).read()
 
 
 @on_linux

@@ -34,7 +34,7 @@ from znoded.zab_raft.storage.increment import (
     write_increment,
     yield_gil,
 )
-from znoded.zab_raft.storage.lmdb_engines import DAMAGE_ERRORS, open_environment, table_names
+from znoded.zab_raft.storage.lmdb_engines import DAMAGE_ERRORS, engine_of, open_environment, table_names
 from znoded.zab_raft.storage.table_digests import (
     DIGESTS_TABLE,
     POSITION_KEY,
@@ -122,6 +122,8 @@ class Checkpoint:
         #: The files that LMDB has mapped, as they were when it last used them. They never shrink.
         self._mapped: dict[str, os.stat_result] = {}
         self._was_overwritten = False
+        #: What the data file may hold: the last committed position, and those of commits that failed since.
+        self._own_positions: set[Position] = set()
         self._tables: dict[bytes, Any] = {}
         self._sources: WeakSet[CheckpointSource] = WeakSet()
         self._lock = threading.Lock()
@@ -183,13 +185,8 @@ class Checkpoint:
         Return None if the checkpoint is unreadable, or is not at `index`, the log index that the changes are based on.
         """
         with self._lock:
-            if (
-                self._is_truncated()
-                or not self._is_usable
-                or self.damage
-                or self.index != index
-                or self._has_increment()
-            ):
+            self._check_position()
+            if not self._is_usable or self.damage or self.index != index or self._has_increment():
                 return None
             try:
                 with self._environment.begin(buffers=True) as transaction:
@@ -244,6 +241,11 @@ class Checkpoint:
             return self._verified_source()
 
     @property
+    def is_lost(self) -> bool:
+        """Whether the data file was removed, or its place is another server's, so that it cannot be replaced."""
+        return self.files.is_lost(self._data_path)
+
+    @property
     def is_being_read(self) -> bool:
         """Whether a read view returned by `source` is still open. Replacing the checkpoint would close that view."""
         return any(source.is_open for source in list(self._sources))
@@ -282,8 +284,23 @@ class Checkpoint:
                 self._suspend()
                 raise CheckpointFailed(f"the checkpoint in {path} cannot be installed: {error}") from error
 
+    def detach(self, path: str) -> None:
+        """Go on with the checkpoint in the directory `path`, which the caller then removes, and leave the lost file.
+
+        No start will find it, but a backup can be made of it. Raises `CheckpointFailed`.
+        """
+        with self._lock, self._map_lock:
+            try:
+                self._close()
+                self._open_file(os.path.join(path, DATA_FILE))
+                self._load_position()
+            except lmdb.Error as error:
+                raise CheckpointFailed(f"the checkpoint in {path} cannot be opened: {error}") from error
+            self.damage = None
+            self._was_overwritten = self._needs_reopening = self._is_half_written = False
+
     def is_overwritten(self) -> bool:
-        """Return whether another program has truncated a file or put an older state into it. Thread-safe.
+        """Return whether another program has truncated a file or put another state into it. Thread-safe.
 
         Both count as `damage`.
         """
@@ -294,41 +311,58 @@ class Checkpoint:
                 self._lock.release()
         return self._is_truncated()
 
+    def is_foreign(self) -> bool:
+        """Return whether the data file holds what this process did not write. An emptied file is nobody's.
+
+        Thread-safe; raises OSError if unknown.
+        """
+        return (
+            self.is_overwritten() and self._is_modified() and engine_of(self.files.locate(self._data_path)) is not None
+        ) and self._is_modified()  # again, in case this process has replaced the file meanwhile
+
     def _check_position(self) -> None:
-        """If the data file has been modified since it was last used, check that it has not gone back."""
-        if self._is_truncated() or not self._is_usable or not (mapped := self._mapped.get(self._data_path)):
-            return
+        """If the data file has been modified since it was last used, check that it still has the last commit."""
         with suppress(OSError):
-            found = os.stat(self.files.locate(self._data_path))
-            if not os.path.samestat(found, mapped) or found.st_mtime_ns == mapped.st_mtime_ns:
+            if self._is_truncated() or not self._is_modified():
                 return
-            # Other corruption is reported by whatever reads it.
-            with suppress(lmdb.Error, CheckpointDamaged), self._environment.begin() as transaction:
-                if self._position(transaction).index < self.index:
-                    self._record_damage("it was overwritten")
-                    self._was_overwritten = True
+            try:
+                with self._environment.begin() as transaction:
+                    is_own = self._position(transaction) in self._own_positions
+            except (lmdb.Error, CheckpointDamaged) as error:  # corruption is reported by whatever reads it
+                is_own = not isinstance(error, lmdb.MapResizedError)
+            if not is_own:
+                self._give_up_file("it was overwritten")
             self._note_sizes()
 
-    def _is_truncated(self) -> bool:
-        """Return whether a file has shrunk, or was found to be overwritten before.
+    def _is_modified(self) -> bool:
+        statuses = self._statuses(self._data_path)
+        return bool(statuses) and len({(each.st_ctime_ns, each.st_mtime_ns, each.st_size) for each in statuses}) > 1
 
-        Touching a mapped page beyond the end of its file would kill the process, so the file is padded with zeros.
-        """
-        for path, mapped in self._mapped.items():
+    def _statuses(self, path: str) -> tuple[os.stat_result, ...]:
+        """Return a mapped file's status at its last use and now, or nothing if it is not at `path`. Raises OSError."""
+        mapped, found = self._mapped.get(path), status_of(self.files.locate(path))
+        return (mapped, found) if mapped and found and os.path.samestat(mapped, found) else ()
+
+    def _is_truncated(self) -> bool:
+        """Return whether a file has shrunk, or was found to be overwritten before."""
+        for path in self._mapped:
             with suppress(OSError):
-                found = os.stat(located := self.files.locate(path))
-                if os.path.samestat(found, mapped) and found.st_size < mapped.st_size:
-                    self._record_damage("it was truncated")
-                    self._was_overwritten = True
-                    os.truncate(located, mapped.st_size)
+                if (statuses := self._statuses(path)) and statuses[1].st_size < statuses[0].st_size:
+                    if path != self._data_path:  # closing touches this map, and a page beyond its end kills the process
+                        os.truncate(self.files.locate(path), statuses[0].st_size)
+                    self._give_up_file("it was truncated")
         return self._was_overwritten
 
+    def _give_up_file(self, how: str) -> None:
+        """Stop all use of the data file. Reading a mapped page beyond its end would kill the process."""
+        self._record_damage(how)
+        self._was_overwritten = True
+        self._close_sources()
+
     def _note_sizes(self) -> None:
-        if self._is_truncated():
-            return
-        with suppress(OSError):
-            paths = self._data_path, os.path.join(self.path, _READERS_FILE)
-            self._mapped = {path: status for path in paths if (status := status_of(self.files.locate(path)))}
+        if not self._is_truncated():
+            with suppress(OSError):
+                self._mapped = {path: (old, *self._statuses(path))[-1] for path, old in self._mapped.items()}
 
     def close(self) -> None:
         """Wait for any write in progress, then close the LMDB environment."""
@@ -496,6 +530,8 @@ class Checkpoint:
                         _put(transaction, table, items)
                     position = Position(index, term, digests.seal)
                     transaction.put(POSITION_KEY, position.encode(), db=position_table)
+                    self._own_positions.add(position)
+                self._own_positions = {position}
                 self._step()
                 return
             except lmdb.MapFullError:
@@ -565,6 +601,7 @@ class Checkpoint:
         with self._environment.begin() as transaction:
             position = self._position(transaction)
         self.index, self.term = position.index, position.term
+        self._own_positions = {position}
 
     def _table(self, name: bytes) -> Any:
         """Return a table's LMDB handle, creating the table if needed. That takes a transaction, so none may be open."""
@@ -587,7 +624,7 @@ class Checkpoint:
             raise lmdb.Error("it was truncated or overwritten")
         if self._is_usable:
             return
-        is_lost = self.files.is_lost(self._data_path)
+        is_lost = self.is_lost
         if not is_lost:
             self._close()
         self._needs_reopening = False
@@ -597,10 +634,12 @@ class Checkpoint:
             raise lmdb.Error(f"{self._data_path} was removed or replaced")
         with suppress(FileExistsError):  # LMDB would create it with FILE_MODE, and only root could enter it
             os.mkdir(self.files.locate(self.path), DIRECTORY_MODE)
-        self._environment = open_environment(
-            self.files.locate(self._data_path), map_size=FIRST_MAP_BYTES, max_readers=_READERS_LIMIT
-        )
-        self._note_sizes()
+        self._open_file(self.files.locate(self._data_path))
+        paths = self._data_path, os.path.join(self.path, _READERS_FILE)
+        self._mapped = {path: status for path in paths if (status := status_of(self.files.locate(path)))}
+
+    def _open_file(self, path: str) -> None:
+        self._environment = open_environment(path, map_size=FIRST_MAP_BYTES, max_readers=_READERS_LIMIT)
         with self._environment.begin() as transaction:
             names = table_names(transaction)
         for name in names:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import tempfile
 from collections.abc import Callable, Collection, Generator, Iterator
 from contextlib import closing, contextmanager
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
@@ -283,7 +284,10 @@ class Checkpointer:
         if damage:
             _log.error("{damage}; it is rewritten from memory, without its history. Check the disk", damage=damage)
             rewrite(self.store, changes, snapshot.index, snapshot.term, self._machine.loose_tables)
-            _log.info("The checkpoint in {path} is repaired", path=self.store.path)
+            if self.store.is_lost:
+                _log.warn("The new checkpoint is a temporary file: a backup reads it, but a restart will not find it")
+            else:
+                _log.info("The checkpoint in {path} is repaired", path=self.store.path)
             return
         self.store.write(changes, snapshot.index, snapshot.term)
         try:
@@ -355,10 +359,9 @@ def compact_if_sparse(store: Checkpoint) -> int:
     Do nothing while a snapshot or backup reads the file, or if the copy would take disk space that the log may need.
     Raises `CheckpointFailed`.
     """
-    path = os.path.join(store.path, DATA_FILE)
-    if store.files.is_lost(path):
+    if store.is_lost:
         return 0
-    path = store.files.locate(path)
+    path = store.files.locate(os.path.join(store.path, DATA_FILE))
     size_bytes = os.path.getsize(path)
     if size_bytes <= SLACK_BYTES or store.is_being_read:
         return 0
@@ -372,17 +375,28 @@ def compact_if_sparse(store: Checkpoint) -> int:
 
 @contextmanager
 def _replacement(store: Checkpoint) -> Iterator[str]:
-    """Yield an empty directory in which to build a durable checkpoint. On exit, verify it and install it as `store`."""
+    """Yield an empty directory in which to build a durable checkpoint. On exit, verify it and install it as `store`.
+
+    If the data file is lost, its place may be another server's. The new one is then a temporary file without a name.
+    """
+    is_lost = store.is_lost
+    try:
+        with tempfile.TemporaryDirectory(prefix="znoded-") if is_lost else _scratch(store) as path:
+            yield path
+            with closing(Checkpoint(path, store.files)) as new:
+                new.source().close()
+            (store.detach if is_lost else store.install)(path)
+    except OSError as error:
+        raise CheckpointFailed(f"the checkpoint in {store.path} cannot be rebuilt: {error}") from error
+
+
+@contextmanager
+def _scratch(store: Checkpoint) -> Iterator[str]:
     path = os.path.join(store.path, SCRATCH)
     shutil.rmtree(store.files.locate(path), ignore_errors=True)
     try:
         store.files.make_directory(path)
         yield path
-        with closing(Checkpoint(path, store.files)) as new:
-            new.source().close()
-        store.install(path)
-    except OSError as error:
-        raise CheckpointFailed(f"the checkpoint in {store.path} cannot be rebuilt: {error}") from error
     finally:
         shutil.rmtree(store.files.locate(path), ignore_errors=True)
 

@@ -39,6 +39,10 @@ class Files:
         """Return whether the open checkpoint `path` is known to be removed or replaced, and so cannot be reopened."""
         return False
 
+    def is_taken(self, path: str) -> bool:
+        """Return whether another server's files have appeared where `path` is, so that it must not be written."""
+        return False
+
     def create(self, path: str) -> int:
         """Create or truncate a file, and return its descriptor, open for writing."""
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)

@@ -2,6 +2,7 @@
 
 A path can stop leading to its directory: after a rename, an unmount, or a mount over it. Writes then follow the open
 directory. If that was removed, they are discarded, so that the server goes on serving what may be the last copy.
+They are discarded too, until the process ends, once a directory has a file whose content this server did not write.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class Loss(NamedTuple):
     obstacle: str
     #: Whether the data directory now holds the data of another cluster or member.
     is_foreign: bool
-    #: Whether a new checkpoint and a new log segment end the loss: only segments are lost, or the checkpoint's content.
+    #: Whether a new checkpoint and a new log segment end the loss: files are missing or empty, but none is foreign.
     is_rewritable: bool = False
 
     def __str__(self) -> str:
@@ -63,6 +64,8 @@ class HeldFiles(Files):
         self._checkpoint_path = ""
         self._lock: _Held
         self._discarding: set[int] = set()
+        #: The folders that are never written again, each with the file that showed why.
+        self._taken: dict[str, str] = {}
 
     def hold(self, directory: DataDirectory, log: Log, store: Checkpoint) -> None:
         """Bind all later operations to the folders that `directory` has open. Call it after the data is loaded."""
@@ -77,9 +80,15 @@ class HeldFiles(Files):
 
     def find_loss(self) -> Loss | None:
         """Return what a start would miss, or None. Blocks; thread-safe. Raises OSError if that cannot be told."""
+        self._check_meta()
+        self._check_checkpoint()
+        with suppress(*ABSENT):
+            self._take(self._log.foreign_segment())
         for path, (_, status) in self._folders.items():
             if not _is_at(path, status):
                 return self._loss(path)
+        for path in list(self._taken.values()):
+            return self._loss(path)
         for path in self._small_files():
             if (found := status_of(path)) is None or not found.st_size:
                 return self._loss(path)
@@ -103,21 +112,52 @@ class HeldFiles(Files):
     def _loss(self, path: str, is_rewritable: bool = False) -> Loss:
         obstacles = (_why_unusable(each, descriptor) for each, (descriptor, _) in self._folders.items())
         obstacle = next(filter(None, obstacles), "")
-        return Loss(path, status_of(path) is not None, obstacle, self._is_foreign(), is_rewritable)
+        return Loss(path, status_of(path) is not None, obstacle, self._is_foreign(self._directory.path), is_rewritable)
 
-    def _is_foreign(self) -> bool:
+    def _is_foreign(self, folder: str) -> bool:
         own = self._directory.meta
         try:
-            found = find_meta(self._directory.path)
+            found = find_meta(folder)
         except NotADirectoryError:
             return False
         except DirectoryError:
-            return os.path.getsize(self._directory.meta_path) > 0
+            return os.path.getsize(os.path.join(folder, "meta")) > 0
         return found is not None and (found.cell, found.member) != (own.cell, own.member)
 
     def is_lost(self, path: str) -> bool:
         held = self._checkpoint
-        return held is not None and held.path == path and not self._is_in_folder(held)
+        if held is None or held.path != path:
+            return False
+        with suppress(OSError):
+            self._check_checkpoint()
+        return self.is_taken(path) or not self._is_in_folder(held)
+
+    # ---- another server's files
+
+    def is_taken(self, path: str) -> bool:
+        if (folder := self._folder_of(path)) is None:
+            return False
+        with suppress(OSError):
+            self._check_meta()
+        return folder in self._taken
+
+    def _check_meta(self) -> None:
+        top = self._directory.path
+        if top not in self._taken and self._is_foreign(self._through(top, top)):
+            self._taken = dict.fromkeys(self._folders, self._directory.meta_path)
+
+    def _check_checkpoint(self) -> None:
+        held, path = self._checkpoint, self._checkpoint_path
+        found = status_of(self._through(self._directory.state_path, path))
+        is_replaced = held and found and not (held.status and os.path.samestat(found, held.status))
+        if (is_replaced and self._checkpoint is held) or self._store.is_foreign():
+            self._take(path)
+
+    def _take(self, path: str) -> None:
+        """Give up the log and the checkpoint if `path` names a foreign file. A member can still record that it left."""
+        for folder in self._folders:
+            if path and folder != self._directory.path:
+                self._taken.setdefault(folder, path)
 
     # ---- paths
 
@@ -129,6 +169,10 @@ class HeldFiles(Files):
         if checkpoint and not self._is_in_folder(self._lock) and not self._is_in_folder(checkpoint):
             return _NOWHERE
         return self._through(folder, path)
+
+    def _target(self, path: str) -> str:
+        """Return the path by which to change the file that the server knows as `path`."""
+        return _NOWHERE if self.is_taken(path) else self.locate(path)
 
     def _folder_of(self, path: str) -> str | None:
         inside = os.path.abspath(path) + os.sep
@@ -157,7 +201,7 @@ class HeldFiles(Files):
 
     def create(self, path: str) -> int:
         try:
-            return super().create(self.locate(path))
+            return super().create(self._target(path))
         except ABSENT:
             if not self._is_own(path):
                 raise
@@ -167,7 +211,7 @@ class HeldFiles(Files):
 
     def open(self, path: str) -> int:
         try:
-            return super().open(self.locate(path))
+            return super().open(self._target(path))
         except ABSENT:
             if not self._is_own(path):
                 raise
@@ -186,8 +230,10 @@ class HeldFiles(Files):
         super().close(descriptor)
 
     def rename(self, source: str, target: str) -> None:
+        if target == self._checkpoint_path:
+            self._check_checkpoint()
         located = self.locate(source)
-        rename = partial(super().rename, located, self.locate(target))
+        rename = partial(super().rename, located, self._target(target))
         may_vanish = self._is_own(source) and os.path.dirname(source) == os.path.dirname(target)
         if target != self._checkpoint_path:
             _attempt(rename, may_vanish)
@@ -202,10 +248,10 @@ class HeldFiles(Files):
             self._checkpoint = held
 
     def remove(self, path: str) -> None:
-        _attempt(partial(super().remove, self.locate(path)), self._is_own(path))
+        _attempt(partial(super().remove, self._target(path)), self._is_own(path))
 
     def make_directory(self, path: str) -> None:
-        super().make_directory(self.locate(path))
+        super().make_directory(self._target(path))
 
     def sync_directory(self, path: str) -> None:
         _attempt(partial(super().sync_directory, self.locate(path)), os.path.abspath(path) in self._folders)

@@ -106,11 +106,20 @@ class Written:
     checked_offset: int = SALT_OFFSET
     newest_offset: int = SALT_OFFSET
 
+    @classmethod
+    def found_at(cls, path: str) -> Written:
+        """Describe a segment that an earlier process wrote."""
+        with closing(SegmentReader(path)) as reader:
+            return cls(os.stat(path), reader.header.salt)
+
+    def has_salt(self, descriptor: int, offset: int) -> bool:
+        return os.pread(descriptor, SALT_BYTES, offset) == self.salt.to_bytes(SALT_BYTES)
+
     def is_in(self, descriptor: int) -> bool:
         """Return whether an open file is the one that was written, and still has those records."""
         for offset in (self.checked_offset, self.newest_offset):
             self.checked_offset = offset  # a missing record is looked for again
-            if os.pread(descriptor, SALT_BYTES, offset) != self.salt.to_bytes(SALT_BYTES):
+            if not self.has_salt(descriptor, offset):
                 return False
         return os.path.samestat(os.fstat(descriptor), self.status)
 
@@ -121,7 +130,7 @@ class Sealed(NamedTuple):
     path: str
     last_index: int
     size_bytes: int
-    #: None for an earlier process' segment.
+    #: None until a `Log` takes the segment over.
     written: Written | None = None
 
 
@@ -160,6 +169,8 @@ class Log:
         self._salts: tuple[int, ...] = ()  # of the newest segments
         self._sealed: list[Sealed] = []
         self._current: Sealed | None = None  # None while its file is replaced
+        # The segments that this process has found or made. A path is added before its file, and dropped after it.
+        self._known_paths: set[str] = set()
 
     @property
     def has_spare(self) -> bool:
@@ -192,6 +203,7 @@ class Log:
 
         On a full disk, keep the old `segments` and append to the last instead. Raises `DiskFull` if even that fails.
         """
+        self._known_paths.update(self._listed_paths() if self._descriptor < 0 else ())
         base_bytes = HEADER_BYTES + sum(PREFIX_BYTES + len(payload) for payload in tail)
         try:
             with self._detect_disk_full():
@@ -213,9 +225,14 @@ class Log:
 
     def resume(self, segments: Sequence[Sealed], hard_state: HardState, last_index: int, last_term: int) -> None:
         """At startup, reopen the existing segments for appending, without rewriting them all. Raises `DiskFull`."""
+        self._known_paths.update(self._listed_paths())
         with self._detect_disk_full():
             self._resume_in_copy(segments)
         self._set_durable(hard_state, last_term, last_index)
+
+    def _listed_paths(self) -> list[str]:
+        names = sorted(os.listdir(self._files.locate(self._path)))
+        return [os.path.join(self._path, name) for name in names if sequence_of(name) is not None]
 
     def _set_durable(self, hard_state: HardState, last_term: int, last_index: int) -> None:
         header, log_end = self._header, LogEnd(last_term, last_index)
@@ -224,10 +241,10 @@ class Log:
     def _remove_before(self, sequence: int) -> None:
         self._sealed.clear()
         with suppress(DiskFull), self._detect_disk_full():  # leftovers are ignored, and removed at the next start
-            for name in sorted(os.listdir(self._files.locate(self._path))):
-                number = sequence_of(name)
-                if number is not None and number < sequence:
-                    self._files.remove(os.path.join(self._path, name))
+            for path in sorted(self._known_paths - {self._segment_path(sequence)}):
+                with suppress(FileNotFoundError):
+                    self._files.remove(path)
+                self._known_paths.remove(path)
             self._files.sync_directory(self._path)
 
     def _resume_in_copy(self, segments: Sequence[Sealed]) -> None:
@@ -247,7 +264,7 @@ class Log:
         finally:
             self._files.close(descriptor)
         self._make_small_spare(end)
-        self._sealed = sealed
+        self._sealed = [each._replace(written=Written.found_at(each.path)) for each in sealed]
         with closing(SegmentReader(last.path)) as reader:
             self._install(replace(reader.header, salt=self._new_salt()), (each.payload for each in reader.records()))
 
@@ -260,7 +277,10 @@ class Log:
         self._make_spare(copied_bytes + self._segment_bytes // last_divisor)
 
     def append(self, batch: Batch) -> None:
-        """Write and sync a batch. Raises `DiskFull`; the next call must then retry the same batch."""
+        """Write and sync a batch. Raises `DiskFull`; the next call must then retry the same batch.
+
+        A file that lacks the previous record was emptied or overwritten, and gets nothing. `lost_segment` reports it.
+        """
         if isinstance(batch, Restart):
             sequence = self._header.sequence + 1
             self.begin(sequence, batch.hard_state, batch.first_index, batch.last_index, (), last_term=batch.last_term)
@@ -273,15 +293,16 @@ class Log:
             with self._detect_disk_full():
                 self._rotate(batch.first_index, len(payload))
         prefix = record_prefix(self._header.salt, payload)
-        try:
-            began_s = time.monotonic()
-            self._files.write_synced(self._descriptor, self._offset, (prefix, payload))
-            self.syncs.observe(time.monotonic() - began_s)
-        except OSError as error:
-            self._needs_copy = True
-            self._raise_if_full(error)
-            raise
-        self._written.newest_offset = self._offset
+        if self._written.has_salt(self._descriptor, self._written.newest_offset):
+            try:
+                began_s = time.monotonic()
+                self._files.write_synced(self._descriptor, self._offset, (prefix, payload))
+                self.syncs.observe(time.monotonic() - began_s)
+            except OSError as error:
+                self._needs_copy = True
+                self._raise_if_full(error)
+                raise
+            self._written.newest_offset = self._offset
         self._offset += len(prefix) + len(payload)
         self._set_durable(batch.hard_state, batch.last_term, batch.last_index)
 
@@ -307,6 +328,24 @@ class Log:
         lost = (each for each in reversed(self._segments()) if self._is_lost(each, checkpoint_index))
         return next((each for each in lost if each in self._segments()), None)
 
+    def foreign_segment(self) -> str:
+        """Return the path of a segment that this process did not write, or "". An emptied file is nobody's.
+
+        Thread-safe; raises OSError if unknown.
+        """
+        added = (path for path in self._listed_paths() if path not in self._known_paths and self._has_header(path))
+        overwritten = (
+            each.path
+            for each in self._segments()
+            if self._is_lost(each, MAX_INDEX) and self._has_header(each.path) and each in self._segments()
+        )
+        return next(added, "") or next(overwritten, "")
+
+    def _has_header(self, path: str) -> bool:
+        with suppress(*ABSENT), open(self._files.locate(path), "rb", buffering=0) as file:
+            return file.read(len(MAGIC)) == MAGIC
+        return False
+
     def _segments(self) -> list[Sealed]:
         current = self._current  # read first: it joins the sealed ones before it has a successor
         return [*self._sealed, current] if current else [*self._sealed]
@@ -314,7 +353,6 @@ class Log:
     def _is_lost(self, segment: Sealed, checkpoint_index: int) -> bool:
         try:
             with open(self._files.locate(segment.path), "rb", buffering=0) as file:
-                # A write at the end of an emptied segment gives it its size back, but not its header.
                 if os.fstat(file.fileno()).st_size < segment.size_bytes or file.read(len(MAGIC)) != MAGIC:
                     return True
                 return segment.written is not None and not segment.written.is_in(file.fileno())
@@ -350,7 +388,8 @@ class Log:
     def _fill_part(self) -> None:
         assert self._spare is not None
         size_bytes = min(FILL_BYTES, self._spare_bytes - self._filled_bytes)
-        self._files.write(self._spare, self._filled_bytes, [bytes(size_bytes)])
+        if not self._files.is_taken(self._spare_path):
+            self._files.write(self._spare, self._filled_bytes, [bytes(size_bytes)])
         self._filled_bytes += size_bytes
 
     def forget(self, index: int) -> None:
@@ -372,6 +411,7 @@ class Log:
                 self._files.rename(sealed.path, self._next_spare_path)
                 self._has_next_spare = True
             del self._sealed[0]
+            self._known_paths.discard(sealed.path)
             self._use_next_spare()
             self._files.sync_directory(self._path)
 
@@ -417,6 +457,7 @@ class Log:
         written = Written(os.fstat(self._spare), header.salt)
         new = Sealed(self._segment_path(header.sequence), MAX_INDEX, self._spare_bytes, written)
         self._current = current if sealed else None
+        self._known_paths.add(new.path)
         try:
             self._files.rename(self._spare_path, new.path)
             self._sealed += sealed
@@ -437,7 +478,8 @@ class Log:
         self._use_next_spare()
         if self._spare is not None:
             status = os.fstat(self._spare)  # a clean-up may have removed or truncated it
-            if status.st_nlink and status.st_size >= self._spare_bytes >= size_bytes:
+            is_own = status.st_nlink and not self._files.is_taken(self._spare_path)
+            if is_own and status.st_size >= self._spare_bytes >= size_bytes:
                 return
             self._files.close(self._spare)
             self._spare = None

@@ -77,6 +77,8 @@ class Recovery:
                     f"{previous_path} ends before index {self._next_index}, but {reader.path} begins with index "
                     f"{reader.header.first_index}: the entries in between are lost"
                 )
+            elif reader.header.first_index <= self.hard_state.commit:  # no successor replaces committed entries
+                raise _mixed(previous_path, reader.path)
             previous_path = reader.path
             self._read_segment(reader)
             self.segments.append(Sealed(reader.path, self._next_index - 1, reader.size_bytes))
@@ -181,10 +183,7 @@ class Recovery:
             path = os.path.join(self._path, segment_name(sequence))
             with suppress(LogDamaged, OSError), closing(SegmentReader(path)) as reader:
                 if any(self._contradicts(entry) for record in reader.records() for entry in record.entries()):
-                    raise DirectoryError(
-                        f"{path} and {self.segments[0].path} are of different clusters, as when one data directory is "
-                        "copied over another: move this data directory and its log away, and copy again"
-                    )
+                    raise _mixed(path, self.segments[0].path)
 
     def _contradicts(self, entry: Entry) -> bool:
         if not self.first_index <= entry.index < self._next_index:
@@ -289,6 +288,13 @@ class Recovery:
             return index < self._next_index and self.entries[index - self.first_index].term == term
         terms = [run_term for first_index, run_term in runs if first_index <= index]
         return terms[-1] == term if terms else index + 1 == (runs[0][0] if runs else self.first_index)
+
+
+def _mixed(first: str, second: str) -> DirectoryError:
+    return DirectoryError(
+        f"{first} and {second} are of different clusters, as when one data directory is copied over another: "
+        "move this data directory and its log away, and copy again"
+    )
 
 
 def in_chunks(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
