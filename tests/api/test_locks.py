@@ -444,9 +444,15 @@ def test_a_lock_of_another_recipe_is_waited_for(api: ApiHarness, session: str, n
     assert token(waiting)
 
 
-def test_a_lock_whose_numbers_are_used_up_names_the_way_on(api: ApiHarness, session: str) -> None:
+@pytest.mark.parametrize("count", [2**31 - 1, -1])
+def test_a_lock_whose_numbers_are_used_up_has_one_holder_and_names_the_way_on(
+    api: ApiHarness, session: str, other: str, count: int
+) -> None:
     api.put(LOCK)
-    api.member.tree.created[LOCK.encode()] = 2**31 - 1
+    api.member.tree.created[LOCK.encode()] = count
+    assert token(acquire(api, other))
+    (holder,) = api.member.tree.children[LOCK.encode()]
+    assert holder.count(b"2147483647") == 3
     answer = acquire(api, session).answer()[1]["error"]
     assert (answer["code"], answer["limit"]) == ("quota_exceeded", "sequence_number")
     assert "create it again" in str(answer)

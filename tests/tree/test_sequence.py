@@ -69,6 +69,32 @@ def test_a_counter_that_is_used_up_stays_so_and_stops_no_other_create(
         assert client.multi_errors(create(b"/p/s-", flags=SEQUENTIAL)) == [ErrorCode.QUOTA_EXCEEDED]
 
 
+@pytest.mark.parametrize("count", [INT32_MAX, -(2**31), -2, -1])
+def test_one_ephemeral_at_a_time_gets_the_last_number(tree: TreeHarness, client: Client, count: int) -> None:
+    client.create(b"/p")
+    client.create(b"/p/holder-2147483646")
+    client.create(b"/p/HOB-1700000000000")
+    tree.raw.level, tree.raw.created[b"/p"] = Level.INHERITED_ACLS, count
+    for _ in range(3):
+        assert client.create(b"/p/s-", flags=SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
+        both = [create(name, flags=EPHEMERAL_SEQUENTIAL) for name in (b"/p/a-", b"/p/b-")]
+        assert client.multi_errors(*both) == [0, ErrorCode.QUOTA_EXCEEDED]
+        assert client.create(b"/p/ID-", flags=EPHEMERAL_SEQUENTIAL) == b"/p/ID-2147483647"
+        assert client.create(b"/p/ID-", flags=EPHEMERAL_SEQUENTIAL) == ErrorCode.NODE_EXISTS
+        assert client.create(b"/p/other", flags=EPHEMERAL_SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
+        client.delete(b"/p/ID-2147483647")
+
+
+@pytest.mark.parametrize("sibling", [b"x__lock__2147483647", b"x__lock__-2147483648", b"lock--000000002"])
+def test_the_last_number_is_refused_beside_a_sibling_that_it_would_not_follow(
+    tree: TreeHarness, client: Client, sibling: bytes
+) -> None:
+    client.create(b"/p")
+    client.create(b"/p/" + sibling)
+    tree.raw.level, tree.raw.created[b"/p"] = Level.INHERITED_ACLS, -1
+    assert client.create(b"/p/y__lock__", flags=EPHEMERAL_SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
+
+
 def test_below_level_7_the_smallest_number_follows_the_largest(tree: TreeHarness, client: Client) -> None:
     client.create(b"/p")
     tree.raw.level, tree.raw.created[b"/p"] = Level.LINEAGE, INT32_MAX

@@ -56,7 +56,8 @@ class Level(IntEnum):
     #: znoded 0.10: a path's quota or lock-delay needs ADMIN on that path; sequence numbers do not wrap; the names
     #: of the HTTP API's contenders begin with their number; peers send fields and codes.
     ACCESS = 7
-    #: znoded 0.11: a znode that the HTTP API creates without an ACL inherits its parent's.
+    #: znoded 0.11: a znode that the HTTP API creates without an ACL inherits its parent's; a used-up sequence counter
+    #: gives its last number to one ephemeral child at a time.
     INHERITED_ACLS = 8
 
 

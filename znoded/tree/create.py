@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from znoded.common.feature_level import Level
+from znoded.common.lock_queue import sequence_of
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags, EventType
 from znoded.jute.primitives import INT, JuteError
@@ -15,6 +16,7 @@ from znoded.tree.history.block import PARENT_END
 from znoded.tree.inheritance import inherited_acl, requested_use
 from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import NUL, check_name, is_plain_name, numbered
+from znoded.tree.pulse import paced
 from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import AFTER_ROOT, ROOT
@@ -94,8 +96,9 @@ def create_node(
     nodes, parent = tree.nodes, above or b"/"
     old_created = tree.created.get(parent)
     created = old_created or 0
+    has_numbers = 0 <= created < INT32_MAX
     if flags in _SEQUENTIAL:
-        name = numbered(name, created)
+        name = numbered(name, created if has_numbers else next_number(tree, parent))
         path = above + slash + name
     is_reserved = settings.FIRST_RESERVED <= path < AFTER_ROOT  # lock-delays, quotas and tenant policies
     concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
@@ -119,11 +122,10 @@ def create_node(
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     if use and parent_acl is not None:
         acl = inherited_acl(tree, parent_acl, use)
-    has_numbers = 0 <= created < INT32_MAX
-    if not has_numbers and flags in _SEQUENTIAL and tree.level >= Level.ACCESS:
-        raise Refused(ErrorCode.QUOTA_EXCEEDED, "sequence_number", INT32_MAX - 1)
-    path_bytes, data_bytes = len(path), len(data) - 4
     owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
+    if not has_numbers and flags in _SEQUENTIAL and tree.level >= Level.ACCESS:
+        _check_last_number(tree, parent, owner)
+    path_bytes, data_bytes = len(path), len(data) - 4
     if is_reserved:
         settings.check_create(tree, path, data_bytes, acl, expires=bool(owner) or ttl_ms is not None)
     if tree.children_bytes.get(parent, 0) + len(name) > tree.options.children_bytes:
@@ -181,6 +183,24 @@ def create_node(
     if tree.tenants is not None:
         tree.tenants.changed(path, 1, data_bytes)
     return path, stat
+
+
+def next_number(tree: Tree, parent: bytes) -> int:
+    """Return the sequence number for the next child of `parent`. From level 8, a used-up counter repeats its last."""
+    created = tree.created.get(parent, 0)
+    return INT32_MAX if created < 0 and tree.level >= Level.INHERITED_ACLS else created
+
+
+def _check_last_number(tree: Tree, parent: bytes, owner: int) -> None:
+    """Raise Refused unless a sequential child may have the last number, by which BookKeeper changes to long ids.
+
+    The child must be ephemeral and sort after every sibling, so that a lock's queue keeps its order.
+    """
+    if owner and tree.level >= Level.INHERITED_ACLS:
+        numbers = (sequence_of(each) or 0 for each in paced(tree.children.get(parent, ()), tree.pulse))
+        if not any(number < 0 or number == INT32_MAX for number in numbers):
+            return
+    raise Refused(ErrorCode.QUOTA_EXCEEDED, "sequence_number", INT32_MAX - 1)
 
 
 def check_limits(tree: Tree, path: bytes, owner: int) -> None:

@@ -17,7 +17,7 @@ from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import SetDataRequest
 from znoded.tree.acl import READ, Acls
-from znoded.tree.create import create_node
+from znoded.tree.create import create_node, next_number
 from znoded.tree.delete import delete_node
 from znoded.tree.history.authors import Cause, with_cause
 from znoded.tree.paths import nearest, numbered, parent_of
@@ -168,7 +168,7 @@ def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
     if op.parents:
         _create_parents(tree, owner, path, op.acl, parent_use)
     if op.infix is not None and op.flags in _SEQUENTIAL:
-        number = numbered(b"", tree.created.get(parent_of(path), 0))
+        number = numbered(b"", next_number(tree, parent_of(path)))
         path += number + (op.infix.replace(b"\0", number) if tree.level >= Level.ACCESS else op.infix)
     new_path, _ = create_node(tree, owner, path, encode_buffer(op.data), op.acl, op.flags, False, None, use)
     return new_path

@@ -92,8 +92,9 @@ class TreeMonitor:
             self._highest_counter = max(self._highest_counter, count)
             if self._should_warn("sequence", path, count >= INT32_MAX):
                 log.warn(
-                    "the sequence counter of {path} {state}; at its end, locks and other sequential creates there "
-                    "are refused. Delete and recreate the znode while it has no children",
+                    "the sequence counter of {path} {state}; at its end, nobody can wait for a lock there, and "
+                    "persistent sequential creates are refused. Recreate a lock's or queue's znode while it has no "
+                    "children, but never one whose numbers are ids, such as BookKeeper's idgen",
                     path=_text(path),
                     state="is used up" if count >= INT32_MAX else f"is at {count} of {INT32_MAX}",
                 )
