@@ -2,6 +2,7 @@
 
 import pytest
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs
 
 from tests.server.harness import ServerHarness, ping, set_data
 from tests.server.sessions.follower import Follower
@@ -10,7 +11,7 @@ from znoded.common.fair_queue import FairQueue
 from znoded.common.write_window import GROWTH, TARGET_FSYNCS, TARGET_S, WriteWindow
 from znoded.jute.primitives import LONG
 from znoded.member.application import costs_of
-from znoded.server.limiter import MIN_WINDOW_WRITES
+from znoded.server.limiter import MIN_WINDOW_WRITES, SLOWED_REPORTS
 
 STEP_S = 0.05
 #: The first client fills the window, and each of the others still gets its share of it.
@@ -65,6 +66,30 @@ def test_a_full_window_is_a_hit_only_if_its_writers_could_reach_the_configured_l
     job = BulkJob(writers)
     job.run(4, 1000)
     assert bool(job.member.limiter.hits["outstanding"]) == is_hit
+
+
+@pytest.mark.parametrize(
+    ("limit", "value"), [("outstanding_per_connection", 5), ("outstanding_bytes_per_connection", 65_536)]
+)
+def test_bursts_on_one_connection_are_counted_and_only_a_lasting_excess_is_logged(limit, value):
+    server = ServerHarness(**{f"limits.{limit}": value})
+    client, limiter = server.client(), server.member.limiter
+
+    def warnings(seconds):
+        with capturedLogs() as events:
+            for _ in range(seconds):
+                client.send(*[set_data(1, b"/", bytes(10_000))] * 20)
+                while server.replica.outstanding:
+                    server.replica.commit()
+                assert len(client.replies()) == 20
+                limiter.report()
+        return [each["limit"] for each in events if "limit" in each]
+
+    assert warnings(SLOWED_REPORTS - 1) == []
+    limiter.report()
+    assert warnings(SLOWED_REPORTS - 1) == []
+    assert warnings(1) == [limit]
+    assert limiter.hits[limit] == 2 * SLOWED_REPORTS - 1
 
 
 def test_a_fast_log_gets_all_writes_and_a_burst_after_a_quiet_time_starts_small_again():

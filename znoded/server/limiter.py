@@ -21,6 +21,8 @@ log = Logger()
 
 #: The write window (the limit on writes in flight) at its smallest, and during a reconnect storm.
 MIN_WINDOW_WRITES = 250
+#: A connection is logged once its own limits have slowed it at this many reports in a row. A burst is no fault.
+SLOWED_REPORTS = 10
 
 
 class Limiter:
@@ -46,6 +48,8 @@ class Limiter:
         #: How often each limit was hit.
         self.hits: Counter[str] = Counter()
         self._throttled: dict[str, str] = {}  # each limit hit since the last report, with one throttled address
+        self._slowed: dict[ClientConnection, str] = {}  # those at a limit of their own since the last report
+        self._slowed_reports: dict[ClientConnection, int] = {}  # for how many reports in a row, up to the last one
         self._at_window: set[ClientConnection] = set()  # those that the write window throttled since the last report
         self._was_window_full = False
 
@@ -57,22 +61,21 @@ class Limiter:
         limits, backend = self._state.limits, self._backend
         pending, pending_bytes = len(connection.pending or ()), connection.waiting_bytes
         if pending >= limits.outstanding_per_connection:
-            limit = "outstanding_per_connection"
+            self._slowed[connection] = "outstanding_per_connection"
         elif pending_bytes >= limits.outstanding_bytes_per_connection:
-            limit = "outstanding_bytes_per_connection"
+            self._slowed[connection] = "outstanding_bytes_per_connection"
         elif backend.outstanding >= self._max_writes and pending >= self.share_of_writes(connection)[0]:
             if backend.outstanding < limits.outstanding:
                 self._at_window.add(connection)
-                return True
-            limit = "outstanding"
+            else:
+                self._throttled["outstanding"] = connection.host
         elif (
             backend.outstanding_bytes >= limits.outstanding_bytes
             and pending_bytes >= self.share_of_writes(connection)[1]
         ):
-            limit = "outstanding_bytes"
+            self._throttled["outstanding_bytes"] = connection.host
         else:
             return False
-        self._throttled[limit] = connection.host
         return True
 
     def write_capacity(self) -> tuple[int, int]:
@@ -146,6 +149,7 @@ class Limiter:
         throttled, self._throttled = self._throttled, {}
         for limit, host in throttled.items():
             self.hit(limit, host, "its requests are read more slowly")
+        self._report_slowed()
         at_window, self._at_window = self._at_window, set()
         if "outstanding" not in throttled:
             self._report_window(at_window)
@@ -162,6 +166,15 @@ class Limiter:
                         f"has {tree.memory_limit_bytes} bytes for the tree"
                     )
                 self.hit(limit, "a client", effect, count - self.hits[limit])
+
+    def _report_slowed(self) -> None:
+        """Count the limits of single connections that were reached, and log those that keep slowing a connection."""
+        slowed, self._slowed = self._slowed, {}
+        reports = self._slowed_reports = {each: self._slowed_reports.get(each, 0) + 1 for each in slowed}
+        self.hits.update(set(slowed.values()))
+        lasting = {limit: each.host for each, limit in slowed.items() if reports[each] >= SLOWED_REPORTS}
+        for limit, host in lasting.items():
+            self.hit(limit, host, "its requests are read more slowly", count=0)
 
     def _report_window(self, throttled: set[ClientConnection]) -> None:
         """Log a warning if the write window has throttled connections at this report and the previous one.
