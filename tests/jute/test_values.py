@@ -15,7 +15,7 @@ def test_every_op_of_the_protocol_is_there() -> None:
 
 
 def test_the_error_codes_are_those_that_servers_send_and_clients_know() -> None:
-    known = {0, -1, -2, -5, -6, -8, -12, -13, -14, *range(-103, -100), -108, *range(-112, -109)}
+    known = {0, -1, -2, -4, -5, -6, -8, -12, -13, -14, *range(-103, -100), -108, *range(-112, -109)}
     known |= {-114, -115, *range(-121, -117), -123, -124, -125, -127}
     assert set(ErrorCode) == known
 

@@ -1,7 +1,7 @@
 """Error codes of reply headers and multi results (protocol.md 3), and the exception that carries one.
 
 Never send a code outside this table: on an unknown code, Kazoo's connection thread dies and the Java client hits a null
-pointer. Codes that only clients generate are omitted.
+pointer. Other codes that only clients generate are omitted.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ class ErrorCode(IntEnum):
     OK = 0
     SYSTEM_ERROR = -1
     RUNTIME_INCONSISTENCY = -2
+    #: ZooKeeper never sends it. Clients that know it from a broken connection retry, or split their request.
+    CONNECTION_LOSS = -4
     MARSHALLING_ERROR = -5
     UNIMPLEMENTED = -6
     BAD_ARGUMENTS = -8

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from typing import Any, NamedTuple
 
-from kazoo.exceptions import BadArgumentsError, KazooException, NoAuthError, QuotaExceededError
+from kazoo.exceptions import KazooException, NoAuthError
 from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import GetData, multiheader_struct, stat_struct
 
@@ -67,12 +67,11 @@ class StatCheck:
         for batch, request in [(batch, self._send(batch)) for batch in self._batches(batched)]:
             try:
                 changed += _differing(batch, self._result(request))
-            except (BadArgumentsError, NoAuthError, QuotaExceededError):  # too large, or it spans cells
+            except KazooException:  # too large, or it spans cells; a far too large request drops the connection
                 self._request_bytes = SMALL_REQUEST_BYTES
+                if not self._client.connected:
+                    raise
                 single += batch
-            except KazooException:  # a server drops the connection at a request that is far too large
-                self._request_bytes = SMALL_REQUEST_BYTES
-                raise
         return changed + self._check_each(single)
 
     def _can_batch(self) -> bool:

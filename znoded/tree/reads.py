@@ -145,6 +145,7 @@ def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: i
     """Answer a multiRead with the result of each getData and getChildren. A failed read does not affect the others.
 
     A reply of more than `limit_bytes` is refused, because a small request can read one large znode many times.
+    The error is ConnectionLoss, as a Java client sees for too large a reply. Only then does Pulsar split its batch.
     """
     try:
         operations = reads_in(record)
@@ -164,7 +165,7 @@ def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: i
         parts.append(body)
         limit_bytes -= len(body)
         if limit_bytes < 0:
-            return ErrorCode.QUOTA_EXCEEDED, b""
+            return ErrorCode.CONNECTION_LOSS, b""
     parts.append(MULTI_END)
     return 0, b"".join(parts)
 

@@ -8,6 +8,7 @@ from twisted.logger import LogEvent, globalLogPublisher
 from tests.faults.hostile.invariants import check_memory, check_tree
 from tests.jute.factory import acl, frame, i4, i8, multi, request, string, strings, vector
 from tests.server.harness import Client, ServerHarness, create, exists, get_data, ping, set_data
+from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS, MAX_TOTAL_LINES, PERIOD_S, ClientLog
 from znoded.server.metrics import TreeMetrics
@@ -156,7 +157,9 @@ def test_a_multi_read_that_asks_for_a_large_node_again_and_again_is_refused() ->
     read = string(b"/big") + b"\0"
     client.send(request(2, Op.MULTI_READ, multi(*[(Op.GET_DATA, read)] * 2)))
     client.send(request(3, Op.MULTI_READ, multi(*[(Op.GET_DATA, read)] * 10_000)))
-    assert client.replies() == [(2, 0), (3, QUOTA_EXCEEDED)]
+    assert client.replies() == [(2, 0), (3, ErrorCode.CONNECTION_LOSS)]
+    client.send(get_data(4, b"/big"))
+    assert client.replies() == [(4, 0)]
 
 
 def test_a_closed_connection_still_gets_what_it_is_owed() -> None:

@@ -104,7 +104,7 @@ class Answers:
 
     def _multi_read(self, connection: ClientConnection, record: bytes) -> Reply:
         error, body = reads.multi_read(self._tree, record, connection.identities, self._state.limits.multi_read_bytes)
-        if error == ErrorCode.QUOTA_EXCEEDED:
+        if error == ErrorCode.CONNECTION_LOSS:
             self._limiter.hit("multi_read_bytes", connection.host, "a multiRead is refused")
         return error, body
 
