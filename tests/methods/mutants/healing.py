@@ -39,9 +39,16 @@ LOST_FILES = [
     Mutant(
         "older-checkpoint-is-whole",
         "storage/checkpoint.py",
-        "(transaction).index < self.index",
-        "(transaction).index < 0",
+        "self._position(transaction) in self._own_positions",
+        "True",
     ),
+    Mutant(
+        "overwritten-segment-gets-records",
+        "storage/log.py",
+        "if self._written.has_salt(self._descriptor, self._written.newest_offset):",
+        "if True:",
+    ),
+    Mutant("foreign-files-are-written", "storage/held_files.py", "_NOWHERE if self.is_taken(path) else ", ""),
     Mutant(
         "lost-segment-ends-with-the-next",
         "storage/log.py",

@@ -270,12 +270,12 @@ def test_the_files_of_another_server_in_the_emptied_directory_are_left_alone(sto
 
 @pytest.mark.parametrize("replace", REPLACEMENTS.values(), ids=REPLACEMENTS)
 def test_a_segment_that_is_not_as_it_was_written_is_left_alone(storage, data, replace):
-    storage.append(2)
-    replace(max(data.glob("log/*.log")))
+    storage.append(5)
+    replace(sorted(data.glob("log/*.log"))[-2])
     assert not storage.files.find_loss().is_rewritable
-    before = contents(data / "log")
+    before = {each: each.read_bytes() for each in sorted(data.glob("log/*.log"))[:-1]}
     storage.work()
-    assert contents(data / "log") == before
+    assert contents(data / "log").items() >= before.items()
 
 
 def copy_by_rename(source, target):

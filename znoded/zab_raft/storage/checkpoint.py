@@ -316,9 +316,9 @@ class Checkpoint:
 
         Thread-safe; raises OSError if unknown.
         """
-        return (
-            self.is_overwritten() and self._is_modified() and engine_of(self.files.locate(self._data_path)) is not None
-        ) and self._is_modified()  # again, in case this process has replaced the file meanwhile
+        # The last check fails if this process has meanwhile put a new file there.
+        path = self.files.locate(self._data_path)
+        return self.is_overwritten() and engine_of(path) is not None and self._is_modified() and self._was_overwritten
 
     def _check_position(self) -> None:
         """If the data file has been modified since it was last used, check that it still has the last commit."""
