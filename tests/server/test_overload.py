@@ -4,7 +4,7 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
-from tests.server.harness import ServerHarness, ping, set_data
+from tests.server.harness import ServerHarness, get_data, ping, set_data
 from tests.server.sessions.follower import Follower
 from tests.tree.world import TreeHarness
 from znoded.common.fair_queue import FairQueue
@@ -90,6 +90,18 @@ def test_bursts_on_one_connection_are_counted_and_only_a_lasting_excess_is_logge
     assert warnings(SLOWED_REPORTS - 1) == []
     assert warnings(1) == [limit]
     assert limiter.hits[limit] == 2 * SLOWED_REPORTS - 1
+
+
+def test_small_reads_behind_one_large_write_reach_no_limit():
+    server = ServerHarness()
+    client = server.client()
+    client.send(set_data(1, b"/", bytes(220_000)), *[get_data(2, b"/zookeeper")] * 1000)
+    while server.replica.outstanding:
+        server.replica.commit()
+    server.clock.pump([0.01] * 10)
+    assert client.replies() == [(1, 0)] + [(2, 0)] * 1000
+    server.member.limiter.report()
+    assert not server.member.limiter.hits
 
 
 def test_a_fast_log_gets_all_writes_and_a_burst_after_a_quiet_time_starts_small_again():

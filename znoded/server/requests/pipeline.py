@@ -335,12 +335,18 @@ class Pipeline:
         A read that is parsed after a write must be answered as soon as that write is applied, however busy the server
         is. To bound that work, a connection may queue only its share of `MAX_QUEUED_READS`, in proportion to its writes
         in flight. A large read counts as many reads, even if its reply is cached now: the cache may drop it.
+        A read may also return a pending write's data. It waits if such replies could fill half the connection's limit.
         """
         if op in WAITS_ALONE:
             return True
         if op not in GATED or op in connection.writes:
             return False
-        cost = self._cost_of(connection, op, data[start + 12 : end]) if op in LARGE_READS else 1
+        cost = 1
+        if op in LARGE_READS:
+            limit_bytes = self._state.limits.outstanding_bytes_per_connection
+            if 2 * len(connection.pending or ()) * connection.largest_write_bytes > limit_bytes:
+                return True
+            cost = self._cost_of(connection, op, data[start + 12 : end])
         own_writes = connection.sequence - connection.answered_sequence or 1
         reads = len(connection.pending or ()) - own_writes + 1
         return reads * cost * (self._backend.outstanding + len(self._batch.commands)) > MAX_QUEUED_READS * own_writes
