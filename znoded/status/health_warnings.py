@@ -91,7 +91,8 @@ def way_out_of_lost_files(is_alone: bool) -> str:
     """Return the advice for a server whose data files are gone. `is_alone`: it is a standalone server."""
     backup = (
         "If the files were only moved or unmounted, put them back; a copy will not do. Otherwise, before any restart, "
-        f"run `znoded backup FILE --data-dir DIRECTORY{'' if is_alone else ' --allow-stale'}` on its machine"
+        f"run `znoded backup FILE --data-dir DIRECTORY{'' if is_alone else ' --allow-stale'}` on its machine "
+        "(if another server's files are there, copy their `operator-token` to an empty directory, and name that)"
     )
     if is_alone:
         restore = "`znoded restore FILE --data-dir DIRECTORY --replace`"
