@@ -14,6 +14,7 @@ from tests.support.naming import Naming
 from znoded.config.schema import BackupConfig
 from znoded.member.backup import schedule
 from znoded.member.backup.store import Stored, backups_among
+from znoded.tree.jumps import Gap, Jumps
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveReader
 
@@ -109,6 +110,23 @@ def test_retention_deletes_the_lowest_zxids_and_the_leftovers_of_this_cluster_al
     scheduled.put(30, suffix=".partial")
     scheduled.start(keep=keep).run(1)
     assert set(os.listdir(scheduled.folder)) == {*own[deleted:], *others, Stored(OWN, ZXID, START_S, False).name}
+
+
+@pytest.mark.parametrize("is_s3", [False, True])
+def test_other_clusters_backups_neither_count_nor_go_even_with_the_same_start_of_the_id(
+    scheduled, member, bucket, is_s3
+):
+    """One is the cluster before a wipe. Two were recovered from the same cluster as this one, earlier and later."""
+    member.tree.jumps = Jumps((Gap(5, 0x700),))
+    others = {Stored(OTHER, 0x701, START_S, is_encrypted).name for is_encrypted in (False, True)}
+    others |= {Stored(OWN, zxid, START_S, False).name for zxid in (0x6FF, ZXID + 1)}
+    for name in *others, Stored(OWN, 0x700, START_S - 99, False).name:
+        (scheduled.folder / name).touch()
+        bucket.objects[name] = b""
+    keys = {"destination": "s3://backups", "s3_endpoint": bucket.url} if is_s3 else {}
+    scheduled.start(keep=1, **keys).run(21)
+    left = set(bucket.objects if is_s3 else os.listdir(scheduled.folder))
+    assert left == {*others, Stored(OWN, ZXID, START_S + 20, False).name}
 
 
 @pytest.mark.parametrize("key_count", [0, 2])

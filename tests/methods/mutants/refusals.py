@@ -9,8 +9,8 @@ READ, BACKUP = "cli/subtree/consistent_read.py", "cli/backup/backup.py"
 MUTANTS = [
     Mutant("backup-needs-no-quorum", "member/backup/backups.py", " and not allows_stale:", " and False:"),
     Mutant("command-saves-a-stale-backup", BACKUP, " and not allow_stale:", " and False:"),
-    Mutant("rescue-replaces-a-newer-backup", BACKUP, "(not header.current or ", "("),
-    Mutant("wiped-cluster-replaces-a-backup", BACKUP, "old.cluster_id != header.cluster_id", "False"),
+    Mutant("rescue-replaces-a-newer-backup", BACKUP, "if old.zxid > new.zxid:", "if False:"),
+    Mutant("wiped-cluster-replaces-a-backup", BACKUP, "old.cluster_id != new.cluster_id", "False"),
     Mutant("dump-reads-several-revisions", READ, "admin, live.sync())", "admin, None)"),
     Mutant(
         "dump-misses-a-new-value",

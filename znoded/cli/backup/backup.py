@@ -47,9 +47,9 @@ def backup(
 ) -> None:
     """Save a verified backup of a running cluster to FILE (- for standard output).
 
-    Needs the superuser (--auth) or the operator token (--data-dir). FILE is replaced only by a complete archive.
-    Without a quorum the command fails. If FILE is standard output, a pipe or a device, the report goes to standard
-    error.
+    Needs the superuser (--auth) or the operator token (--data-dir). FILE is replaced only by a complete archive, and
+    only if it is empty or an earlier backup of the same cluster. Without a quorum the command fails. If FILE is
+    standard output, a pipe or a device, the report goes to standard error.
 
     With --verify, it checks the existing backup FILE instead, and asks no server. FILE may then be any archive location
     that `znoded restore` accepts.
@@ -98,38 +98,50 @@ def _download(admin: AdminClient, output: BinaryIO, file: str, allow_stale: bool
             return data
 
         archive = ArchiveReader(read)
-        _check_header(archive.header, admin.url, file, allow_stale)
+        if not archive.header.current and not allow_stale:
+            raise unsupported_listener(admin.url)
+        _check_replaceable(file, archive.header, admin.url)
         sink = output
         sink.write(head.getvalue())
         for _ in archive.chunks():
             pass
+    _check_replaceable(file, archive.header, admin.url)  # another job may have written it during the download
     return archive.header, size_bytes
 
 
-def _check_header(header: Header, url: str, file: str, allow_stale: bool) -> None:
-    """Raise ClickException if a backup has no quorum and is not wanted so, or would replace one that may hold more.
+def _check_replaceable(file: str, new: Header, url: str) -> None:
+    """Raise ClickException unless `file` is missing, empty, or a backup of the same cluster that is not newer.
 
-    A restored cluster has a new id too, but higher zxids, so it may replace the backup that it came from.
+    The zxids of different clusters say nothing about their data: even an empty server's zxid grows with each session.
     """
-    if not header.current and not allow_stale:
-        raise unsupported_listener(url)
     if not _is_plain_file(file):
         return
-    advice = "nothing was saved; name another file"
     try:
         with open(file, "rb") as existing:
-            old = ArchiveReader(existing.read).header
-    except (FileNotFoundError, ArchiveDamaged):
+            why = _why_kept(ArchiveReader(existing.read).header, new, url) if existing.peek(1) else ""
+    except FileNotFoundError:
         return
+    except ArchiveDamaged:
+        why = "may be another cluster's backup: it is encrypted, compressed, damaged or of another format"
     except OSError as error:
-        raise click.ClickException(
-            f"cannot read {file}, which may be a newer backup: {error.strerror}; {advice}"
-        ) from error
-    if old.zxid > header.zxid and (not header.current or old.cluster_id != header.cluster_id):
-        reason = "is another cluster, or has lost its data" if header.current else "no quorum"
-        raise click.ClickException(
-            f"{file} is a backup of zxid {old.zxid:#x}, and {url} has only {header.zxid:#x} and {reason}; {advice}"
+        why = f"cannot be read ({error.strerror}), and may be another cluster's backup"
+    if why:
+        raise click.ClickException(f"{file} {why}. Nothing was saved; name another file, or move that one away")
+
+
+def _why_kept(old: Header, new: Header, url: str) -> str:
+    """Return why the backup `old` must not be replaced by `new`, as a clause about its file; "" if it may be."""
+    if not old.cluster_id:
+        return "is a backup from before release 0.6, which does not name its cluster"
+    if old.cluster_id != new.cluster_id:
+        return (
+            f"is a backup of cluster {old.cluster_id}, and {url} is of cluster {new.cluster_id}: that is another "
+            "cluster, or it has lost its data, or it was restored or recovered"
         )
+    if old.zxid > new.zxid:
+        reason = "may have lost writes" if new.current else "no quorum"
+        return f"is a backup of zxid {old.zxid:#x}, and {url} has only {new.zxid:#x} and {reason}"
+    return ""
 
 
 def _is_plain_file(path: str) -> bool:

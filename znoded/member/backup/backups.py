@@ -103,6 +103,10 @@ class Backups:
             text = "When a requested backup failed at this member, unless one has succeeded here since"
             yield gauge("failed_backup_timestamp_seconds", self._request_failed_s, "seconds since 1970", text, PARENT)
 
+    def is_own_zxid(self, zxid: int) -> bool:
+        """Return whether this cluster has passed `zxid` since its last restore or recovery, which skips to new ones."""
+        return zxid <= self._tree.zxid and not self._tree.jumps.precedes_loss(zxid)
+
     def note_existing(self, time_s: float) -> None:
         """Advance the last-backup metric to `time_s`, the time of a stored backup that any member may have made."""
         self._last_done_s = max(time_s, self._last_done_s or 0)

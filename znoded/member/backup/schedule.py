@@ -2,7 +2,8 @@
 
 Only the stored backups show when the last one was taken, so a restart or a failover neither skips a backup nor takes
 two. Retention counts only this cluster's backups: a cluster that was started empty by mistake must not rotate out its
-predecessor's backups.
+predecessor's backups. A name has only the start of the cluster id, which all clusters recovered from one cluster
+share, so a backup's zxid must fit too.
 """
 
 from __future__ import annotations
@@ -92,7 +93,8 @@ class Schedule:
         cell = self._replica.directory.meta.cell[:CELL_DIGITS]
         self._due_s = self._reactor.seconds() + RETRY_LAST_S
         try:
-            stored = [each for each in backups_among(await self._in_thread(self._store.names)) if each.cell == cell]
+            found = backups_among(await self._in_thread(self._store.names))
+            stored = [each for each in found if each.cell == cell and self._backups.is_own_zxid(each.zxid)]
             if stored:
                 self._backups.note_existing(stored[-1].time_s)
             # Check all backups, not just the last: one dated by a fast clock can sort last until the next write.
