@@ -170,6 +170,34 @@ def test_a_freeze_waits_for_lock_delays_and_needs_a_tree_that_can_be_exported(ow
     assert (bool(refusal(own, own.control.freeze())), own.migration.phase) == (True, Phase.OWN)
 
 
+@pytest.mark.parametrize("meanwhile", ["retreat", "retreat and follow", "undo", "cutover"])
+def test_a_retreat_with_slow_checks_does_not_act_on_a_cluster_that_changed_meanwhile(cell, monkeypatch, meanwhile):
+    checked, outcomes, pass_checks = Deferred(), [], cell.control._pass_checks
+
+    async def slow_checks(*arguments):
+        result = await pass_checks(*arguments)
+        await checked
+        return result
+
+    with monkeypatch.context() as patch:
+        patch.setattr(cell.control, "_pass_checks", slow_checks)
+        Deferred.fromCoroutine(cell.control.retreat(ALL)).addBoth(outcomes.append)
+    if meanwhile == "undo":
+        overtake(cell)
+    elif meanwhile == "cutover":
+        cell.step(cell.control.cutover(force=True), cell.answer)
+    else:
+        cell.step(cell.control.retreat(ALL))
+    if meanwhile == "retreat and follow":
+        cell.step(cell.control.follow())
+    cell.run(200)
+    before = cell.migration.generation, cell.migration.own_config
+    checked.callback(None)
+    cell.run(200)
+    assert (cell.migration.generation, cell.migration.own_config) == before
+    assert (outcomes[0].type, "changed during the checks" in str(outcomes[0].value)) == (StepRefused, True)
+
+
 @pytest.mark.parametrize("meanwhile", ["freeze", "freeze and thaw", "undo called off"])
 def test_a_freeze_with_slow_checks_does_not_stop_writes_that_were_resumed_meanwhile(own, monkeypatch, meanwhile):
     checked, outcomes, pass_checks = Deferred(), [], own.control._pass_checks

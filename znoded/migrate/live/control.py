@@ -274,7 +274,7 @@ class Control:
 
     async def retreat(self, waive: Collection[Check] = ()) -> RetreatResult:
         """Send clients back to ZooKeeper: disconnect them, and list its addresses in /zookeeper/config for Curator."""
-        migration = await self._require_phase(Phase.FOLLOWING)
+        generation = (await self._require_phase(Phase.FOLLOWING)).generation  # the checks hold only for this one
         servers = [server for server in self._ports.servers if server.clients]
         if not servers:
             raise StepRefused(
@@ -283,7 +283,7 @@ class Control:
         surveyed, judgement = await self._pass_checks("retreat", waive, "the clients cannot be sent back yet")
         if not judgement.waived:
             servers = retreat_targets(servers, surveyed.serving, surveyed.listed)
-        await self._show_config(migration, config_text(servers, self._tree.zxid))
+        await self._show_config(generation, config_text(servers, self._tree.zxid))
         return {"addresses": [server.clients[0] for server in servers], "waived_checks": judgement.waived}
 
     async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> Waivers:
@@ -300,7 +300,7 @@ class Control:
             return response
         if migration.phase is Phase.DIVERGED:
             raise StepRefused("the cluster has diverged; --discard drops the writes that only the cluster has")
-        await self._show_config(migration, None)
+        await self._show_config(migration.generation, None)
         return {}
 
     async def finish(self, waive: Collection[Check] = ()) -> Waivers:
@@ -408,9 +408,13 @@ class Control:
         if True not in results:
             raise StepRefused("the cluster has no leader, or this member does not reach it; nothing was done")
 
-    async def _show_config(self, migration: Migration, text: bytes | None) -> None:
-        """Publish `text` as /zookeeper/config or, if it is None, list the cluster's own members there again."""
-        generation = migration.generation
+    async def _show_config(self, generation: int, text: bytes | None) -> None:
+        """Publish `text` as /zookeeper/config or, if it is None, list the cluster's own members there again.
+
+        Raises StepRefused if the migration has moved on from `generation`.
+        """
+        if self._generation != generation:
+            raise StepRefused("the cluster changed during the checks; see znoded migrate status, and try again")
         self._propose(commands.decision(wall_ms(), Command.SHOW_CONFIG, generation, encode_buffer(text)))
         await self._wait_until(lambda: self._generation != generation)
         if (self._migration.own_config is None) != (text is None):
