@@ -6,14 +6,16 @@ import subprocess
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from tests.migrate.in_place.host import lacking
 from tests.support.ports import free_ports
 from znoded.command import main
 from znoded.config.old_ensemble import read_ensemble
 from znoded.config.zoo_cfg import NO_JVM
-from znoded.migrate.in_place import old_process
+from znoded.migrate.in_place import old_process, paths_at_risk
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.old_process import find_jvm
 from znoded.migrate.in_place.paths_at_risk import path_warnings
@@ -137,10 +139,71 @@ def test_each_path_that_would_be_deleted_gets_a_warning(machine, directory, caus
     assert [cause in each for each in warnings] == [True] * (5 if cause else 0)
 
 
-def test_the_command_warns_of_a_path_behind_a_link(machine, capsys):
-    (machine.home / "link").symlink_to("/dev/shm")
-    assert machine.dry_run(f"--data-dir={machine.home}/link/member") == 0
-    assert f"warning: the member's data ({machine.home}/link/member) is in /dev/shm" in capsys.readouterr().out
+@pytest.fixture
+def purged(machine, monkeypatch):
+    """A directory that the purge of an installed package deletes, with ZooKeeper's data. `temporary` is like /tmp."""
+    (purged := machine.home / "lib/zookeeper").mkdir(parents=True)
+    (machine.home / "temporary").mkdir()
+    (machine.home / "var").symlink_to(".")
+    deleted_by = {f"{machine.home}/var/lib/zookeeper": paths_at_risk._PURGE}
+    deleted_by[f"{machine.home}/temporary"] = paths_at_risk._CLEANUP
+    monkeypatch.setattr(paths_at_risk, "_DELETED_BY", deleted_by)
+    monkeypatch.setattr(paths_at_risk, "_PURGE_SCRIPT", machine.zoo_cfg)
+    monkeypatch.chdir(machine.home)
+    machine.configure(purged)
+    return purged
+
+
+def test_the_default_paths_are_refused_where_a_purge_deletes_them(machine, purged, capsys):
+    run = ["migrate", "run", f"--zoo-cfg={machine.zoo_cfg}", f"--first-port={machine.ports[0]}", "--yes"]
+    for options in ["--dry-run"], ["--restart-command=true", "--stop-command=true"]:
+        assert (main([*run, *options]), list(purged.iterdir())) == (1, [])
+        assert not lacking(capsys.readouterr().err, "apt purge", "--data-dir /var/lib/znoded/data --config /", "--user")
+    assert machine.dry_run("--data-dir=member", "--config=member.toml") == 0
+
+
+@pytest.mark.parametrize("option", ["--data-dir", "--log-dir", "--config"])
+@pytest.mark.parametrize("folder", ["lib/zookeeper", "into", "lib/zookeeper/out", "through", "temporary"])
+def test_a_path_that_would_be_deleted_is_refused_also_behind_links(machine, purged, capsys, option, folder):
+    Path("into").symlink_to(purged)
+    (purged / "out").symlink_to(machine.home / "data")
+    Path("through").symlink_to("lib/zookeeper/out")
+    assert machine.dry_run("--data-dir=member", "--config=member.toml", f"{option}={folder}/x") == 1
+    assert not lacking(capsys.readouterr().err, f"{machine.home}/{folder}/x", f"such as: {option} /")
+
+
+def test_a_data_log_dir_that_a_purge_deletes_is_refused(machine, purged, capsys):
+    machine.configure(f"{machine.home}/data\ndataLogDir={purged}")
+    assert (machine.dry_run(), "the member's log" in capsys.readouterr().err) == (1, True)
+    assert machine.dry_run("--data-dir=member", "--log-dir=member") == 0
+
+
+def test_a_path_gets_only_a_warning_without_the_package_or_beside_temporary_data(machine, purged, capsys, monkeypatch):
+    monkeypatch.setattr(paths_at_risk, "_PURGE_SCRIPT", "missing")
+    for data_dir in purged, machine.home / "temporary":
+        machine.configure(data_dir)
+        assert machine.dry_run() == 0
+        assert f"warning: the member's data ({data_dir}/znoded/data) is in " in capsys.readouterr().out
+
+
+def test_a_migration_that_has_begun_at_such_a_path_goes_on_and_can_be_undone(machine, purged, monkeypatch):
+    plan, _ = machine.begin()
+    monkeypatch.setattr("znoded.migrate.in_place.start.carry_out", carry_out := Mock())
+    run = ["migrate", "run", f"--zoo-cfg={machine.zoo_cfg}", "--restart-command=true", "--stop-command=true", "--yes"]
+    assert (main(run), main([*run, "--undo"])) == (0, 0)
+    assert [call.args[0].data_dir for call in carry_out.call_args_list] == [plan.data_dir] * 2
+
+
+def test_a_loop_of_links_ends(machine, purged):
+    Path("loop").symlink_to("loop")
+    assert (
+        list(
+            path_warnings(
+                replace(machine.plan(), table={"data_dir": "loop", "cluster": {}}, config_path="c"), Path("w")
+            )
+        )
+        == []
+    )
 
 
 def test_a_process_is_known_by_its_program_its_main_class_and_its_own_view_of_the_file(tmp_path, monkeypatch):

@@ -38,6 +38,8 @@ def run_migration(zoo_cfg: str, choices: start.Choices, options: Options, is_dry
         if plan is None:
             click.echo(f"nothing to undo: there is no migration in {work_dir.path}")
             return
+        if is_new:
+            start.check_paths_last(plan)
         if is_dry or is_new:
             click.echo("\n".join(_undo_lines(plan, work_dir) if options.is_undo else _plan_lines(plan, options)))
             for warning in () if options.is_undo else start.warnings_of(plan, work_dir):

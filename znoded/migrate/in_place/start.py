@@ -15,7 +15,7 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.failure import failure_text
 from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
 from znoded.migrate.in_place.old_process import find_jvm
-from znoded.migrate.in_place.paths_at_risk import path_warnings
+from znoded.migrate.in_place.paths_at_risk import path_refusal, path_warnings
 from znoded.migrate.in_place.plan import Plan, check_same_flags, check_unedited, make_plan, nearest_existing
 from znoded.migrate.in_place.ports import FIRST_PORT
 from znoded.migrate.in_place.probe import Probe
@@ -158,6 +158,12 @@ def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
             f'the member has --reads {plan.reads}. To change that, set reads = "{choices.reads}" under [client] in '
             f"{plan.config_path} and restart the member, on one machine at a time; or --undo the migration first"
         )
+
+
+def check_paths_last(plan: Plan) -> None:
+    """Raise MigrationError if the system may delete the member's files. For new plans only: a saved one must go on."""
+    if why := path_refusal(plan):
+        raise MigrationError(why)
 
 
 def problems_of(plan: Plan) -> Iterator[str]:
