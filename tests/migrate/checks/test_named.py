@@ -81,7 +81,7 @@ def test_each_step_has_its_checks():
         "verify": f"{both} old-servers",
         "cutover": f"{both} link diverged retreat sessions ports-closed ports-reachable addresses",
         "finish": "ports-closed stray-writes",
-        "freeze": "stray-writes",
+        "freeze": "stray-writes tenant-roles",
         "thaw": "ports-closed",
         "retreat": "ports-open",
         "discard": "old-leader",

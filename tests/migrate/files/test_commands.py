@@ -1,6 +1,7 @@
 """`znoded import`, `znoded export` and the import at the first start, with real servers and Kazoo."""
 
 import pytest
+from kazoo.security import make_digest_acl_credential
 
 from tests.migrate import zookeeper_files as files
 from tests.migrate.files.clients import assert_serves, connected
@@ -55,6 +56,25 @@ def test_export_and_import_say_that_tenant_policies_are_not_enforced(tmp_path, c
     write_export(str(tmp_path / "out"), 1 << 32, to_snapshot(tree, 1 << 32))
     assert main(["import", str(tmp_path / "out"), "--dry-run", "--snapshot-only"]) == 0
     assert "1 tenant policies in /zookeeper/tenants are NOT in force" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("is_live", [False, True])
+@pytest.mark.parametrize("prefix", [[], ["--prefix=/shop/secret"]])
+def test_an_export_that_would_drop_roles_needs_a_waiver(tmp_path, capsys, is_live, prefix):
+    with ServerProcess(
+        tmp_path, f'[auth]\nsuper_digest = "{make_digest_acl_credential("super", "secret")}"\n'
+    ) as server:
+        options = [f"--hosts={server.address}", "--auth=digest:super:secret"]
+        assert main(["tenant", "set", "shop", *prefix, "--grant", "reader", "sasl:a", *options]) == 0
+        export = ["export", str(tmp_path / "back"), f"--data-dir={server.data_dir}"]
+        if is_live:
+            export += ["--live", f"--admin={server.admin_url}"]
+        else:
+            server.kill()
+        assert (main(export), (tmp_path / "back").exists()) == (1, False)
+        assert "[tenant-roles] ZooKeeper ignores the roles of 1 tenant (such as 'shop')" in capsys.readouterr().err
+        assert not is_live or main(["create", "/not-frozen", *options]) == 0
+        assert main([*export, "--waive=tenant-roles"]) == 0
 
 
 def test_a_dry_run_reports_what_would_not_work_and_writes_nothing(tmp_path, capsys):

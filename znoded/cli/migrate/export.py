@@ -13,9 +13,17 @@ from znoded.cli.migrate.client import MigrationClient, report, waive_option
 from znoded.cli.output import failing_on, json_option
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.member.offline_tree import read_stopped
+from znoded.migrate.checks.named import Check, checks_named, judge, lines_of
 from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.files.convert import to_snapshot
-from znoded.migrate.files.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
+from znoded.migrate.files.exporter import (
+    check_target,
+    check_writable,
+    export_report,
+    role_problems,
+    why_not_exportable,
+    write_export,
+)
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
 
@@ -48,8 +56,8 @@ def export(
     """
     if abort and not live:
         raise click.UsageError("--abort needs --live")
-    if waive and not live:
-        raise click.UsageError("--waive needs --live")
+    if set(waive) - {Check.TENANT_ROLES.label} and not live:
+        raise click.UsageError(f"--waive needs --live, except for {Check.TENANT_ROLES.label}")
     admin, data_dir = MigrationClient(lambda: connection.admin), given_flags().get("token_dir")
     if abort:
         response = admin.take_step(THAW, waive, as_json)
@@ -62,10 +70,10 @@ def export(
     elif data_dir is None:
         raise click.UsageError("Missing option '--data-dir', or '--live' for a running cluster.")
     else:
-        _export_stopped(out_dir, data_dir, as_json)
+        _export_stopped(out_dir, data_dir, waive, as_json)
 
 
-def _export_stopped(out_dir: str, data_dir: str, as_json: bool) -> None:
+def _export_stopped(out_dir: str, data_dir: str, waive: tuple[str, ...], as_json: bool) -> None:
     try:
         check_target(out_dir)
         with interrupted_by_sigterm():
@@ -74,6 +82,8 @@ def _export_stopped(out_dir: str, data_dir: str, as_json: bool) -> None:
                 raise MigrationError("the member has not received a whole tree from ZooKeeper")
             if why := why_not_exportable(tree):
                 raise MigrationError(why)
+            if failed := judge(role_problems(tree), checks_named(waive)).failed:
+                raise MigrationError(*lines_of(failed))
             # Start a new epoch: other members may have issued zxids that this member has not seen.
             zxid = (tree.zxid >> EPOCH_SHIFT) + 1 << EPOCH_SHIFT
             path = write_export(out_dir, zxid, to_snapshot(tree, zxid))

@@ -34,6 +34,7 @@ class Check(Enum):
     PORTS_OPEN = "ports-open", "retreat"
     OLD_LEADER = "old-leader", "discard"
     STRAY_WRITES = "stray-writes", "finish", "freeze"
+    TENANT_ROLES = "tenant-roles", "freeze"
     DIGEST = "digest", "verify", "cutover"
     OLD_SERVERS = "old-servers", "verify"
     ACL_SCHEMES = "acl-schemes", "verify", "cutover"

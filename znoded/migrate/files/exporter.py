@@ -12,8 +12,10 @@ from pathlib import Path
 
 from znoded.common.atomic_file import atomic_file
 from znoded.common.lock_queue import DELAY_ROOT as LOCK_DELAY
+from znoded.common.units import counted
 from znoded.common.volume import contents_of
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
+from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.errors import MigrationError, quote_path
 from znoded.migrate.files.data_dir import FOLDER
 from znoded.tree.create import CONTAINER
@@ -52,6 +54,19 @@ def why_not_exportable(tree: Tree) -> str:
     """
     names = ", ".join(map(quote_path, tree.moves.unfinished()))
     return names and f"the move of tenant {names} is unfinished; finish or abort it with znoded tenant move"
+
+
+def role_problems(tree: Tree) -> list[Problem]:
+    """Return a problem if tenants' roles protect znodes. ZooKeeper ignores roles, so an export would open those."""
+    tenants = tree.tenants.by_name.values() if tree.tenants is not None else ()
+    names = sorted(each.name for each in tenants if each.policy.roles is not None or each.policy.prefixes)
+    if not names:
+        return []
+    text = (
+        f"ZooKeeper ignores the roles of {counted(len(names), 'tenant')} (such as {quote_path(names[0])}), so others "
+        "could get at those znodes: protect them with `znoded acl` if need be, and add --waive tenant-roles"
+    )
+    return [Problem(Check.TENANT_ROLES, text)]
 
 
 def write_export(out_dir: str, zxid: int, snapshot: Iterable[bytes]) -> Path:

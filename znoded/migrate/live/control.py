@@ -27,7 +27,7 @@ from znoded.migrate.checks.session_locator import stragglers_of
 from znoded.migrate.checks.survey import Report, Survey, SurveyResult
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot
-from znoded.migrate.files.exporter import export_report, why_not_exportable
+from znoded.migrate.files.exporter import export_report, role_problems, why_not_exportable
 from znoded.migrate.live.follower import Connect, Follower, Offload
 from znoded.migrate.live.old_servers import config_text, retreat_targets
 from znoded.migrate.live.resync import copy_of
@@ -323,9 +323,12 @@ class Control:
             raise StepRefused("a live export needs feature level 2; finish the upgrade first")
         if why := why_not_exportable(tree):
             raise StepRefused(why)
-        judgement, generation = Judgement(), self._generation  # the checks may outlast another freeze and its thaw
+        generation = self._generation  # the checks may outlast another freeze and its thaw
+        refusal, judgement = "the cluster cannot be frozen yet", Judgement()
         if tree.migration is not None:
-            _, judgement = await self._pass_checks("freeze", waive, "the cluster cannot be frozen yet")
+            _, judgement = await self._pass_checks("freeze", waive, refusal)
+        if (roles := judge(role_problems(tree), waive)).failed:
+            raise StepRefused(refusal, roles)
         if self._phase is not Phase.FROZEN:
             try:
                 await self._wait_until(lambda: not tree.kept, MAX_DELAY_MS / 1000 + TIMEOUT_S)
@@ -344,7 +347,7 @@ class Control:
             "sessions": len(tree.sessions),
             "report": report,
             "follows": self._follower is not None,
-            "waived_checks": judgement.waived,
+            "waived_checks": judgement.waived | roles.waived,
         }
 
     def snapshot(self, zxid: int) -> Iterator[bytes]:
