@@ -20,10 +20,10 @@ znoded = Znoded()
 FORMS = ("data", "copy", "archive", "old-archive")
 
 
-def write_forms(folder, secret):
+def write_forms(folder, secret, zxid=1):
     """Write the state of a new cluster in each of the `FORMS`, and return its id."""
     tree, cluster_id = Tree(), new_cluster_id()
-    tree.cell_secret, tree.zxid = secret, 1
+    tree.cell_secret, tree.zxid = secret, zxid
     seed_from_import(str(folder / "data"), tree)
     header = Header(1, 1, 1, "today", "1", True, cluster_id.hex())
     old_header = SimpleNamespace(_asdict=lambda: dict(list(header._asdict().items())[:6]))
@@ -43,6 +43,13 @@ def test_compare_warns_only_of_another_cluster(tmp_path, form):
         compare = ("alarms", "compare", tmp_path / "own" / form, tmp_path / name / "archive")
         assert ("different clusters" in znoded(*compare).err) == (is_same is False)
         assert znoded.json(*compare) == {"zxids": [1, 1], "same_cluster": is_same, "differences": []}
+
+
+@pytest.mark.parametrize(("secret", "status"), [(b"1", 0), (b"2", 1)])
+def test_compare_does_not_call_another_cluster_at_another_zxid_equal(tmp_path, secret, status):
+    write_forms(tmp_path / "one", b"1")
+    write_forms(tmp_path / "other", secret, zxid=2)
+    assert znoded("alarms", "compare", tmp_path / "one/archive", tmp_path / "other/archive").status == status
 
 
 def test_a_backup_has_the_id_of_its_cluster(tmp_path):

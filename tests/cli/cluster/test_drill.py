@@ -198,3 +198,12 @@ def test_an_expired_session_fails_it(scripted, run):
     scripted.server.before(TRANSFER, tell_of_expiry)
     report = outcome(run("--json"))
     assert (len(report["problems"]), report["sessions"][0]["expired"]) == (1, True)
+
+
+def test_a_drill_that_leaves_its_znodes_exits_with_1(run, scripted, monkeypatch):
+    assert run().status == 0
+    monkeypatch.setattr(drill, "time", scheduler := Scheduler())
+    monkeypatch.setattr(drill, "threading", scheduler)
+    monkeypatch.setattr(drill.Writer, "run", Mock(side_effect=ConnectionLoss))
+    done = Znoded(scripted.server.address)("drill", "--json")
+    assert (done.status, json.loads(done.out)["passed"], "znoded rm -r /znoded-drill-" in done.err) == (1, True, True)

@@ -46,6 +46,8 @@ def test_a_revocation_touches_one_identity_at_one_path_and_opens_nothing(znoded,
     znoded.ok("tenant", "set", "mine", "--grant", "admin", "world:anyone")
     done = Znoded(f"{memory_server.address}/chroot")("tenant", "list")
     assert ([row[0] for row in rows(done.out)], numbers(done.err)) == (["mine"], [1, 2])
+    as_json = Znoded(memory_server.address)("tenant", "list", "--json")
+    assert (done.status, as_json.status, as_json.err) == (1, 1, done.err)
 
 
 def test_a_mistake_is_named_and_changes_nothing(znoded):

@@ -17,6 +17,7 @@ from tests.support.server_process import ROOT
 from znoded.command import main
 from znoded.config import load_toml
 from znoded.deploy.init import pki
+from znoded.deploy.init.pki import Pki
 
 HERE = Path()
 
@@ -160,6 +161,12 @@ def test_the_program_has_every_file_of_the_package():
     tracked = subprocess.check_output(["git", "ls-files", "znoded", "twisted", "conf"], cwd=ROOT, text=True).split()
     with tarfile.open("znoded.tar") as archive:
         assert set(tracked) - set(archive.getnames()) == set()
+
+
+def test_a_revocation_fails_while_the_key_of_the_last_ca_stays_valid(capsys):
+    assert run("certs . --new-ca trust") == update() == run("certs . --new-ca sign") == 0
+    assert (run("certs . --revoke app"), Pki(Path()).needs_key("app")) == (1, True)
+    assert "stay valid until `--new-ca finish`" in capsys.readouterr().err
 
 
 def test_each_step_of_a_new_ca_works_with_the_one_before():

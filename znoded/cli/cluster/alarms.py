@@ -65,7 +65,8 @@ def compare(first: str, second: str, as_json: bool, identity: str | None, s3_end
     """Show where two states of a cluster differ. Exits with 1 if they do.
 
     Each is a backup, or a data directory that is not in use, such as DATA/diverged/first. Znodes that were written
-    between the two states are left out, and no data is shown.
+    between the two states are left out, and no data is shown. So it also exits with 1 for different clusters at
+    different zxids.
     """
     require_posix("znoded alarms compare")
     one, secret = _read(BackupSource(first, identity, s3_endpoint))
@@ -83,7 +84,7 @@ def compare(first: str, second: str, as_json: bool, identity: str | None, s3_end
         for line in lines:
             print_line(line)
         print_line(f"{counted(len(lines), 'difference')} between zxid {one.zxid:#x} and zxid {other.zxid:#x}")
-    return int(bool(lines))
+    return int(bool(lines) or (same_cluster is False and one.zxid != other.zxid))
 
 
 def _read(source: BackupSource) -> tuple[State, bytes]:

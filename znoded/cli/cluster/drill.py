@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
 from itertools import pairwise
@@ -185,7 +185,8 @@ def drill(
     admin = connection.admin
     before = fetch_view(connection, admin)
     leader = _require_redundancy(before)
-    with _clients(connection, child_path(path, f"znoded-drill-{secrets.token_hex(4)}")) as clients:
+    root, leftovers = child_path(path, f"znoded-drill-{secrets.token_hex(4)}"), list[str]()
+    with _clients(connection, root, leftovers.append) as clients:
         time.sleep(WARM_UP_S)
         warn(f"{counted(len(clients), 'session')} hold locks and write; failing over from {leader.name}")
         start_s = time.monotonic()
@@ -199,7 +200,7 @@ def drill(
         print_json(report)
     else:
         _print(report)
-    return int(not report["passed"])
+    return int(not report["passed"] or bool(leftovers))
 
 
 def _refuse_unused(probe: bool) -> None:
@@ -228,8 +229,11 @@ def _require_redundancy(view: ClusterView) -> MemberView:
 
 
 @contextmanager
-def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
-    """Yield one running drill client per host. Their sessions and znodes are removed on exit, even after an error."""
+def _clients(connection: Connection, root: str, on_leftover: Callable[[str], None]) -> Iterator[list[DrillClient]]:
+    """Yield one running drill client per host. Their sessions and znodes are removed on exit, even after an error.
+
+    If that fails, `on_leftover` is called with `root`.
+    """
     hosts = connection.probed_addresses()
     with connection.open(hosts, writes=True) as client, errors_for(root):
         connection.require_same_cluster(client)
@@ -247,18 +251,20 @@ def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
                     each.start(rival=clients[number - 1])
                 yield clients
         finally:
-            _remove(connection, client, root)
+            if not _remove(connection, client, root):
+                warn(f"cleanup failed; remove the drill's znodes with: znoded rm -r {root}")
+                on_leftover(root)
 
 
-def _remove(connection: Connection, client: KazooLike, root: str) -> None:
+def _remove(connection: Connection, client: KazooLike, root: str) -> bool:
+    """Delete the drill's znodes, and return whether all are gone."""
     with suppress(click.ClickException, *ERRORS):
         tree = LiveTree(connection, client)
         writes = [Write(Action.DELETE, znode, REFUSALS) for znode, _ in Walk(tree, root)]
         writer = Writer(tree, Plan(tuple(reversed(writes)), repeats=0))
         writer.run("cleaning up")
-        if not writer.warn_of_skipped(missing_is_done=True):
-            return
-    warn(f"cleanup failed; remove the drill's znodes with: znoded rm -r {root}")
+        return not writer.warn_of_skipped(missing_is_done=True)
+    return False
 
 
 def _transfer(admin: AdminClient) -> int | None:

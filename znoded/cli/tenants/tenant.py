@@ -94,9 +94,13 @@ def _validate(name: str, text: bytes) -> Fields:
 @tenant.command("list")
 @_cluster_options
 @json_option
-def list_(connection: Connection, as_json: bool) -> None:
-    """List the tenants whose policies you may read, with their limits, and those that are moving or have moved."""
+def list_(connection: Connection, as_json: bool) -> int:
+    """List the tenants whose policies you may read, with their limits, and those that are moving or have moved.
+
+    Exits with 1 if there is a policy that you may not read.
+    """
     policies: dict[str, Fields] = {}
+    denied_count = 0
     with connection.open() as client, errors_for(ROOT):
         try:
             names = sorted(connection.result(client.get_children_async(ROOT)))
@@ -105,15 +109,24 @@ def list_(connection: Connection, as_json: bool) -> None:
         for name, request in pipelined(names, lambda name: client.get_async(f"{ROOT}/{name}")):
             try:
                 policies[name] = _validate(name, connection.result(request)[0] or b"")
-            except (exceptions.NoNodeError, exceptions.NoAuthError):
+            except exceptions.NoNodeError:
                 continue
+            except exceptions.NoAuthError:
+                denied_count += 1
             except click.ClickException as error:
                 warn(f"{ROOT}/{name} is ignored: {error.message}")
         moves = _moves(connection, client)
     shown = {name: policies.get(name, {}) for name in sorted({*policies, *moves})}
     if as_json:
         print_json({name: fields | ({"move": moves[name]} if name in moves else {}) for name, fields in shown.items()})
-        return
+    else:
+        _print_tenants(shown, moves)
+    if denied_count:
+        warn(f"{denied_count} of {len(names)} are not shown; --auth names an admin or the superuser")
+    return int(denied_count > 0)
+
+
+def _print_tenants(shown: dict[str, Fields], moves: dict[str, Fields]) -> None:
     headings = ["TENANT", "ZNODES", "BYTES", "VALUE BYTES", "WATCHES", "READS/S", "WRITES/S", "SECRETS"]
     rows = [[name, *map(fields.get, _COLUMNS)] for name, fields in shown.items()]
     if moves:
@@ -122,8 +135,6 @@ def list_(connection: Connection, as_json: bool) -> None:
             [*row, notice_text(moves[name]) if name in moves else None] for name, row in zip(shown, rows, strict=True)
         ]
     print_table(headings, rows)
-    if unreadable := len(set(names) - set(shown)):
-        warn(f"{unreadable} of {len(names)} are not shown; --auth names an admin or the superuser")
 
 
 @tenant.command()

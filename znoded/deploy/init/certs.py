@@ -150,12 +150,14 @@ def _revoke(directory: Path, named: list[str]) -> None:
     pki.revoke(names)
     for name in dict.fromkeys(names):
         click.echo(_revoked_message(directory, name))
-    if pki.path(CA, "previous").exists():
-        click.echo("warning: the keys from before `--new-ca sign` stay valid until `--new-ca finish`", err=True)
     if pki.has_bundles:
         click.echo(f"{directory / LIST_FILE} is in every bundle. Roll out, or run install.sh on each member and proxy.")
     else:
         click.echo(f"Copy {directory / LIST_FILE} to each member and proxy, into the directory of its CA file.")
+    if pki.path(CA, "previous").exists():  # not a refusal: the new keys may have leaked too
+        raise click.ClickException(
+            "only the new keys are revoked: the keys from before `--new-ca sign` stay valid until `--new-ca finish`"
+        )
         click.echo(f"Where {LIST_FILE} has the list of another CA, append this one to it instead.")
     click.echo("None needs a restart.")
 
