@@ -195,6 +195,19 @@ def test_a_copy_of_another_server_is_left_alone_and_the_own_tree_is_restored_fro
         assert znoded("stat", "/other").status
 
 
+@pytest.mark.parametrize("part", ["state", "log"])
+def test_a_start_refuses_the_checkpoint_of_one_server_beside_the_log_of_another(tmp_path, part):
+    (tmp_path / "other").mkdir()
+    with ServerProcess(tmp_path / "other") as other, ServerProcess(tmp_path) as server:
+        write(other, "/other", 3 if part == "state" else 60)
+        write(server, "/before")
+        for each in (other, server):
+            each.stop()
+        shutil.copytree(other.data_dir / part, server.data_dir / part, dirs_exist_ok=True)
+        with pytest.raises(Exception, match="are of different clusters"):
+            server.start()
+
+
 @pytest.mark.parametrize("is_own", [True, False], ids=["an older copy", "another member's"])
 def test_a_cluster_serves_after_a_copy_over_one_member(tmp_path, is_own):
     with CellProcesses(tmp_path, lambda _number: SMALL + FAST) as cell:

@@ -78,7 +78,7 @@ class Recovery:
                     f"{reader.header.first_index}: the entries in between are lost"
                 )
             elif reader.header.first_index <= self.hard_state.commit:  # no successor replaces committed entries
-                raise _mixed(previous_path, reader.path)
+                raise mixed_files(previous_path, reader.path)
             previous_path = reader.path
             self._read_segment(reader)
             self.segments.append(Sealed(reader.path, self._next_index - 1, reader.size_bytes))
@@ -183,7 +183,7 @@ class Recovery:
             path = os.path.join(self._path, segment_name(sequence))
             with suppress(LogDamaged, OSError), closing(SegmentReader(path)) as reader:
                 if any(self._contradicts(entry) for record in reader.records() for entry in record.entries()):
-                    raise _mixed(path, self.segments[0].path)
+                    raise mixed_files(path, self.segments[0].path)
 
     def _contradicts(self, entry: Entry) -> bool:
         if not self.first_index <= entry.index < self._next_index:
@@ -290,7 +290,8 @@ class Recovery:
         return terms[-1] == term if terms else index + 1 == (runs[0][0] if runs else self.first_index)
 
 
-def _mixed(first: str, second: str) -> DirectoryError:
+def mixed_files(first: str, second: str) -> DirectoryError:
+    """Return the error for two files of a data directory that cannot be used together."""
     return DirectoryError(
         f"{first} and {second} are of different clusters, as when one data directory is copied over another: "
         "move this data directory and its log away, and copy again"

@@ -13,6 +13,7 @@ from znoded.zab_raft.core.messages import Snapshot
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Progress
 from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.replica.checkpoints.last_entry import with_last_entry
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.loop.log_writer import LogWriter
@@ -109,7 +110,8 @@ class Checkpoints:
         self._timings.checkpoint_began()
         log = self._node.raft.log
         self._saving_bytes = log.stored.unsaved_bytes + log.ahead_bytes
-        return Increment(snapshot, self._members.changes(), self._wait_until_durable(snapshot.index))
+        cluster = with_last_entry(self._members.changes(), log, snapshot.index)
+        return Increment(snapshot, cluster, self._wait_until_durable(snapshot.index))
 
     def _wait_until_durable(self, index: int) -> Deferred[bool]:
         """Wait until the log is durable up to `index`. Fires with False if the replica stops or gets a snapshot."""

@@ -31,6 +31,7 @@ from znoded.zab_raft.peers.bootstrap import Bootstrap, Join
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, new_cluster_id
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
+from znoded.zab_raft.replica.checkpoints.last_entry import is_of_another_log
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, initial_bindings, read_cluster_state
@@ -51,7 +52,7 @@ from znoded.zab_raft.storage.directory import DataDirectory, Meta, find_meta
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.log_reader import trim_log
 from znoded.zab_raft.storage.marks import marks_in, remove_marks
-from znoded.zab_raft.storage.recovery import Recovery, read_log
+from znoded.zab_raft.storage.recovery import Recovery, mixed_files, read_log
 
 #: Creates a member's `Peers` from its identity, data directory, event handler and proxy acceptor.
 MakePeers = Callable[[Identity, str, PeerHandler, Proxies | None], Peers]
@@ -400,6 +401,8 @@ class Startup:
         # Read the log first: if it is lost, the member rejoins and needs the machine to be empty.
         recovery = read_log(directory, store, options.core.applied_bytes)
         with store.reading() as read_table:
+            if is_of_another_log(read_table, store.index, recovery.entries):
+                raise mixed_files(directory.state_path, directory.log_path)
             if directory.meta.standalone:
                 # Ignore the checkpoint's voters: format 1 has none, and a cluster's backup has that cluster's.
                 cluster = ClusterState(Configuration.of([directory.identity.raft_id]), Membership(), {})
